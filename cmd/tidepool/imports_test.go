@@ -44,6 +44,7 @@ var importRules = []importRule{
 	{"cache/internal/download", []string{"cache/content", "cache/internal/disk", "cache/retry", "cache/system"},
 		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it fetches a blob for those who may read it, and does not know who may"},
+	{"cache/internal/keyed", []string{"cache/content", "cache/system"}, nil, "it merges and saves entries, and does not know what they say"},
 	{"cache/internal/recall", []string{"cache/content", "cache/system"}, nil,
 		"it has a list, and does not know what is stored"},
 	{"cache/internal/admission", []string{"cache/content"}, nil,
@@ -53,6 +54,7 @@ var importRules = []importRule{
 	{"cache", []string{
 		"cache/signature", "cache/internal/admission", "cache/internal/recall", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
+		"cache/internal/keyed",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},
@@ -136,7 +138,10 @@ var importRules = []importRule{
 		"it reads what a registry has, and does not know which"},
 	{"cmd/tidepool/webhook", []string{"cache/system"}, []string{"go.uber.org/zap"}, "it sends events, and does not know what they say"},
 	{"cmd/tidepool/logwriter", nil, nil, "it writes lines, and knows nothing of what they say"},
+	{"cmd/tidepool/internal/shared", []string{"cache", "cache/system"}, []string{"go.uber.org/zap"},
+		"it exchanges lists, and knows neither what they say nor how members are reached"},
 	{"cmd/tidepool/server", []string{
+		"cmd/tidepool/internal/shared",
 		"cache", "cache/content", "cache/bucket", "cache/textfile", "cache/trace", "cache/warm", "cluster", "proxy", "proxy/access",
 		"proxy/plain", "proxy/upstream", "proxy/upstream/cloud", "proxy/admin", "proxy/admin/page", "metrics", "cmd/tidepool/bundle",
 		"cmd/tidepool/config", "cmd/tidepool/logwriter", "cmd/tidepool/setup", "cmd/tidepool/webhook", "deploy", "cache/system",

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
 // The manifests of an image are at the member that owns its repository, and each of its layers is at the member that owns that. So
@@ -88,6 +89,7 @@ func (r *Server) forMembers() http.Handler {
 		}
 		_ = json.NewEncoder(w).Encode(r.partsOf(q))
 	})
+	mux.Handle(shared.Route, r.lists)
 	mux.HandleFunc("POST "+memberRecallsPath, answerMember(r.takeRecalls))
 	mux.HandleFunc("POST "+memberUserPath, answerMember(r.userOf))
 	mux.HandleFunc("POST "+memberAdmissionsPath, answerMember(r.ownAdmissions))

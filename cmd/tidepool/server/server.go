@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -74,6 +75,7 @@ type Server struct {
 	store       *cache.Cache
 	bucket      *bucket.Bucket // nil: what is pushed here is on the disk
 	cached      *bucket.Cached // nil: what registries have sent is not in the bucket
+	lists       *shared.Lists  // which all members have
 	recalled    bucketRecalls
 	admissions  admissionExchange
 	pushed      *proxy.RecentPushes

@@ -70,6 +70,7 @@ func (r *Server) close(ctx context.Context) error {
 	r.answers.Wait() // they end, because their connections are closed
 	short, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
+	r.lists.Close()
 	err = errors.Join(err, r.cluster.close(short), r.admin.Shutdown(short), r.closeMetrics(short))
 	r.closeBucket()
 	err = errors.Join(err, r.store.Close(), r.registries().Close())
@@ -100,6 +101,7 @@ func (r *Server) abandon(ctx context.Context) (err error) {
 	if r.store != nil {
 		short, cancel := context.WithTimeout(ctx, adminTimeout)
 		defer cancel()
+		r.lists.Close()
 		err = r.cluster.close(short)
 	}
 	r.closeBucket()

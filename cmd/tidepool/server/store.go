@@ -11,6 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
 // openStore opens the cache. Its source are the upstreams, or in a cluster the router, which also asks other members.
@@ -45,6 +46,7 @@ func (r *Server) openStore(ctx context.Context) (err error) {
 	if r.store, err = cache.New(ctx, source, options); err != nil {
 		return errors.Join(fmt.Errorf("the store in %s (--data): %w", r.cfg.Data, err), r.cluster.abandon())
 	}
+	r.lists = shared.NewLists(ctx, r.cluster.otherMembers(), r.log.Named("lists"))
 	if r.cluster != nil {
 		r.serveMembers(ctx)
 	}

@@ -1,0 +1,188 @@
+// Package keyed has a durable list with one entry for each key. Copies of it can be merged in any order, so that all members of a
+// cluster can have it. Nothing is deleted from such a list: taking something back is an entry too.
+package keyed
+
+import (
+	"container/list"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Entry is what a list has. It is saved and sent as JSON, and is not changed once a list has it.
+type Entry[E any] interface {
+	// Key says which entries are about the same thing.
+	Key() string
+	// Check returns why an entry that was read or received cannot be used.
+	Check() error
+	// Merge returns the entry that counts of this one and another with the same key, whichever of them came first.
+	Merge(other E) E
+}
+
+// List has entries in memory and in a file.
+type List[E Entry[E]] struct {
+	file    file
+	observe func(changed []E)
+	change  atomic.Uint64 // the number of the last change
+
+	mu      sync.RWMutex
+	byKey   map[string]*list.Element
+	order   list.List // of item, the last change at the end
+	sum     uint64
+	changed chan struct{}
+}
+
+type item[E any] struct {
+	entry       E
+	sum, change uint64
+}
+
+// Version says what a list has at one time.
+type Version struct {
+	Change uint64 // is greater after each change, and counts from the start of this process
+	Sum    uint64 // is the same for lists with the same entries
+}
+
+// Open reads a list from its file; with an empty path it has none. The list can be used even if there is an error, which says what
+// could not be read. observe gets all entries that are read or changed, before anybody else does; it may be nil, and must not use the list.
+func Open[E Entry[E]](path string, observe func(changed []E)) (*List[E], error) {
+	l := &List[E]{file: file{path: path}, observe: observe, byKey: map[string]*list.Element{}, changed: make(chan struct{})}
+	if path == "" {
+		return l, nil
+	}
+	return l, l.read()
+}
+
+// Merge adds entries, which count at once. It does not save them. The error names those that cannot be used; the others are added.
+func (l *List[E]) Merge(entries ...E) (isNew bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var changed []E
+	last := l.change.Load()
+	for _, e := range entries {
+		next, wrong := l.merged(e)
+		if wrong != nil {
+			err = errors.Join(err, fmt.Errorf("%q: %w", content.OneLine(e.Key()), wrong))
+			continue
+		}
+		if l.put(next, last+1) {
+			changed, last = append(changed, next.entry), last+1
+		}
+	}
+	if len(changed) == 0 {
+		return false, err
+	}
+	if l.observe != nil {
+		l.observe(changed)
+	}
+	l.change.Store(last)
+	close(l.changed)
+	l.changed = make(chan struct{})
+	return true, err
+}
+
+// merged returns what counts of an entry and the one that the list has.
+func (l *List[E]) merged(e E) (item[E], error) {
+	if err := e.Check(); err != nil {
+		return item[E]{}, err
+	}
+	if at := l.byKey[e.Key()]; at != nil {
+		e = at.Value.(item[E]).entry.Merge(e)
+	}
+	text, err := json.Marshal(e)
+	sum := sha256.Sum256(text)
+	return item[E]{entry: e, sum: binary.BigEndian.Uint64(sum[:])}, err
+}
+
+// put reports whether an item differs from the one that it replaces.
+func (l *List[E]) put(next item[E], change uint64) bool {
+	key := next.entry.Key()
+	if at := l.byKey[key]; at != nil {
+		if at.Value.(item[E]).sum == next.sum {
+			return false
+		}
+		l.remove(key, at)
+	}
+	next.change = change
+	l.byKey[key] = l.order.PushBack(next)
+	l.sum ^= next.sum
+	return true
+}
+
+func (l *List[E]) remove(key string, at *list.Element) {
+	l.sum ^= l.order.Remove(at).(item[E]).sum
+	delete(l.byKey, key)
+}
+
+// Add is Merge that returns when the entries are on disk. They count even if they cannot be saved.
+func (l *List[E]) Add(entries ...E) (isNew bool, err error) {
+	isNew, err = l.Merge(entries...)
+	return isNew, errors.Join(err, l.Save())
+}
+
+// Forget removes entries that are too old to matter. Other copies keep theirs, and the file until it is written anew.
+func (l *List[E]) Forget(keys ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, key := range keys {
+		if at := l.byKey[key]; at != nil {
+			l.remove(key, at)
+		}
+	}
+}
+
+// Get returns the entry with a key.
+func (l *List[E]) Get(key string) (e E, ok bool) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if at := l.byKey[key]; at != nil {
+		return at.Value.(item[E]).entry, true
+	}
+	return e, false
+}
+
+// All returns all entries, the last change first.
+func (l *List[E]) All() []E {
+	all, _ := l.Since(0)
+	return all
+}
+
+// Since returns the entries that have changed after a change, the last one first, and the version that has them.
+func (l *List[E]) Since(change uint64) (entries []E, v Version) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for at := l.order.Back(); at != nil && at.Value.(item[E]).change > change; at = at.Prev() {
+		entries = append(entries, at.Value.(item[E]).entry)
+	}
+	return entries, Version{l.change.Load(), l.sum}
+}
+
+// Version returns what the list has now.
+func (l *List[E]) Version() Version {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return Version{l.change.Load(), l.sum}
+}
+
+// Change returns the number of the last change. It takes no lock.
+func (l *List[E]) Change() uint64 { return l.change.Load() }
+
+// Changed returns a channel that is closed at the next change.
+func (l *List[E]) Changed() <-chan struct{} {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.changed
+}
+
+// Len returns the number of entries.
+func (l *List[E]) Len() int {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.byKey)
+}

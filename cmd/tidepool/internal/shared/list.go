@@ -1,0 +1,134 @@
+package shared
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/system"
+)
+
+// List is a list that all members have. Each change of it reaches the others by itself within moments, and those that were away when
+// they are back. Tell says when it has.
+type List[E cache.KeyedEntry[E]] struct {
+	*cache.KeyedList[E]
+
+	lists  *Lists
+	path   string
+	log    *zap.Logger
+	rounds *rounds
+	bucket *inBucket[E] // nil: it is in none
+
+	mu    sync.Mutex
+	known map[string]position // by the member
+}
+
+// Options say how a list is shared.
+type Options[E any] struct {
+	Name string // one word, the same at all members
+	Path string // where other members are asked for it, if not at Route; whoever sets it calls Answer there
+
+	Bucket Objects        // nil: it is in no bucket
+	Object func(E) string // the name of the object that has an entry; others may have the same
+}
+
+// Share exchanges a list with other members and the bucket, until lists is closed.
+func Share[E cache.KeyedEntry[E]](lists *Lists, own *cache.KeyedList[E], o Options[E]) *List[E] {
+	l := &List[E]{KeyedList: own, lists: lists, path: cmp.Or(o.Path, listsPath+o.Name), log: lists.log.With(zap.String("list", o.Name)),
+		rounds: newRounds(), known: map[string]position{}}
+	lists.mu.Lock()
+	defer lists.mu.Unlock()
+	lists.all = append(lists.all, anyList{o.Name, Answer(l.Answer), l.rounds.asked})
+	if lists.members != Nobody {
+		lists.running.Go(func() { l.followMembers(lists.ends) })
+	}
+	if o.Bucket != nil {
+		l.bucket = &inBucket[E]{list: own, objects: o.Bucket, nameOf: o.Object, log: l.log, begun: make(chan struct{}),
+			busy: make(chan struct{}, 1), pending: map[string]bool{}}
+		lists.running.Go(func() { l.bucket.follow(lists.ends) })
+	}
+	return l
+}
+
+// Tell returns when all other members and the bucket have saved what this member has, or after a few seconds. It returns those that
+// have not; they get it later.
+func (l *List[E]) Tell(ctx context.Context) (silent []string) {
+	silent = l.lists.members.Each(ctx, func(ctx context.Context, member string) error {
+		err := l.exchange(ctx, member)
+		if err != nil {
+			l.rounds.add(member)
+		}
+		return err
+	})
+	if l.bucket != nil && l.bucket.compare(ctx) != nil {
+		silent = append(silent, "the bucket")
+	}
+	return silent
+}
+
+// AwaitBucket waits until the bucket was asked for the list once, which takes a few seconds at most.
+func (l *List[E]) AwaitBucket() {
+	if l.bucket != nil {
+		<-l.bucket.begun
+	}
+}
+
+const (
+	roundEvery = 30 * time.Second       // how often a list is exchanged with one member, whatever happens
+	retryAfter = time.Second            // the pause after a member did not answer
+	minPause   = 100 * time.Millisecond // between two rounds, so that changes go together
+	askTimeout = 10 * time.Second
+)
+
+// followMembers exchanges the list with other members, until ctx ends.
+func (l *List[E]) followMembers(ctx context.Context) {
+	next, told := time.Now().Add(roundEvery), l.Change()
+	for ctx.Err() == nil {
+		members, changed, change := l.lists.members.Changed(), l.Changed(), l.Change()
+		others, some := l.lists.members.Others(), 0
+		if !time.Now().Before(next) {
+			next, some = time.Now().Add(roundEvery), 1
+		}
+		if change != told {
+			told, some = change, fanOut
+		}
+		l.keep(others)
+		pause := time.Until(next)
+		if !l.exchangeWith(ctx, l.rounds.next(others, some)) {
+			pause = retryAfter
+		}
+		select {
+		case <-members:
+		case <-l.rounds.wake:
+		case <-changed:
+			_ = system.Sleep(ctx, minPause)
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// exchangeWith reports whether all of these members have answered.
+func (l *List[E]) exchangeWith(ctx context.Context, members []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var requests sync.WaitGroup
+	for _, member := range members {
+		requests.Go(func() {
+			err := l.exchange(ctx, member)
+			if err != nil {
+				l.log.Debug("cannot exchange a list with another member", zap.String("member", member), zap.Error(err))
+			}
+			if err == nil || errors.Is(err, ErrUnknownQuestion) || errors.Is(err, errUnsaved) { // asking again would change nothing
+				l.rounds.finish(member)
+			}
+		})
+	}
+	requests.Wait()
+	return l.rounds.isDone()
+}

@@ -1,0 +1,82 @@
+package shared
+
+import (
+	"context"
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+)
+
+// Lists are the shared lists of a server.
+type Lists struct {
+	members Members
+	process string // tells others that the numbers of changes have begun anew
+	log     *zap.Logger
+	ends    context.Context
+	end     context.CancelFunc
+	running sync.WaitGroup
+
+	mu  sync.Mutex
+	all []anyList
+}
+
+// anyList is what Lists needs of a List.
+type anyList struct {
+	name   string
+	answer http.Handler
+	asked  <-chan struct{} // closed when another member has answered
+}
+
+// Route is the pattern of the requests that Lists answers.
+const Route = "POST " + listsPath + "{name}"
+
+const listsPath = "/lists/"
+
+// NewLists returns the lists of a server, none so far. They are exchanged until Close.
+func NewLists(ctx context.Context, members Members, log *zap.Logger) *Lists {
+	s := &Lists{members: members, process: rand.Text(), log: log}
+	s.ends, s.end = context.WithCancel(ctx)
+	return s
+}
+
+func (s *Lists) each() []anyList {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.all)
+}
+
+// ServeHTTP answers other members at Route.
+func (s *Lists) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	for _, l := range s.each() {
+		if l.name == req.PathValue("name") {
+			l.answer.ServeHTTP(w, req)
+			return
+		}
+	}
+	http.NotFound(w, req)
+}
+
+// Await waits until each list was exchanged with another member, or ctx ends. It returns the names of those that were not.
+func (s *Lists) Await(ctx context.Context) (unasked []string) {
+	for _, l := range s.each() {
+		select {
+		case <-l.asked:
+		case <-ctx.Done():
+		}
+		select {
+		case <-l.asked:
+		default:
+			unasked = append(unasked, l.name)
+		}
+	}
+	return unasked
+}
+
+// Close ends the exchange of all lists.
+func (s *Lists) Close() {
+	s.end()
+	s.running.Wait()
+}
