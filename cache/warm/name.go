@@ -18,6 +18,8 @@ type Item struct {
 	Name   string         // without tag and digest, as the user wrote it
 	Tag    string         // empty if Digest or match is set
 	Digest content.Digest // zero if there is none
+	// DigestTag is the tag before a digest, as in app:3@sha256:…. The digest decides which image is meant.
+	DigestTag string
 
 	match func(tag string) bool // nil for a single image
 }
@@ -38,6 +40,9 @@ func Parse(text string) (i Item, err error) {
 	if i.Name = rest[:slash+1] + last; last == "" || strings.ContainsFunc(i.Name, unicode.IsSpace) {
 		return i, fmt.Errorf("%q is not an image: write it as docker does, as in alpine:3", text)
 	}
+	if plain := strings.ReplaceAll(tag, "+", "_"); content.ValidTag(plain) {
+		tag = plain // as Helm and Flux store a version with build metadata
+	}
 	if pinned {
 		if i.Digest, err = content.ParseDigest(digest); err != nil {
 			return i, fmt.Errorf("%q: %w", text, err)
@@ -45,7 +50,8 @@ func Parse(text string) (i Item, err error) {
 		if tagged && !content.ValidTag(tag) {
 			return i, fmt.Errorf("%q: a digest is one image, so leave %q out", text, tag)
 		}
-		return i, nil // as in docker: the digest decides, and the tag is only information
+		i.DigestTag = tag
+		return i, nil
 	}
 	switch {
 	case !tagged:

@@ -1,12 +1,11 @@
 package main
 
 import (
-	"encoding/csv"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,11 +27,11 @@ type imageList struct {
 	images []string
 	passed []string // lines that are no images and need not be
 	wrong  []error  // lines that may have been meant as images
+	seen   map[string]bool
 
-	file  string      // that is read
-	yaml  bool        // keys stand before the images
-	table int         // how many columns name an image: 0, it is no table
-	sheet spreadsheet // the form of its lines
+	file  string // that is read
+	yaml  bool   // keys stand before the images
+	table int    // how many columns name an image: 0, it is no table
 }
 
 // fileFlag adds the flag for files of images.
@@ -42,18 +41,35 @@ func fileFlag(flags *pflag.FlagSet) *[]string {
 
 // readImageLists reads files, or stdin for "-".
 func readImageLists(files []string, stdin io.Reader) (*imageList, error) {
-	l := &imageList{}
+	l := &imageList{seen: map[string]bool{}}
 	for _, file := range files {
 		text, err := readText(file, stdin)
 		if err != nil {
 			return nil, fmt.Errorf("--file: %w", err)
 		}
-		l.file, l.table, l.sheet = file, 0, spreadsheet{}
-		if !l.documents(text) {
-			l.lines(text)
-		}
+		l.addFile(file, text)
 	}
 	return l, nil
+}
+
+// addFile adds the images of a decoded text.
+func (l *imageList) addFile(file string, text []byte) {
+	l.file, l.table = file, 0
+	text = bytes.Map(asTyped, text)
+	if !l.documents(text) {
+		l.lines(text)
+	}
+}
+
+// asTyped returns the character that was meant: web pages and word processors have spaces of their own, and characters without a width.
+func asTyped(r rune) rune {
+	switch {
+	case unicode.Is(unicode.Cf, r):
+		return -1
+	case unicode.Is(unicode.Zs, r):
+		return ' '
+	}
+	return r
 }
 
 func readText(file string, stdin io.Reader) ([]byte, error) {
@@ -82,14 +98,21 @@ func readText(file string, stdin io.Reader) ([]byte, error) {
 func (l *imageList) lines(text []byte) {
 	l.yaml = imageKey.Match(text)
 	first := len(l.images)
-	for n, line := range strings.Split(string(text), "\n") {
-		line, _, _ = strings.Cut(line, "#") // no name has one
-		if l.sheet.separator != 0 {
-			line = l.sheet.name(line)
+	lines := strings.Split(string(text), "\n")
+	for n, line := range lines {
+		isFirst := len(l.images) == first
+		if isFirst && n < mostTitleLines && l.spreadsheet(n, lines) {
+			return
 		}
-		if line = strings.TrimSpace(line); line != "" {
-			l.read(n+1, line, len(l.images) == first)
-		}
+		l.line(n+1, line, isFirst)
+	}
+}
+
+// line reads a line or a cell, which may have a comment.
+func (l *imageList) line(n int, line string, isFirst bool) {
+	line, _, _ = strings.Cut(line, "#") // no name has one
+	if line = strings.TrimSpace(line); line != "" {
+		l.read(n, line, isFirst)
 	}
 }
 
@@ -98,8 +121,11 @@ var (
 	imageKey = regexp.MustCompile(`(?m)^(?:\S+:)?\s*(?:-\s+)?["']?image["']?\s*:\s+(\S.*)$`)
 	otherKey = regexp.MustCompile(`^(?:\S+:\s+)?(?:-\s+)?["']?([\w.-]+)["']?\s*:(?:\s|$)`)
 	title    = regexp.MustCompile(`(?i)^["']?(?:(?:container|docker) )?images?(?: names?)?["']?[,;]*$`)
-	tagTitle = regexp.MustCompile(`(?i)^(?:tag|version)$`)
-	bullet   = regexp.MustCompile(`^(?:[-*+•]|\d+[.)])\s+`)
+	// excelSeparator matches the line by which Excel learns the separator of a file.
+	excelSeparator = regexp.MustCompile(`(?i)^"?sep=.?"?[,;]*$`)
+	// mapping matches a line of the file mapping.txt of oc and oc-mirror: the image, and where it is copied to.
+	mapping = regexp.MustCompile(`^(\S+/\S*[:@][\w.:-]+)=\S+$`)
+	bullet  = regexp.MustCompile(`^(?:[-*+•]|\d+[.)])\s+`)
 	// several matches a range of versions, which may contain spaces and commas.
 	several = regexp.MustCompile(`:\s*[~^<>=!]|\|\||\s-\s`)
 	// imageName matches a repository with or without its registry.
@@ -119,7 +145,7 @@ func (l *imageList) read(n int, line string, isFirst bool) {
 	case l.table > 0 && len(words) >= l.table:
 		l.row(n, words[:l.table])
 		return
-	case isFirst && l.sheet.begin(line):
+	case isFirst && excelSeparator.MatchString(line):
 		return
 	case isFirst && title.MatchString(line):
 		l.pass(n, unquoted(line), "it is the title of a column")
@@ -135,8 +161,11 @@ func (l *imageList) read(n int, line string, isFirst bool) {
 	} else if m := otherKey.FindStringSubmatch(line); m != nil && l.yaml {
 		l.pass(n, m[1], "it is not an image")
 		return
+	} else if l.yaml && strings.HasPrefix(line, "-") { // a port, a volume or another service, in YAML that cannot be read
+		l.reject(n, "%q is not taken: it does not follow image:, and the file is not valid YAML", line)
+		return
 	}
-	line = unquoted(bullet.ReplaceAllString(line, ""))
+	line = mapping.ReplaceAllString(unquoted(bullet.ReplaceAllString(line, "")), "$1")
 	if several.MatchString(line) {
 		l.add(n, line)
 		return
@@ -160,52 +189,6 @@ func (l *imageList) row(n int, columns []string) {
 	l.add(n, strings.Join(columns, ":"))
 }
 
-// spreadsheet says how a spreadsheet was saved as text.
-type spreadsheet struct {
-	separator  rune // 0: it is none
-	image, tag int  // columns, from 0; tag is -1 if there is none
-}
-
-// begin reads the titles of the columns. It reports false if the line has none.
-func (s *spreadsheet) begin(line string) bool {
-	for _, separator := range ",;\t" {
-		titles := cells(line, separator)
-		image := slices.IndexFunc(titles, title.MatchString)
-		if image >= 0 && strings.Join(titles[1:], "") != "" {
-			*s = spreadsheet{separator, image, slices.IndexFunc(titles, tagTitle.MatchString)}
-			return true
-		}
-	}
-	return false
-}
-
-// name returns the image that a line has.
-func (s spreadsheet) name(line string) string {
-	columns := cells(line, s.separator)
-	if s.image >= len(columns) {
-		return ""
-	}
-	name := columns[s.image]
-	if s.tag >= 0 && s.tag < len(columns) && columns[s.tag] != "" && name != "" && !strings.ContainsAny(path.Base(name), ":@") {
-		name += ":" + columns[s.tag]
-	}
-	return name
-}
-
-// cells returns the columns of a line.
-func cells(line string, separator rune) []string {
-	r := csv.NewReader(strings.NewReader(line))
-	r.Comma, r.LazyQuotes = separator, true
-	columns, err := r.Read()
-	if err != nil {
-		return nil
-	}
-	for i := range columns {
-		columns[i] = strings.TrimSpace(columns[i])
-	}
-	return columns
-}
-
 func (l *imageList) pass(n int, what, why string) {
 	l.passed = append(l.passed, fmt.Sprintf("%s:%d: %s is skipped: %s", l.file, n, what, why))
 }
@@ -223,8 +206,8 @@ func (l *imageList) add(n int, text string) {
 	switch {
 	case err != nil:
 		l.reject(n, "%w", err)
-	case !slices.Contains(l.images, image):
-		l.images = append(l.images, image)
+	case !l.seen[image]:
+		l.seen[image], l.images = true, append(l.images, image)
 	}
 }
 

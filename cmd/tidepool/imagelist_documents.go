@@ -15,31 +15,43 @@ import (
 // documents takes the images of a file in YAML or JSON. It reports false for a file that has none as such: then it may be a
 // list of lines.
 func (l *imageList) documents(text []byte) bool {
-	type found struct {
-		line int
-		text string
-	}
-	var all []found
+	var all []finding
 	isDocument := false
-	for _, d := range splitDocuments(text) {
+	for _, d := range splitDocuments(fence.ReplaceAll(text, nil)) {
+		s := &imageSearch{}
 		if d.root == nil {
-			for _, at := range imageKey.FindAllSubmatchIndex(d.text, -1) {
-				line := d.line + bytes.Count(d.text[:at[2]], []byte("\n"))
-				all = append(all, found{line, unquoted(string(d.text[at[2]:at[3]]))})
-			}
-			continue
+			s.inText(1, string(d.text), func(string) bool { return true })
+		} else {
+			s.document(d.root)
+			isDocument = isDocument || len(s.found) > 0 || hasStructure(d.root)
 		}
-		findImages(d.root, "", func(line int, text string) {
-			isDocument = true
-			all = append(all, found{d.line + line - 1, text})
-		})
+		for _, f := range s.found {
+			f.line += d.line - 1
+			all = append(all, f)
+		}
+	}
+	if !isDocument {
+		return false
+	}
+	if len(all) == 0 {
+		l.pass(1, "the file", "it is YAML or JSON without a key such as image")
 	}
 	for _, f := range all {
-		if isDocument {
+		if f.unclear != "" {
+			l.reject(f.line, "%q is not taken: %s", f.text, f.unclear)
+		} else {
 			l.value(f.line, f.text)
 		}
 	}
-	return isDocument
+	return true
+}
+
+// hasStructure reports whether a document has a mapping in a mapping. A list that a person wrote has none, though it may be valid YAML.
+func hasStructure(root *yaml.Node) bool {
+	isMapping := func(n *yaml.Node) bool { return n.Kind == yaml.MappingNode }
+	return slices.ContainsFunc(root.Content, func(top *yaml.Node) bool {
+		return root.Kind == yaml.DocumentNode && isMapping(top) && slices.ContainsFunc(top.Content, isMapping)
+	})
 }
 
 // value adds what a document has as an image.
@@ -63,7 +75,14 @@ type document struct {
 	root *yaml.Node // nil if it cannot be read
 }
 
-var separator = regexp.MustCompile(`(?m)^---(?:[ \t].*)?$`)
+var (
+	separator = regexp.MustCompile(`(?m)^---(?:[ \t].*)?$`)
+	// YAML allows neither tabs that indent nor the fences of Markdown, but people paste both.
+	tabs  = regexp.MustCompile(`(?m)^\t+`)
+	fence = regexp.MustCompile("(?m)^```.*$")
+)
+
+func spaces(tabs []byte) []byte { return bytes.Repeat([]byte("  "), len(tabs)) }
 
 // splitDocuments returns the documents of a file. One that cannot be read spoils no other.
 func splitDocuments(text []byte) (all []document) {
@@ -75,7 +94,7 @@ func splitDocuments(text []byte) (all []document) {
 	from := 0
 	add := func(to int) {
 		d := document{text[from:to], 1 + bytes.Count(text[:from], []byte("\n")), &yaml.Node{}}
-		if yaml.Unmarshal(d.text, d.root) != nil {
+		if yaml.Unmarshal(d.text, d.root) != nil && yaml.Unmarshal(tabs.ReplaceAllFunc(d.text, spaces), d.root) != nil {
 			d.root = nil
 		}
 		all, from = append(all, d), to
@@ -139,92 +158,4 @@ func (r *jsonReader) node(depth int) (*yaml.Node, error) {
 		_, err = r.Token() // the end
 	}
 	return n, err
-}
-
-// findImages calls found for each image below a node that has this key.
-func findImages(n *yaml.Node, key string, found func(line int, text string)) {
-	switch n.Kind {
-	case yaml.DocumentNode:
-		for _, c := range n.Content {
-			findImages(c, key, found)
-		}
-	case yaml.ScalarNode:
-		if (key == "image" || key == "images") && n.Tag == "!!str" {
-			found(n.Line, n.Value)
-		}
-	case yaml.SequenceNode:
-		if key == "names" || key == "repotags" {
-			sameImage(n, found)
-			return
-		}
-		if key == "" && n.Style&yaml.FlowStyle != 0 { // the whole document, as ["alpine:3", "redis:7"]
-			key = "images"
-		}
-		for _, c := range n.Content {
-			findImages(c, key, found)
-		}
-	case yaml.MappingNode:
-		fields := scalars(n)
-		if name := imageOf(fields, key); name != "" {
-			found(n.Line, name)
-			return
-		}
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			below := strings.ToLower(n.Content[i].Value)
-			if below == "tags" && fields["repository"] != "" { // of skopeo list-tags
-				for _, tag := range n.Content[i+1].Content {
-					found(tag.Line, fields["repository"]+":"+tag.Value)
-				}
-				continue
-			}
-			if below == "names" && key != "images" && key != "" {
-				below = "" // of something else
-			}
-			findImages(n.Content[i+1], below, found)
-		}
-	}
-}
-
-// sameImage takes one of the names of an image, with a tag if there is one.
-func sameImage(names *yaml.Node, found func(line int, text string)) {
-	tagged := slices.IndexFunc(names.Content, func(n *yaml.Node) bool { return !strings.Contains(n.Value, "@") })
-	if len(names.Content) > 0 {
-		found(names.Line, names.Content[max(0, tagged)].Value)
-	}
-}
-
-// scalars returns the values of a mapping that are no lists or mappings, by their keys in lower case.
-func scalars(n *yaml.Node) map[string]string {
-	fields := map[string]string{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if v := n.Content[i+1]; v.Kind == yaml.ScalarNode && v.Tag != "!!null" {
-			fields[strings.ToLower(n.Content[i].Value)] = v.Value
-		}
-	}
-	return fields
-}
-
-// imageOf returns the image that a mapping with these values stands for as a whole, as in the values of a chart, a kustomization or the
-// output of docker images. It ends with a colon if the tag is missing.
-func imageOf(fields map[string]string, key string) string {
-	isImage := key == "image" || key == "images"
-	name, tag := fields["repository"], cmp.Or(fields["newtag"], fields["tag"])
-	_, hasTag := fields["tag"]
-	switch {
-	case !isImage && !hasTag:
-		return ""
-	case name != "" && fields["registry"] != "":
-		name = fields["registry"] + "/" + name
-	case name == "" && isImage:
-		if name = cmp.Or(fields["newname"], fields["reference"], fields["name"]); tag == "" && fields["digest"] == "" {
-			return name
-		}
-	}
-	switch {
-	case name == "":
-		return ""
-	case fields["digest"] != "":
-		return name + "@" + fields["digest"]
-	}
-	return name + ":" + tag
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -81,6 +82,16 @@ func TestImageLists(t *testing.T) {
 		{"a spreadsheet", "Image;Team\r\nredis:7;A, B\r\n;C\r\n\"ghcr.io/corp/web:2.1\";\r\n", "redis:7 ghcr.io/corp/web:2.1", "", 0},
 		{"a spreadsheet whose second column has the images", "Team\tImage\n\tredis:7\n", "redis:7", "", 0},
 		{"a spreadsheet with a column for tags", "Container image, Version, Team\nredis, 7, A\nghcr.io/corp/web:2.1,,B\n", "redis:7 ghcr.io/corp/web:2.1", "", 0},
+		{"a cell with a line break", "Image,Note\nredis:7,\"ask\nweb,ops\"\n\"web:1\ndb:1\",both\n", "redis:7 web:1 db:1", "", 0},
+		{"a title with a line break", "\"Owning\nteam\";Image\nA;redis:7\n", "redis:7", "", 0},
+		{"a cell with a number sign", "Ticket,Image\nOPS #12,redis:7\n# later\n", "redis:7", "", 0},
+		{"a quote that is not closed", "Image,Note\nredis:7,\"a\nweb:1,b\ndb:1,19\" rack\n", "redis:7 web:1 db:1", "", 0},
+		{"a row that is too short", "Team,Image\nA,redis:7\nweb:1\n", "redis:7", `list:3: "web:1" has no column`, partlyDone},
+		{"Excel's separator", "sep=,\r\nImage,Team\r\nredis:7,A\r\n", "redis:7", "", 0},
+		{"Excel's separator and one column", "sep=;\nredis:7\n", "redis:7", "", 0},
+		{"a table in Markdown", "| Image | Tag |\n|---|---|\n| `redis` | 7 |\n", "redis:7", "", 0},
+		{"mapping.txt", "quay.io/org/app:1=file://org/app:1\ndocker://r.corp/db:2=docker://localhost:55000/db:2\n", "quay.io/org/app:1 r.corp/db:2", "", 0},
+		{"a chart with build metadata", "oci://r.corp/charts/app:1.2.3+b7\n", "r.corp/charts/app:1.2.3+b7", "", 0},
 		{"columns without titles", "redis:7,production\n", "", "write one image on a line, without other columns", misused},
 		{"with semicolons", "redis:7;ghcr.io/corp/web:2.1; r.corp:5000/db", clean, "", 0},
 		{"out of a page", "```text\nredis:7\n```\n", "redis:7", "", 0},
@@ -129,6 +140,26 @@ func TestImageDocuments(t *testing.T) {
 		{"docker images --format json", "{\"Repository\":\"redis\",\"Tag\":\"7\"}\n{\"Repository\":\"<none>\",\"Tag\":\"<none>\"}\n", "redis:7", "list:2: <none>:<none> is skipped", 0},
 		{"crictl images -o json", `{"images": [{"id": "sha256:0a", "repoTags": ["docker.io/library/redis:7"], "repoDigests": []}]}`, "docker.io/library/redis:7", "", 0},
 		{"skopeo list-tags", `{"Repository": "quay.io/org/app", "Tags": ["1.0", "1.1"]}`, "quay.io/org/app:1.0 quay.io/org/app:1.1", "", 0},
+		{"a no-break space", "services:\n  db:\n    image:\u00a0db:1\n  web:\n\u00a0   image: re\u200bdis:7\n", "db:1 redis:7", "", 0},
+		{"no space", "services:\n  db:\n    image:db:1\n  web:\n    image: redis:7\n", "redis:7", "list:3: \"image:db:1\" is not taken", partlyDone},
+		{"an anchor", "x-cache: &c redis:7\nservices:\n  a: {image: *c}\n", "redis:7", "", 0},
+		{"pasted with tabs", "```yaml\nweb:\n\timage: web:1\n\tcommand: [--image=db:1]\n```\n", "web:1 db:1", "", 0},
+		{"not valid", "services:\n  web:\n    image: web:1\n   ports:\n    - 80:80\n", "web:1", `list:5: "- 80:80" is not taken`, partlyDone},
+		{"Compose without images", "services:\n  web:\n    build: .\n    depends_on:\n      - db\n", "", "names no image", misused},
+		{"arguments", "image: op:1\nargs:\n- --prometheus-config-reloader=quay.io/p/reloader:v0.7\n- --sidecar-image\n- busybox:1\n- --reloader=org/reload:v0.5\n" +
+			"- --listen=localhost:80\n- --service=system/dns:53\n- --url=http://a.b/c:1\n", "op:1 quay.io/p/reloader:v0.7 busybox:1 org/reload:v0.5", "", 0},
+		{"variables", "image: op:1\nenv:\n- {name: RELATED_IMAGE_DB, value: 'db:1'}\n- {name: REDIS, value: 'redis:6379'}\n- {name: IMAGE_PULL_POLICY, value: Always}\n" +
+			"- {name: AGENT_IMAGE, value: r.corp/agent}\n", "op:1 db:1", `list:6: "r.corp/agent" is not taken: it has no tag`, partlyDone},
+		{"variables of Compose", "services:\n  a: {image: 'a:1', environment: [RUNNER_IMAGE=run:2]}\n  b: {image: 'a:1', environment: {HELPER: 'r.corp/h:3'}}\n",
+			"a:1 run:2 r.corp/h:3", "", 0},
+		{"a ConfigMap", "kind: ConfigMap\ndata:\n  sidecar-image: r.corp/queue:1\n  pod.yaml: |\n    image: busybox:1\n    port: 80\n", "r.corp/queue:1 busybox:1", "", 0},
+		{"images of a chart by their names", "images:\n  proxy: envoy:1\n  pullPolicy: Always\n  db: {repository: org/db, tag: '2'}\n", "envoy:1 org/db:2", "", 0},
+		{"a tag and a digest", "image: {repository: app, tag: '3', digest: 'sha256:" + strings.Repeat("a", 64) + "'}", "app:3@sha256:" + strings.Repeat("a", 64), "", 0},
+		{"oc-mirror", "kind: ImageSetConfiguration\nmirror:\n  platform: {channels: [{name: stable-4.18}]}\n  additionalImages:\n  - name: r.corp/ubi:9\n" +
+			"  blockedImages: [{name: alpine}]\n", "r.corp/ubi:9", `list:3: "platform" is not taken`, partlyDone},
+		{"regsync", "version: 1\nsync:\n- {source: 'busybox:1', target: 'r.corp/busybox:1', type: image}\n- source: alpine\n  target: r.corp/alpine\n  type: repository\n" +
+			"  tags:\n    allow:\n    - latest\n    - '3\\.20'\n    - '3.\\d+'\n", "busybox:1 alpine:latest alpine:3.20", "list:11:", partlyDone},
+		{"skopeo sync", "quay.io:\n  images:\n    org/app: ['1.0']\n    org/all: []\n", "quay.io/org/app:1.0", `list:4: "quay.io/org/all" is not taken`, partlyDone},
 		{"an array", `["redis:7", "web:1"]`, "redis:7 web:1", "", 0},
 		{"nested without end", strings.Repeat("[", 1<<20), "", "is not an image", misused},
 	} {
@@ -174,4 +205,27 @@ func TestWarmEvery(t *testing.T) {
 			t.Errorf("%v: %d, ordered %q: %s", line, code, got, errs)
 		}
 	}
+}
+
+// FuzzImageList checks that whatever is taken from a file is an image.
+func FuzzImageList(f *testing.F) {
+	for _, seed := range []string{
+		"redis:7 # cache\napp:>=1.2 <2\n", "sep=;\nImage;Tag\n\"a\nb\";1\n", "REPOSITORY TAG\nredis 7\n", `{"images": [{"repoTags": ["a:1"]}]}`,
+		"x: &a {repository: a, tag: 1}\nimage: *a\nargs: [--image, 'b:1']\nenv: [{name: IMAGE, value: a/b}]\ndata: {f: \"image: c:1\"}\n",
+		"kind: ImageSetConfiguration\nmirror: {additionalImages: [{name: a}]}\n---\nsync: [{source: a, type: repository, tags: {allow: ['1']}}]\n" +
+			"---\nquay.io: {images: {a: ['1']}}\n",
+	} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, file []byte) {
+		l, err := readImageLists([]string{"-"}, bytes.NewReader(file))
+		if err != nil {
+			return
+		}
+		for _, image := range l.images {
+			if item, err := warm.Parse(image); err != nil || !imageName.MatchString(item.Name) {
+				t.Errorf("%q is taken: %v", image, err)
+			}
+		}
+	})
 }

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"encoding/csv"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// mostTitleLines is how many lines may stand above the titles of a spreadsheet's columns.
+const mostTitleLines = 30
+
+var tagTitle = regexp.MustCompile(`(?i)^(?:tag|version)$`)
+
+// sheetRow is a row of a spreadsheet that was saved as text.
+type sheetRow struct {
+	line  int // where it begins, from 0
+	cells []string
+}
+
+// cell returns the text in a column; "" if there is none.
+func (r sheetRow) cell(column int) string {
+	if column < 0 || column >= len(r.cells) {
+		return ""
+	}
+	return strings.TrimSpace(r.cells[column])
+}
+
+// column returns the first column whose title matches; -1 if there is none.
+func (r sheetRow) column(title *regexp.Regexp) int {
+	return slices.IndexFunc(r.cells, func(cell string) bool { return title.MatchString(strings.Join(strings.Fields(cell), " ")) })
+}
+
+// spreadsheet reads a file from a line on, if that has the titles of several columns.
+func (l *imageList) spreadsheet(from int, lines []string) bool {
+	for _, separator := range ",;\t|" {
+		if !strings.ContainsRune(lines[from], separator) && !strings.Contains(lines[from], `"`) {
+			continue
+		}
+		head := sheetRows(lines[from:min(len(lines), from+mostTitleLines)], separator)
+		if len(head) == 0 || head[0].line > 0 || head[0].column(title) < 0 || strings.TrimSpace(strings.Join(head[0].cells[1:], "")) == "" {
+			continue
+		}
+		for _, r := range sheetRows(lines[from:], separator)[1:] {
+			l.sheetRow(from+r.line+1, r, head[0].column(title), head[0].column(tagTitle))
+		}
+		return true
+	}
+	return false
+}
+
+// sheetRow adds the images of a row. A cell may have several, one on a line.
+func (l *imageList) sheetRow(n int, r sheetRow, image, tag int) {
+	all := strings.TrimSpace(strings.Join(r.cells, " "))
+	switch {
+	case strings.Trim(all, "-: ") == "" || strings.HasPrefix(all, "#"): // a line under the titles, or a comment
+		return
+	case image >= len(r.cells):
+		l.reject(n, "%q has no column with an image", all)
+	case r.cell(image) == "":
+		l.pass(n, strings.Join(strings.Fields(all), " "), "it has no image")
+	}
+	for name := range strings.Lines(r.cell(image)) {
+		name = unquoted(strings.TrimSpace(name))
+		if r.cell(tag) == "" || name == "" || strings.ContainsAny(path.Base(name), ":@") {
+			l.line(n, name, false)
+			continue
+		}
+		for one := range strings.Lines(r.cell(tag)) {
+			l.line(n, name+":"+unquoted(strings.TrimSpace(one)), false)
+		}
+	}
+}
+
+// sheetRows returns the rows in some lines. A cell in quotes may have line breaks. If the quotes of a row do not fit, its first line is read
+// alone, so that it takes no others along.
+func sheetRows(lines []string, separator rune) (rows []sheetRow) {
+	for n := 0; n < len(lines); n++ {
+		end, quotes := n, strings.Count(lines[n], `"`)
+		for quotes%2 == 1 && end+1 < min(len(lines), n+mostCellLines) {
+			end++
+			quotes += strings.Count(lines[end], `"`)
+		}
+		cells, err := sheetCells(strings.Join(lines[n:end+1], "\n"), separator, false)
+		if err != nil {
+			end = n
+			cells, err = sheetCells(lines[n], separator, true)
+		}
+		if err == nil { // else the line is empty
+			rows = append(rows, sheetRow{n, cells})
+		}
+		n = end
+	}
+	return rows
+}
+
+// mostCellLines is how many lines a row may have.
+const mostCellLines = 200
+
+// sheetCells returns the cells of a text that is one row.
+func sheetCells(text string, separator rune, lazyQuotes bool) ([]string, error) {
+	r := csv.NewReader(strings.NewReader(text))
+	r.Comma, r.LazyQuotes, r.TrimLeadingSpace = separator, lazyQuotes, separator != '\t'
+	return r.Read()
+}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"iter"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// mirrorTool takes the images in the configuration of a tool that copies images. It reports false for another document.
+func (s *imageSearch) mirrorTool(root *yaml.Node) bool {
+	switch {
+	case scalars(root)["kind"] == "ImageSetConfiguration":
+		s.ocMirror(child(root, "mirror"))
+	case child(root, "sync").Kind == yaml.SequenceNode:
+		for _, step := range child(root, "sync").Content {
+			s.regsync(step)
+		}
+	case isSkopeoSync(root):
+		for registry, n := range children(root) {
+			s.skopeoSync(registry.Value, n)
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (s *imageSearch) ocMirror(mirror *yaml.Node) {
+	for key, n := range children(mirror) {
+		switch {
+		case key.Value == "additionalImages":
+			for _, image := range n.Content {
+				s.take(image.Line, scalars(image)["name"])
+			}
+		case key.Value != "blockedImages" && len(n.Content) > 0:
+			s.doubt(key.Line, key.Value, "only oc-mirror knows these images: use the mapping.txt that oc-mirror --dry-run writes")
+		}
+	}
+}
+
+// literalTag matches a regular expression that people write for one tag.
+var literalTag = regexp.MustCompile(`^\^?(\w(?:[\w.-]|\\\.)*)\$?$`)
+
+const nameTags = "name its tags, or write a range or a pattern, as in app:~1.4 or app:v1.*"
+
+func (s *imageSearch) regsync(step *yaml.Node) {
+	source, kind := scalars(step)["source"], scalars(step)["type"]
+	tags := child(step, "tags")
+	allowed := child(tags, "allow").Content
+	switch {
+	case kind == "image":
+		s.take(step.Line, source)
+	case kind != "repository":
+		s.doubt(step.Line, source, "name the images of this registry")
+	case len(allowed) == 0 || len(tags.Content) > 2 || len(child(step, "tagSets").Content) > 0:
+		s.doubt(step.Line, source, nameTags)
+	default:
+		for _, tag := range allowed {
+			if m := literalTag.FindStringSubmatch(tag.Value); m != nil {
+				s.take(tag.Line, source+":"+strings.ReplaceAll(m[1], `\`, ""))
+			} else {
+				s.doubt(tag.Line, source+":"+tag.Value, nameTags)
+			}
+		}
+	}
+}
+
+// isSkopeoSync reports whether a document has registries with their images, as skopeo sync --src yaml reads them.
+func isSkopeoSync(root *yaml.Node) bool {
+	for key, n := range children(root) {
+		host, _, _ := strings.Cut(key.Value, "/")
+		for below := range children(n) {
+			if registryHost.MatchString(host) && strings.HasPrefix(below.Value, "images") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (s *imageSearch) skopeoSync(registry string, n *yaml.Node) {
+	for key, images := range children(n) {
+		for repo, tags := range children(images) {
+			name := registry + "/" + repo.Value
+			if strings.HasPrefix(key.Value, "images") && (key.Value != "images" || len(tags.Content) == 0) {
+				s.doubt(repo.Line, name, nameTags)
+			}
+			for _, tag := range tags.Content {
+				if strings.Contains(tag.Value, ":") {
+					s.take(tag.Line, name+"@"+tag.Value)
+				} else {
+					s.take(tag.Line, name+":"+tag.Value)
+				}
+			}
+		}
+	}
+}
+
+// children returns the keys and values of a mapping; none of another node.
+func children(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) {
+		for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
+			if !yield(n.Content[i], n.Content[i+1]) {
+				return
+			}
+		}
+	}
+}
+
+// child returns the value of a key; an empty node if there is none.
+func child(n *yaml.Node, key string) *yaml.Node {
+	for k, value := range children(n) {
+		if k.Value == key {
+			return value
+		}
+	}
+	return &yaml.Node{}
+}
