@@ -43,7 +43,7 @@ func (c *Cache) Stat(ctx context.Context, ref Ref) (Found, error) {
 		if size, ok := c.downloads.SizeOf(req); ok {
 			return Found{Desc: Desc{Digest: ref.Digest, Size: size}, From: FromFlight}, nil
 		}
-		if size, ok := c.sizeFromManifest(req); ok && !c.isHosted(ref.Registry) { // the size is known from a manifest, but the content is not stored
+		if size, ok := c.sizeFromManifest(req); ok && !c.isHosted(ref.Registry) && !req.Asking { // a manifest has the size; the content is not stored
 			return Found{Desc: Desc{Digest: ref.Digest, Size: size}, From: FromUpstream}, nil
 		}
 	}

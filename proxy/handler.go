@@ -45,6 +45,9 @@ type Handler struct {
 	Tunnels         *Tunnels    // serves clients that use tidepool as their HTTP proxy; optional
 	Stead           LoginMapper // maps clients that send no login to an upstream login; optional
 
+	// Frozen reports whether a tag keeps its first digest. Clients cannot have such a tag revalidated. Optional.
+	Frozen func(tag content.Ref) bool
+
 	// Guard decides who may do what. nil: everybody may pull.
 	Guard *access.Guard
 
@@ -147,6 +150,7 @@ func (h *Handler) serve(a *response) error {
 	if err := h.read(a); err != nil {
 		return err
 	}
+	ctx = h.withRevalidation(ctx, a)
 	if isHosted := h.isLocal(a.ask.ref.Registry); !a.ask.root && (isHosted || h.hasNoUpstream(a.ask.ref.Registry)) {
 		if err := h.compared(ctx); err != nil {
 			return err

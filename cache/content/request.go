@@ -140,6 +140,10 @@ const (
 // configured.
 const ImportHeader = "Tidepool-Import"
 
+// RevalidateHeader marks the requests of commands that need what the registry has now, see WithAsking. It is not Cache-Control,
+// which some clients send with every request.
+const RevalidateHeader = "Tidepool-Revalidate"
+
 // These functions set and return single properties of the request in a context. A download keeps those of the request
 // that started it, but not its cancellation.
 

@@ -159,7 +159,7 @@ func (i *image) content(ctx context.Context) error {
 		return err
 	}
 	if i.o.Referrers != ReferrersNever {
-		if err := i.fetchReferrers(ctx); err != nil {
+		if err := i.fetchReferrers(i.withAsking(ctx)); err != nil {
 			return err
 		}
 	}

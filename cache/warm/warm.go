@@ -199,7 +199,7 @@ func (r *run) refs(ctx context.Context, text string) ([][]content.Ref, error) {
 	return fresh, nil
 }
 
-// withAsking returns ctx for a request that resolves a tag.
+// withAsking returns ctx for a request that resolves a tag or a list.
 func (r *run) withAsking(ctx context.Context) context.Context {
 	if r.o.Ask {
 		return content.WithAsking(ctx)

@@ -107,6 +107,7 @@ func (g *gate) noteHealth(p *visit, err error) {
 	before := *h
 	switch {
 	case fault.unasked:
+	case fault.blame && !fault.silent && g.client.shared.NoProxy: // a command goes on: a tidepool's 502 is about one image
 	case fault.blame:
 		h.fail(p.since, time.Now(), err.Error(), fault.silent)
 	case err == nil, errors.Is(err, content.ErrNotFound), errors.Is(err, content.ErrDenied), errors.Is(err, content.ErrLimited),

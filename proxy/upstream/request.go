@@ -62,6 +62,8 @@ func (c *registryClient) request(ctx context.Context, q query, u *url.URL, pass 
 	}
 	if !c.shared.NoProxy {
 		header.Set("Via", c.via(ctx))
+	} else if content.AskingOf(ctx) {
+		header.Set(content.RevalidateHeader, "1")
 	}
 	if c.shared.Import {
 		header.Set(content.ImportHeader, "1")

@@ -126,3 +126,11 @@ func (all transports) closeIdle() {
 		t.CloseIdleConnections()
 	}
 }
+
+// Transport returns what connects to the endpoints of a configured registry, with its certificates; nil if there is no such registry.
+func (r *Registries) Transport(registry string) http.RoundTripper {
+	if c := r.configured[registry]; c != nil {
+		return c.transports[transportKind{own: true}]
+	}
+	return nil
+}
