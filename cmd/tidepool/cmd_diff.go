@@ -21,7 +21,7 @@ func diffCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff OLD NEW",
 		Short: "Show which images, packages and signatures differ between two files of tidepool export",
-		Long: `Show which images are new, gone or changed from one file of tidepool export to another, with the packages in their SBOMs and their
+		Long: `Show which images are new, gone, changed or recalled from one file of tidepool export to another, with the packages in their SBOMs and their
 signatures. It also reads the archives of other tools. It needs no server and no network.
 
 What a file leaves out, because the site has it (--have, --since), is shown as "not in this file".`,
@@ -37,6 +37,7 @@ What a file leaves out, because the site has it (--have, --since), is shown as "
 	platform := cmd.Flags().String("platform", "linux/"+runtime.GOARCH, "`OS/ARCH` of the SBOMs")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var files [2]map[string]inspected
+		var recalls [2][]bundle.Recall
 		for i, name := range args {
 			a, faults, err := bundle.OpenArchive(cmd.Context(), name, bundle.Names{}, nil)
 			if err != nil {
@@ -46,9 +47,10 @@ What a file leaves out, because the site has it (--have, --since), is shown as "
 			for _, f := range faults {
 				warn(cmd, []string{printable(f.Error())})
 			}
-			files[i] = inspectAll(cmd.Context(), a, *platform)
+			files[i], recalls[i] = inspectAll(cmd.Context(), a, *platform), recallsIn(a)
 		}
 		doc := compare(files[0], files[1])
+		doc.addRecalls(files[0], recalls[0], recalls[1])
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), doc)
 		}
@@ -106,6 +108,8 @@ type differences struct {
 	New     []string     `json:"new"`
 	Gone    []string     `json:"gone"`
 	Changed []difference `json:"changed"`
+
+	Recalled []bundle.Recall `json:"recalled,omitempty"` // since the old file
 }
 
 type difference struct {
@@ -143,6 +147,16 @@ func compare(old, now map[string]inspected) differences {
 	return doc
 }
 
+// addRecalls adds what only the new file recalls. An image that is left out for this reason is not called gone.
+func (d *differences) addRecalls(old map[string]inspected, before, now []bundle.Recall) {
+	for _, r := range now {
+		if !slices.ContainsFunc(before, func(b bundle.Recall) bool { return b.Digest() == r.Digest() }) {
+			d.Recalled = append(d.Recalled, r)
+			d.Gone = slices.DeleteFunc(d.Gone, func(name string) bool { return old[name].digest == r.Digest().String() })
+		}
+	}
+}
+
 func differenceOf(name string, a, b inspected) difference {
 	d := difference{Image: name, From: a.digest, To: b.digest, Packages: []packageChange{}, Signatures: "changed"}
 	switch {
@@ -176,9 +190,12 @@ func differenceOf(name string, a, b inspected) difference {
 }
 
 func (d differences) show(out io.Writer) error {
-	if len(d.New)+len(d.Gone)+len(d.Changed) == 0 {
+	if len(d.New)+len(d.Gone)+len(d.Changed)+len(d.Recalled) == 0 {
 		_, err := fmt.Fprintln(out, "both have the same images")
 		return err
+	}
+	for _, r := range d.Recalled {
+		fmt.Fprintf(out, "recalled %s: %s\n", printable(r.Image), printable(r.Because))
 	}
 	for _, name := range d.New {
 		fmt.Fprintf(out, "new      %s\n", printable(name))

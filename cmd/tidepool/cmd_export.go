@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/vbauerster/mpb/v8"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -51,6 +51,8 @@ archive in the form of an OCI image layout, so skopeo, podman, ctr and others re
 --list says that the site should have these images and no others of this list: tidepool import --remove then deletes what earlier lists of
 this name have brought. The list is signed, so it needs --sign-key, and its number grows by itself.
 
+A signed file also has what is recalled here, and tidepool import recalls it at the site.
+
 The images come from this machine's tidepool, which fetches what it does not have. If the command is interrupted, run it
 again: it continues where it stopped.
 
@@ -62,7 +64,8 @@ The exit code is 3 if an image was left out or a registry lacks a part of one, a
 	}
 	x := &exporting{asJSON: output(cmd)}
 	x.registry = addRegistryFlags(cmd, "from", "`URL` of the tidepool or registry that has the images under their full names, or "+fromUpstreams+
-		" to ask the registries of the configuration (default: this machine's tidepool)")
+		" to ask the registries of the configuration (default: this machine's tidepool)", "admin")
+	x.registry.addAdminFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&x.out.File, "out", "o", "", "`FILE` to write")
 	x.lists = fileFlag(flags)
@@ -96,6 +99,9 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 		return usageError{err}
 	}
 	cfg, err := x.registry.load()
+	if err == nil && cmd.Flags().Changed("server") {
+		err = x.registry.followAdmin(cmd.Context(), cfg)
+	}
 	if err != nil {
 		return err
 	}
@@ -103,7 +109,7 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 	if x.want != "" {
 		r, err = x.wanted(cfg)
 	} else {
-		r, err = x.request(cmd.Context(), cfg, images)
+		r, err = x.request(cmd, cfg, images)
 	}
 	if err != nil {
 		return err
@@ -118,16 +124,8 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, l := range plan.LeftOut {
-		warn(cmd, []string{printable(l.Image + ": " + strings.TrimPrefix(l.Error, l.Image+": "))})
-	}
-	if len(plan.LeftOut) > 0 {
-		x.registry.warnCertificate(cmd, cfg)
-	}
-	if plan.Images() == 0 {
-		return errors.New("none of the images can be exported, and nothing was written; --from says which tidepool or registry has them")
-	}
-	if err := x.write(cmd, plan); err != nil {
+	x.addRecalls(cmd)
+	if err := x.write(cmd, cfg, plan); err != nil {
 		return err
 	}
 	if x.self {
@@ -204,7 +202,7 @@ func (x *exporting) wanted(cfg config.Loaded) (r bundle.Request, err error) {
 }
 
 // request finds out which images are meant.
-func (x *exporting) request(ctx context.Context, cfg config.Loaded, images []string) (r bundle.Request, err error) {
+func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []string) (r bundle.Request, err error) {
 	for _, text := range x.platforms {
 		p, err := warm.ParsePlatform(text)
 		if err != nil {
@@ -215,15 +213,55 @@ func (x *exporting) request(ctx context.Context, cfg config.Loaded, images []str
 	if r.Have, err = x.holdings(); err != nil {
 		return r, usageError{err}
 	}
-	src, refs, err := x.registry.find(ctx, cfg, images, x.newest, false)
+	src, all, err := x.registry.findEach(cmd.Context(), cfg, images, x.newest, false)
 	if err != nil {
 		return r, err
 	}
-	r.Source = src
-	for _, ref := range refs {
-		r.Images = append(r.Images, bundle.Wanted{Name: ref})
+	for _, c := range all {
+		_, tags, _ := strings.Cut(strings.TrimPrefix(warm.Clean(c.text), c.Name), ":")
+		switch {
+		case c.err == nil:
+		case c.repo.Registry != "":
+			r.Absent = append(r.Absent, bundle.LeftOut{Image: c.repo.Registry + "/" + c.repo.Repo + ":" + tags, Error: c.err.Error()})
+		case len(all) == 1 || x.out.List != "": // the site could not tell which of its images this stands for
+			return r, errors.Join(c.err, src.Close())
+		default:
+			r.Absent = append(r.Absent, bundle.LeftOut{Image: c.text, Error: c.err.Error()})
+		}
 	}
+	r.Source, r.Images = src, wantedOf(cmd, all)
 	return r, nil
+}
+
+// wantedOf returns the images to export, each once. One that is named by a tag and a digest gets the tag, unless another image has it.
+func wantedOf(cmd *cobra.Command, all []choice) (images []bundle.Wanted) {
+	named := map[content.Ref]content.Digest{}
+	add := func(w bundle.Wanted) {
+		if _, there := named[w.Name]; !there {
+			named[w.Name], images = w.Digest, append(images, w)
+		}
+	}
+	for _, c := range all {
+		for _, ref := range c.refs {
+			if c.DigestTag == "" {
+				add(bundle.Wanted{Name: ref})
+			}
+		}
+	}
+	for _, c := range all {
+		if c.DigestTag == "" || c.err != nil {
+			continue
+		}
+		tag := c.repo
+		tag.Tag = c.DigestTag
+		if d, isTaken := named[tag]; isTaken && d != c.Digest {
+			warn(cmd, []string{printable(fmt.Sprintf("%s is exported by its digest only: %s is named once more", c.text, tag))})
+			add(bundle.Wanted{Name: c.refs[0]})
+		} else {
+			add(bundle.Wanted{Name: tag, Digest: c.Digest})
+		}
+	}
+	return images
 }
 
 // exported is what export prints as JSON.
@@ -237,7 +275,7 @@ type exported struct {
 	LeftOut []bundle.LeftOut `json:"left_out"`
 }
 
-func (x *exporting) write(cmd *cobra.Command, plan *bundle.Plan) error {
+func (x *exporting) write(cmd *cobra.Command, cfg config.Loaded, plan *bundle.Plan) error {
 	bars := newBars(cmd.ErrOrStderr())
 	var bar *mpb.Bar
 	x.out.Now = time.Now()
@@ -245,6 +283,7 @@ func (x *exporting) write(cmd *cobra.Command, plan *bundle.Plan) error {
 		if bar == nil {
 			bar = bars.add(x.out.File, total)
 		}
+		bar.SetTotal(total, false) // it is less after an image was left out
 		bar.SetCurrent(done)
 	}
 	l, size, kept, err := plan.Write(cmd.Context(), x.out)
@@ -252,6 +291,15 @@ func (x *exporting) write(cmd *cobra.Command, plan *bundle.Plan) error {
 		remove(bar)
 	}
 	bars.all.Wait()
+	for _, l := range plan.LeftOut {
+		warn(cmd, []string{printable(l.Image + ": " + strings.TrimPrefix(l.Error, l.Image+": "))})
+	}
+	if len(plan.LeftOut) > 0 {
+		x.registry.warnCertificate(cmd, cfg)
+	}
+	if errors.Is(err, bundle.ErrEmpty) {
+		return fmt.Errorf("%w; --from says which tidepool or registry has them", err)
+	}
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ under its full name, as docker.io/library/alpine:3. A tag moves when its new ima
 If the file has a list (tidepool export --list), the images that earlier lists of the same signer have brought and that are on no list
 any more are shown, and deleted with --remove. What was pushed here stays, and an older list deletes nothing.
 
+What was recalled where a signed file was written is recalled here too, by the admin listener.
+
 It also reads the files of other tools: docker save, podman save, skopeo (oci:, oci-archive:, dir: and sync), ctr images export,
 oras backup, crane pull, hauler store save, imgpkg copy --to-tar, oc-mirror, and the storage of a registry. Compressed ones are
 unpacked into $TMPDIR. Images of localhost get the name of the default registry if it is tidepool's own; --registry names another.
@@ -70,7 +73,8 @@ The exit code is 3 if some images could not be imported, and 1 if none could.`,
 		},
 	}
 	x := &importing{asJSON: output(cmd), keys: verifyKeys(cmd)}
-	x.registry = addRegistryFlags(cmd, "to", "`URL` of the registry to push to (default: this machine's tidepool)")
+	x.registry = addRegistryFlags(cmd, "to", "`URL` of the registry to push to (default: this machine's tidepool)", "admin")
+	x.registry.addAdminFlags(cmd)
 	cmd.Flags().StringVar(&x.names.Base, "name", "", "`IMAGE` name for an archive of another tool that has none, or one image with another name")
 	cmd.Flags().StringVar(&x.names.Registry, "registry", "",
 		"`NAME` of the registry under which all images of other tools' archives are imported, in place of their own")
@@ -92,6 +96,10 @@ func (x *importing) run(cmd *cobra.Command, args []string) error {
 	if err := x.open(cmd, args); err != nil {
 		return err
 	}
+	recalls, unrecalled := x.applyRecalls(cmd) // first: they count even if no image can be imported
+	for _, e := range recalls {
+		e.say(cmd.ErrOrStderr(), x.dryRun)
+	}
 	im, need, err := x.prepare(cmd.Context())
 	if err != nil {
 		x.warnRegistry(cmd)
@@ -112,16 +120,16 @@ func (x *importing) run(cmd *cobra.Command, args []string) error {
 		x.registry.warnCertificate(cmd, x.cfg)
 		x.warnRegistry(cmd)
 	}
-	r.Lists = listsOf(x.archives, x.lists)
+	r.Lists, r.Recalls = listsOf(x.archives, x.lists), recalls
 	if unstored != nil {
 		warn(cmd, []string{printable(fmt.Sprintf("the list cannot be stored, so later ones will not delete what this one has brought: %v", unstored))})
 	} else {
 		err = x.follow(cmd, r)
 	}
 	if x.receipt.file != "" && !x.dryRun {
-		err = errors.Join(err, x.receipt.write(cmd.Context(), r, x.lists, x.to))
+		err = errors.Join(err, x.receipt.write(cmd.Context(), r, x.lists, x.to, x.registry.about(cmd.Context(), x.cfg, "").IDs))
 	}
-	return errors.Join(err, r.end(cmd, *x.asJSON))
+	return cmp.Or(errors.Join(err, r.end(cmd, *x.asJSON)), unrecalled)
 }
 
 // check reads the flags.

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/inspect"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
@@ -32,12 +31,15 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 		Args:    single("say which image: tidepool show alpine:3"),
 	}
 	asJSON := output(cmd)
-	registry := addRegistryFlags(cmd, "from", "`URL` of the registry that has the image under its full name (default: this machine's tidepool)", "admin")
-	find := clientBy(cmd, registry.load, func(cfg config.Config) config.Address { return cfg.Admin })
+	registry := addRegistryFlags(cmd, "from", "`URL` of the registry that has the image under its full name (default: the tidepool of --server)", "admin")
+	registry.addAdminFlags(cmd)
 	sbom := cmd.Flags().Bool("sbom", false, "print the image's SBOM")
 	platform := cmd.Flags().String("platform", "linux/"+runtime.GOARCH, "`OS/ARCH` of the SBOM")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := registry.load()
+		if err == nil {
+			err = registry.followAdmin(cmd.Context(), cfg)
+		}
 		if err != nil {
 			return err
 		}
@@ -49,9 +51,9 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 		var pulls server.RecallPulls
 		var unknown error
 		if !*sbom { // before the requests of this command are in the log too
-			pulls, unknown = pullsOf(cmd.Context(), find, refs[0])
+			pulls, unknown = pullsOf(cmd.Context(), registry.admin, refs[0])
 		}
-		image, err := inspect.Read(cmd.Context(), src, refs[0])
+		image, err := inspect.Read(content.WithAsking(cmd.Context()), src, refs[0])
 		if err != nil {
 			return err
 		}

@@ -88,22 +88,23 @@ func readAll(cmd *cobra.Command, b *bundle.Bundle, name string) []error {
 
 // record says what a bundle is, as a document for the border.
 type record struct {
-	Schema  int       `json:"schema"`
-	File    string    `json:"file"`
-	Created time.Time `json:"created"`
-	Signer  string    `json:"signer,omitempty"` // the fingerprint of the key
-	Trusted bool      `json:"trusted"`          // it is one of --verify-key
-	List    string    `json:"list,omitempty"`   // that the images are
-	Number  int64     `json:"number,omitempty"` // of the list
-	Images  []string  `json:"images"`
-	Objects int       `json:"objects"`
-	Bytes   int64     `json:"bytes"`
-	Damaged []string  `json:"damaged"`
+	Schema  int             `json:"schema"`
+	File    string          `json:"file"`
+	Created time.Time       `json:"created"`
+	Signer  string          `json:"signer,omitempty"` // the fingerprint of the key
+	Trusted bool            `json:"trusted"`          // it is one of --verify-key
+	List    string          `json:"list,omitempty"`   // that the images are
+	Number  int64           `json:"number,omitempty"` // of the list
+	Images  []string        `json:"images"`
+	Recalls []bundle.Recall `json:"recalls,omitempty"`
+	Objects int             `json:"objects"`
+	Bytes   int64           `json:"bytes"`
+	Damaged []string        `json:"damaged"`
 }
 
 func newRecord(file string, b *bundle.Bundle, trusted bool) record {
 	r := record{Schema: server.Schema, File: file, Created: b.Created, Trusted: trusted, Images: []string{}, Objects: len(b.Contents),
-		Bytes: b.Size, Damaged: []string{}}
+		Bytes: b.Size, Damaged: []string{}, Recalls: recallsIn(b)}
 	if k := b.PublicKey(); k != nil {
 		r.Signer = bundle.Fingerprint(k)
 	}
@@ -132,6 +133,9 @@ func (r record) say(out io.Writer) error {
 	line("images:    %d", len(r.Images))
 	for _, i := range r.Images {
 		line("  %s", printable(i))
+	}
+	for _, x := range r.Recalls {
+		line("recalled:  %s: %s", printable(x.Image), printable(x.Because))
 	}
 	if len(r.Damaged) == 0 {
 		line("contents:  %d objects, all digests are right", r.Objects)

@@ -19,31 +19,42 @@ func (x *exporting) holdings() (bundle.Holdings, error) {
 	if err != nil || len(x.have)+len(x.since) == 0 {
 		return nil, err
 	}
-	v := &bundle.Inventory{}
+	var all []*bundle.Inventory
 	var sites []ed25519.PublicKey
 	for _, name := range x.have {
-		text, err := os.ReadFile(name)
-		switch {
-		case err != nil:
-		case site.IsReceipt(text):
-			var r *site.Receipt
-			if r, err = site.ReadReceipt(text, trusted); err == nil {
-				sites, err = append(sites, r.Signer), x.checkReceipt(r, len(trusted) > 0)
-				v.Merge(&r.Have)
-			}
-		case len(trusted) > 0:
-			err = errors.New("it is not signed: --verify-key takes only receipts of tidepool import")
-		default:
-			err = v.Read(bytes.NewReader(text))
-		}
+		v, signer, err := x.readHave(name, trusted)
 		if err != nil {
 			return nil, fmt.Errorf("--have: %s: %w", name, err)
 		}
+		if all = append(all, v); signer != nil {
+			sites = append(sites, signer)
+		}
 	}
-	if slices.ContainsFunc(sites, func(k ed25519.PublicKey) bool { return !k.Equal(sites[0]) }) {
-		return nil, errors.New("--have: the receipts are of several sites, which need not have the same: export a file for each site")
+	isUnnamed := func(v *bundle.Inventory) bool { return len(v.Servers) == 0 }
+	if slices.ContainsFunc(all, isUnnamed) && slices.ContainsFunc(sites, func(k ed25519.PublicKey) bool { return !k.Equal(sites[0]) }) {
+		return nil, errors.New("--have: the receipts are of several sites, and not all name their server: export a file for each site")
 	}
+	v := bundle.Common(all)
 	return v, x.addEarlier(v)
+}
+
+// readHave reads an inventory or a receipt. Only a receipt has a signer.
+func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (v *bundle.Inventory, signer ed25519.PublicKey, err error) {
+	text, err := os.ReadFile(file)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case site.IsReceipt(text):
+		r, err := site.ReadReceipt(text, trusted)
+		if err != nil {
+			return nil, nil, err
+		}
+		return &r.Have, r.Signer, x.checkReceipt(r, len(trusted) > 0)
+	case len(trusted) > 0:
+		return nil, nil, errors.New("it is not signed: --verify-key takes only receipts of tidepool import")
+	}
+	v = &bundle.Inventory{}
+	return v, nil, v.Read(bytes.NewReader(text))
 }
 
 // checkReceipt returns an error if a receipt may be of another site than that of the list.

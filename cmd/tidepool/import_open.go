@@ -24,6 +24,11 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.cfg, err = x.registry.load(); err != nil {
 		return err
 	}
+	if cmd.Flags().Changed("server") {
+		if err := x.registry.followAdmin(cmd.Context(), x.cfg); err != nil {
+			return err
+		}
+	}
 	x.names.Registry = strings.Trim(x.names.Registry, "/")
 	if x.registry.address == "" && x.cfg.Hosted(x.cfg.DefaultUpstream) {
 		x.names.Own = x.cfg.DefaultUpstream
@@ -37,7 +42,7 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.lists, err = x.readLists(cmd.Context()); err != nil {
 		return fmt.Errorf("%w; nothing was imported", err)
 	}
-	x.to, err = x.registry.open(x.cfg, slices.Concat(x.registries, x.lists.Registries(), []string{content.ListsRegistry}), true)
+	x.to, err = x.registry.open(x.cfg, slices.Concat(x.registries, x.lists.Registries(), recalledIn(x.archives), []string{content.ListsRegistry}), true)
 	return err
 }
 

@@ -46,8 +46,8 @@ func (f *receiptFlags) check() (err error) {
 }
 
 // write writes what the site has now: the images of the files, and those of newer lists that came before.
-func (f *receiptFlags) write(ctx context.Context, r *imported, lists *site.Import, at content.Source) error {
-	doc := site.Receipt{Received: time.Now()}
+func (f *receiptFlags) write(ctx context.Context, r *imported, lists *site.Import, at content.Source, servers []string) error {
+	doc := site.Receipt{Received: time.Now(), Have: bundle.Inventory{Servers: servers}}
 	for _, l := range r.Lists {
 		l.Number = max(l.Number, l.Newest)
 		if !slices.Contains(doc.Lists, l.ListNumber) {

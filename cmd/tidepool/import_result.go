@@ -21,9 +21,10 @@ type imported struct {
 	Bytes   int64         `json:"bytes"` // that were sent
 	Results []importEvent `json:"results"`
 
-	DryRun   bool        `json:"dry_run"` // nothing was imported or deleted
-	Lists    []listEvent `json:"lists"`
-	Unlisted *deletions  `json:"unlisted,omitempty"` // images that are on no list any more
+	DryRun   bool          `json:"dry_run"` // nothing was imported or deleted
+	Lists    []listEvent   `json:"lists"`
+	Unlisted *deletions    `json:"unlisted,omitempty"` // images that are on no list any more
+	Recalls  []recallEvent `json:"recalls,omitempty"`
 	done     []bundle.Result
 }
 

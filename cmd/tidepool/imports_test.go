@@ -131,7 +131,7 @@ var importRules = []importRule{
 	{"cmd/tidepool/bundle", []string{"cache/content", "cache/textfile", "cache/system", "cache/warm", "proxy/upstream"},
 		[]string{"github.com/dustin/go-humanize", "github.com/klauspost/compress/zstd", "golang.org/x/"},
 		"it reads and writes archives, and knows neither the server nor its configuration"},
-	{"cmd/tidepool/site", []string{"cache/content", "cache/retry", "cache/textfile", "cmd/tidepool/bundle", "proxy/upstream"},
+	{"cmd/tidepool/site", []string{"cache/content", "cache/retry", "cache/textfile", "cache/warm", "cmd/tidepool/bundle", "proxy/upstream"},
 		[]string{"github.com/opencontainers/", "golang.org/x/"},
 		"it compares lists with what a registry has, and deletes nothing"},
 	{"cmd/tidepool/inspect", []string{"cache/content"}, []string{"github.com/opencontainers/"},

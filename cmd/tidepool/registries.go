@@ -26,6 +26,10 @@ type registryFlags struct {
 	keyFile      string
 	dockerConfig string
 	load         func() (config.Loaded, error)
+
+	// Set by addAdminFlags.
+	findAdmin    func() (*adminClient, error)
+	isAdminNamed func() bool
 }
 
 // fromUpstreams is the value of --from for the registries of the configuration.
@@ -54,10 +58,9 @@ func (r *registryFlags) open(cfg config.Loaded, registries []string, push bool) 
 		o.AnyUpstream = cfg.AnyUpstream
 		return upstream.New(cfg.RegistryConfigs(), o)
 	}
-	address := cmp.Or(r.address, server.SchemeOf(cfg.Config)+"://"+server.Reachable(string(cfg.Listen)))
-	base, err := registryURL(address)
+	base, err := r.base(cfg)
 	if err != nil {
-		return nil, usageError{fmt.Errorf("--%s: %q %w", r.flag, address, err)}
+		return nil, err
 	}
 	serverCert := ""
 	if files, ok := cfg.Files(); ok && r.address == "" {
@@ -69,6 +72,16 @@ func (r *registryFlags) open(cfg config.Loaded, registries []string, push bool) 
 			CAFile: r.caFile, CertFile: r.certFile, KeyFile: r.keyFile, ServerCert: serverCert, DockerConfig: r.logins()})
 	}
 	return upstream.New(all, o)
+}
+
+// base returns the URL before the registries' names.
+func (r *registryFlags) base(cfg config.Loaded) (string, error) {
+	address := cmp.Or(r.address, server.SchemeOf(cfg.Config)+"://"+server.Reachable(string(cfg.Listen)))
+	base, err := registryURL(address)
+	if err != nil {
+		return "", usageError{fmt.Errorf("--%s: %q %w", r.flag, address, err)}
+	}
+	return base, nil
 }
 
 // warnCertificate says what may be missing if this machine's tidepool refused something.

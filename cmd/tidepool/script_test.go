@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -31,6 +32,9 @@ func TestScripts(t *testing.T) {
 			e.Setenv("HOME", home)
 			e.Setenv("XDG_CONFIG_HOME", home)
 			e.Setenv("XDG_CACHE_HOME", home)
+			if strings.HasPrefix(filepath.Base(e.WorkDir), "script-setup") {
+				e.Setenv("TIDEPOOL_ADMIN", "off") // or setup would ask a server of this machine for its imports
+			}
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": exits, "port": port, "await": await, "term": sending(syscall.SIGTERM), "hup": sending(syscall.SIGHUP)},

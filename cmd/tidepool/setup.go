@@ -107,7 +107,7 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 	case a.check:
 		return checkClient(cmd, a.root, t.client)
 	}
-	to, warnings, err := t.server()
+	to, warnings, err := t.server(cmd.Context())
 	if err != nil {
 		return err
 	}

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -20,12 +24,16 @@ var (
 
 // chooseRegistries chooses the registries that the client is led to the server for: those of the flags, or else of cfg, which is
 // empty if this machine has none that can be read.
-func (t setupTarget) chooseRegistries(to *deploy.Server, cfg config.Config) (warnings []string, err error) {
+func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cfg config.Config) (warnings []string, err error) {
 	said := t.registries
 	if len(said) == 0 {
 		to.AnyUpstream = t.anyUpstream || cfg.AnyUpstream && !t.anySaid
 		if said = cfg.ClientNames(); cfg.Upstreams == nil {
 			said = to.Names()
+		}
+		imported, err := importedAt(ctx, cfg)
+		if said = append(said, imported...); err != nil && cfg.Offline {
+			warnings = append(warnings, fmt.Sprintf("registries that have only imported images are left out; name all with --registry: %v", err))
 		}
 		if t.client == "docker" && !t.noFallback && cfg.Upstreams != nil && cfg.DefaultUpstream != "docker.io" {
 			warnings = append(warnings, fmt.Sprintf("docker asks a mirror for Docker Hub's images by names without a host, "+
@@ -60,6 +68,23 @@ func (t setupTarget) chooseRegistries(to *deploy.Server, cfg config.Config) (war
 		}
 	}
 	return append(warnings, t.limits(*to)...), nil
+}
+
+// importedAt returns the registries that this machine's server has only by imports.
+func importedAt(ctx context.Context, cfg config.Config) ([]string, error) {
+	if cfg.Upstreams == nil {
+		return nil, nil // there is no configuration
+	}
+	if cfg.Admin == config.Off {
+		return nil, fmt.Errorf("there is no admin listener to ask: admin is %s", config.Off)
+	}
+	t := at("http://" + server.Reachable(string(cfg.Admin)))
+	token, err := readToken(os.Getenv("TIDEPOOL_TOKEN_FILE"))
+	var doc server.About
+	if t.token = token; err == nil {
+		_, err = t.call(ctx, http.MethodGet, "/api/v1/about", nil, &doc)
+	}
+	return slices.DeleteFunc(doc.Imported, func(name string) bool { return !registryHost.MatchString(name) }), err
 }
 
 // nameForClient returns a registry, or a part of one, by the name that images have in the client's file. Without a name, why says

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -29,7 +30,7 @@ type setupTarget struct {
 }
 
 // server returns the server, by the flags or else by this machine's configuration.
-func (t setupTarget) server() (to deploy.Server, warnings []string, err error) {
+func (t setupTarget) server(ctx context.Context) (to deploy.Server, warnings []string, err error) {
 	to = deploy.Server{Fallback: t.fallback, NoFallback: t.noFallback, AnyUpstream: t.anyUpstream, CA: t.ca}
 	scheme, address, complete := strings.Cut(strings.TrimSuffix(t.address, "/"), "://")
 	if !complete {
@@ -63,7 +64,7 @@ func (t setupTarget) server() (to deploy.Server, warnings []string, err error) {
 	if t.ca != "" && to.Plain() {
 		return to, nil, usageError{errors.New("--ca: a server without TLS has no certificate: write --address https://HOST:PORT")}
 	}
-	more, err := t.chooseRegistries(&to, cfg.Config)
+	more, err := t.chooseRegistries(ctx, &to, cfg.Config)
 	return to, append(warnings, more...), err
 }
 

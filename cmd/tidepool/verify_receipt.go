@@ -43,8 +43,9 @@ type receiptRecord struct {
 	Schema   int               `json:"schema"`
 	File     string            `json:"file"`
 	Received time.Time         `json:"received"`
-	Signer   string            `json:"signer"`  // the fingerprint of the site's key
-	Trusted  bool              `json:"trusted"` // it is one of --verify-key
+	Signer   string            `json:"signer"`            // the fingerprint of the site's key
+	Trusted  bool              `json:"trusted"`           // it is one of --verify-key
+	Servers  []string          `json:"servers,omitempty"` // the IDs of the server, or of the members of its cluster
 	Lists    []site.ListNumber `json:"lists"`
 	There    []string          `json:"images"`
 	Lacks    []string          `json:"lacks"`
@@ -56,7 +57,7 @@ func verifyReceipt(out io.Writer, file string, text []byte, trusted []ed25519.Pu
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	doc := receiptRecord{server.Schema, file, r.Received, bundle.Fingerprint(r.Signer), len(trusted) > 0,
+	doc := receiptRecord{server.Schema, file, r.Received, bundle.Fingerprint(r.Signer), len(trusted) > 0, r.Have.Servers,
 		append([]site.ListNumber{}, r.Lists...), append([]string{}, r.There...), append([]string{}, r.Lacks...), append([]string{}, r.Removed...)}
 	if asJSON {
 		return printJSON(out, doc)
@@ -66,6 +67,9 @@ func verifyReceipt(out io.Writer, file string, text []byte, trusted []ed25519.Pu
 	line("receipt:   %s", file)
 	line("written:   %s", doc.Received.Format(time.RFC3339))
 	line("signed by: %s", signedBy(doc.Signer, doc.Trusted))
+	if len(doc.Servers) > 0 {
+		line("server:    %s", strings.Join(doc.Servers, ", "))
+	}
 	for _, l := range doc.Lists {
 		line("list:      %s, number %d", printable(l.Name), l.Number)
 	}

@@ -66,6 +66,8 @@ type Handler struct {
 	Clients func(r *http.Request) (any, error)
 	// Setup lists the commands that configure clients on other machines, as JSON.
 	Setup func() any
+	// About returns what commands have to know about this server, as JSON.
+	About func() any
 	// Images returns the stored images whose names contain a text, sorted by name and most of them at most, as JSON.
 	Images func(ctx context.Context, search string, most int) any
 	// Downloads returns the running downloads, and Days what the last days were like, as JSON.
@@ -144,6 +146,7 @@ func (h Handler) paths() map[string]http.HandlerFunc {
 		"GET /api/v1/report":          answered(http.StatusBadRequest, h.Report),
 		"GET /api/v1/clients":         answered(http.StatusForbidden, h.Clients),
 		"GET /api/v1/setup":           show(h.Setup),
+		"GET /api/v1/about":           show(h.About),
 		"GET /api/v1/days":            show(h.Days),
 		"GET /api/v1/downloads":       show(h.Downloads),
 		"GET /api/v1/failures":        answered(0, func(r *http.Request) (any, error) { return h.Failures(r.URL.Query().Get("request")), nil }),

@@ -191,6 +191,16 @@ paths:
         "200":
           description: One for each kind of client, or the reason why there is none.
           content: {application/json: {schema: {$ref: "#/components/schemas/SetupLines"}}}
+  /api/v1/about:
+    get:
+      operationId: about
+      summary: What commands have to know about this server
+      parameters:
+        - {$ref: "#/components/parameters/here"}
+      responses:
+        "200":
+          description: Its IDs, where clients reach it, and the registries that it has only by imports.
+          content: {application/json: {schema: {$ref: "#/components/schemas/About"}}}
   /api/v1/days:
     get:
       operationId: days
@@ -645,6 +655,15 @@ components:
             properties:
               client: {type: string}
               line: {type: string, description: "A shell command, for root on the client's machine."}
+    About:
+      type: object
+      additionalProperties: false
+      required: [schema, ids]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        ids: {type: array, items: {type: string}, description: "One for each member, as receipts and inventories name them."}
+        url: {type: string, description: "Of the clients' listener. It has no host if that is the one of the admin listener."}
+        imported: {type: array, items: {type: string}, description: Registries that are not configured and have imported images.}
     Days:
       type: object
       additionalProperties: false
@@ -924,16 +943,21 @@ components:
         schema: {$ref: "#/components/schemas/Schema"}
         images:
           type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [image, digest, because, recalled]
-            properties:
-              image: {type: string}
-              digest: {type: string}
-              because: {type: string}
-              recalled: {type: string, format: date-time}
-              by: {type: string}
+          items: {$ref: "#/components/schemas/Recall"}
+        undone:
+          type: array
+          description: Recalls that were taken back, with the time of that.
+          items: {$ref: "#/components/schemas/Recall"}
+    Recall:
+      type: object
+      additionalProperties: false
+      required: [image, digest, because, recalled]
+      properties:
+        image: {type: string}
+        digest: {type: string}
+        because: {type: string}
+        recalled: {type: string, format: date-time}
+        by: {type: string}
     RecallPulls:
       type: object
       additionalProperties: false

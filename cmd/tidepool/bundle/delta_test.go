@@ -167,6 +167,32 @@ func TestPlatforms(t *testing.T) {
 	}
 }
 
+// TestCommonOfClusters takes inventories for one receiver's if they share a member, and leaves out only what all have in one repository.
+func TestCommonOfClusters(t *testing.T) {
+	a, b, base := content.Sum([]byte("a")), content.Sum([]byte("b")), content.Sum([]byte("base"))
+	of := func(d content.Digest, repository string, servers ...string) *bundle.Inventory {
+		v := &bundle.Inventory{Servers: servers}
+		v.Add(d, repository)
+		v.Add(base, repository)
+		return v
+	}
+	for name, c := range map[string]struct {
+		all  []*bundle.Inventory
+		want []content.Digest
+	}{
+		"members have changed":  {[]*bundle.Inventory{of(a, "r/x", "1"), of(b, "r/x", "3"), of(b, "r/x", "1", "2", "3")}, []content.Digest{a, b, base}},
+		"two clusters":          {[]*bundle.Inventory{of(a, "r/x", "1", "2"), of(b, "r/x", "3", "4")}, []content.Digest{base}},
+		"in other repositories": {[]*bundle.Inventory{of(a, "r/x", "1"), of(a, "r/y", "2")}, nil},
+	} {
+		common := bundle.Common(c.all)
+		for _, d := range []content.Digest{a, b, base} {
+			if _, has := common.Has(d); has != slices.Contains(c.want, d) {
+				t.Errorf("%s: %s: %t", name, d, has)
+			}
+		}
+	}
+}
+
 // TestInventorySize writes down what a large site has.
 func TestInventorySize(t *testing.T) {
 	var v bundle.Inventory

@@ -25,15 +25,20 @@ type Output struct {
 	Key      ed25519.PrivateKey // signs it; nil: it is not signed
 	List     string             // the name of the list that the images are, see SiteList; "": they are none
 	After    int64              // the number of the list is higher than this
+	Recalls  []Recall           // for the site to apply
 	Now      time.Time
 	Progress func(done, total int64) // optional
 }
 
-// Write writes the bundle. It goes on with what an interrupted run left, if that had the same contents. The result is the
-// bundle's list, its size, and how much of that was there already.
+// ErrEmpty means that a bundle would have nothing, and is not written.
+var ErrEmpty = errors.New("none of the images can be exported, and nothing was written")
+
+// Write writes the bundle. It goes on with what an interrupted run left, if that had the same contents. If the source cannot send a
+// blob, it begins again without the images that need it, and adds them to LeftOut. The result is the bundle's list, its size, and how
+// much of that was there already.
 func (p *Plan) Write(ctx context.Context, o Output) (l *List, size, kept int64, err error) {
 	v := newVolume(o.File, o.PartSize)
-	for {
+	for p.Images() > 0 || p.lacksRecalled && len(o.Recalls) > 0 {
 		stored := unfinished(v)
 		before, beginning := earlier(v)
 		l, head, err := p.head(o, before)
@@ -51,10 +56,34 @@ func (p *Plan) Write(ctx context.Context, o Output) (l *List, size, kept int64, 
 		}
 		w := &volumeWriter{volume: v, stored: stored}
 		err = p.write(ctx, w, o, head, entries, size)
-		if err = errors.Join(err, w.close()); !errors.Is(err, errStale) {
+		err = errors.Join(err, w.close())
+		if lost, ok := errors.AsType[*lostError](err); ok {
+			err = errors.Join(v.clear(), p.leaveOut(ctx, lost))
+			if err == nil {
+				continue
+			}
+		}
+		if !errors.Is(err, errStale) {
 			return l, size, stored, err
 		}
 	}
+	return nil, 0, 0, ErrEmpty
+}
+
+// lostError says that the source cannot send a blob, while it may send others.
+type lostError struct {
+	error
+	blob content.Digest
+}
+
+// leaveOut makes the plan again without a blob.
+func (p *Plan) leaveOut(ctx context.Context, lost *lostError) error {
+	p.lost[lost.blob] = lost.error
+	again, err := newPlan(ctx, p.request, p.lost)
+	if err == nil {
+		*p = *again
+	}
+	return err
 }
 
 // room returns an error if there is not enough for so many bytes beside the file.
@@ -70,7 +99,7 @@ func room(file string, need int64) error {
 // head returns the list and everything before the objects. From an earlier run it takes the time.
 func (p *Plan) head(o Output, before *List) (*List, []byte, error) {
 	l := &List{Schema: Schema, Created: o.Now.UTC().Truncate(time.Second), PartSize: o.PartSize, Images: p.images, Contents: p.contents,
-		Files: map[string]content.Digest{}}
+		Files: map[string]content.Digest{}, Recalls: o.Recalls}
 	if before != nil {
 		l.Created = before.Created
 	}
@@ -183,7 +212,7 @@ func (p *Plan) object(ctx context.Context, w *volumeWriter, e entry, moved func(
 	case kept > 0: // the machine stopped before they were on the disk
 		return errors.Join(errStale, w.clear())
 	}
-	return content.Corrupt(p.origin[e.Digest], "the registry sent other bytes")
+	return &lostError{content.Corrupt(p.origin[e.Digest], "the registry sent other bytes"), e.Digest}
 }
 
 // fetchTries is how often in a row a source may break off without a byte.
@@ -198,12 +227,27 @@ func (p *Plan) fetch(ctx context.Context, w *volumeWriter, e entry, off int64, s
 		if off += n; n > 0 {
 			tries = 0
 		}
-		var local *writeError
-		if err != nil && (tries >= fetchTries || ctx.Err() != nil || errors.As(err, &local) || content.IsFinal(err)) {
+		_, isLocal := errors.AsType[*writeError](err)
+		switch {
+		case err == nil:
+		case isLocal || ctx.Err() != nil || errors.Is(err, content.ErrLimited) || tries >= fetchTries && !p.sourceAnswers(ctx, ref):
 			return fmt.Errorf("%w; what is written is kept: run the command again, it goes on from there", err)
+		case tries >= fetchTries || content.IsFinal(err):
+			return &lostError{err, e.Digest}
 		}
 	}
 	return nil
+}
+
+// sourceAnswers reports whether the source still has an image of the repository of a blob that it fails to send.
+func (p *Plan) sourceAnswers(ctx context.Context, blob content.Ref) bool {
+	for _, i := range p.images {
+		if name, err := i.Ref(); err == nil && name.Registry == blob.Registry && name.Repo == blob.Repo {
+			_, err = p.request.Source.Resolve(ctx, name.At(i.Digest), content.Whole)
+			return err == nil
+		}
+	}
+	return false
 }
 
 // writeError is an error of the output, not of the source.
@@ -213,7 +257,7 @@ func (e *writeError) Unwrap() error { return e.error }
 
 // fetchOnce copies a blob from an offset on until it is complete or the source breaks off.
 func (p *Plan) fetchOnce(ctx context.Context, to io.Writer, ref content.Ref, off, size int64, b []byte, moved func()) (done int64, err error) {
-	a, err := p.source.Open(ctx, ref, content.Want{Off: off, N: -1})
+	a, err := p.request.Source.Open(ctx, ref, content.Want{Off: off, N: -1})
 	if err != nil {
 		return 0, err
 	}

@@ -25,6 +25,7 @@ type List struct {
 	PartSize int64                     `json:"part_size,omitempty"` // bytes of each file but the last; 0: there is one file
 	Files    map[string]content.Digest `json:"files"`               // the files of the layout that are no blobs
 	Site     *SiteList                 `json:"site,omitempty"`      // nil: the images are no complete list
+	Recalls  []Recall                  `json:"recalls,omitempty"`
 	Images   []Image                   `json:"images"`
 	Contents []Object                  `json:"contents"` // what the bundle has, in this order
 }
@@ -95,6 +96,11 @@ func (l *List) check() error {
 	if l.Site != nil {
 		if name, err := ListName(l.Site.Name); err != nil || name != l.Site.Name || l.Site.Number <= 0 {
 			return fmt.Errorf("its list for a site has an impossible name or number: %.200q, %d", l.Site.Name, l.Site.Number)
+		}
+	}
+	for _, r := range l.Recalls {
+		if r.Digest().IsZero() || r.Because == "" && !r.Undone {
+			return fmt.Errorf("its list has an impossible recall: %.200q", r.Image)
 		}
 	}
 	for _, i := range l.Images {

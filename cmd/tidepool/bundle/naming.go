@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
+	"regexp"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -59,13 +60,19 @@ func (n *naming) complete(text string) string {
 	return base + ":" + tag
 }
 
+// innerRegistry matches a part of a repository's name that is a registry. A dot is not enough: users are named john.doe.
+var innerRegistry = regexp.MustCompile(`:\d+$|\.(io|com|org|net|dev|aws|cloud|corp|internal|lan|local|test)$`)
+
 // place puts a complete name under the registry that is meant.
 func (n *naming) place(name string) string {
 	registry, repo, _ := strings.Cut(name, "/")
-	inside, _, nested := strings.Cut(repo, "/")
+	inside, _, hasMore := strings.Cut(repo, "/")
+	nested := hasMore && (innerRegistry.MatchString(inside) || isThisMachine(registry) && strings.Contains(inside, "."))
 	switch {
 	case name == "":
 		return ""
+	case nested && (n.Registry != "" || isThisMachine(registry)): // HOST/ghcr.io/org/app, as a tidepool serves it
+		return n.place(dockerName(repo))
 	case n.Registry != "":
 		if registry == "docker.io" {
 			repo = strings.TrimPrefix(repo, "library/")
@@ -73,8 +80,6 @@ func (n *naming) place(name string) string {
 		return n.Registry + "/" + repo
 	case !isThisMachine(registry):
 		return name
-	case nested && strings.ContainsAny(inside, ".:"): // 127.0.0.1:5000/ghcr.io/org/app, as a tidepool serves it
-		return repo
 	case n.Own != "":
 		return n.Own + "/" + repo
 	}

@@ -21,6 +21,7 @@ type Request struct {
 	Images    []Wanted
 	Platforms []warm.Platform // for images with several platforms; none: all
 	Have      Holdings        // what the receiver has already; nil: nothing
+	Absent    []LeftOut       // names that no images were found for, such as a range of versions without a match
 }
 
 // Wanted is an image to export.
@@ -49,7 +50,8 @@ type LeftOut struct {
 type Plan struct {
 	LeftOut []LeftOut // images that are not in it, or not whole
 
-	source    content.Source
+	request   Request
+	lost      map[content.Digest]error // blobs that could not be read while the bundle was written
 	images    []Image
 	absent    []string // names of images that are left out
 	contents  []Object
@@ -57,6 +59,8 @@ type Plan struct {
 	bodies    map[content.Digest][]byte      // of manifests
 	referrers []Object
 	listed    map[content.Digest]bool // what contents has
+
+	lacksRecalled bool // an image is left out because it is recalled
 }
 
 const (
@@ -66,12 +70,16 @@ const (
 
 // NewPlan finds all that belongs to the images. An image that fails is left out.
 func NewPlan(ctx context.Context, r Request) (*Plan, error) {
+	return newPlan(ctx, r, map[content.Digest]error{})
+}
+
+func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Plan, error) {
 	found := make([]*found, len(r.Images))
 	var g errgroup.Group
 	g.SetLimit(planImages)
 	for n, w := range r.Images {
 		g.Go(func() error {
-			found[n] = r.find(ctx, w)
+			found[n] = r.find(content.WithAsking(ctx), w, lost)
 			return nil
 		})
 	}
@@ -79,9 +87,13 @@ func NewPlan(ctx context.Context, r Request) (*Plan, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	p := &Plan{source: r.Source, origin: map[content.Digest]content.Ref{}, bodies: map[content.Digest][]byte{}, listed: map[content.Digest]bool{}}
+	p := &Plan{request: r, lost: lost, LeftOut: slices.Clone(r.Absent),
+		origin: map[content.Digest]content.Ref{}, bodies: map[content.Digest][]byte{}, listed: map[content.Digest]bool{}}
+	for _, x := range r.Absent {
+		p.absent = append(p.absent, x.Image)
+	}
 	for n, f := range found {
-		p.add(r, r.Images[n].Name, f)
+		p.add(r, r.Images[n], f)
 	}
 	isBlob := func(o Object) bool { return o.Type == "" }
 	blobs := slices.DeleteFunc(slices.Clone(p.contents), func(o Object) bool { return !isBlob(o) })
@@ -98,7 +110,7 @@ type found struct {
 }
 
 // find looks up an image and its blobs.
-func (r Request) find(ctx context.Context, w Wanted) *found {
+func (r Request) find(ctx context.Context, w Wanted, lost map[content.Digest]error) *found {
 	name := w.Name
 	if !w.Digest.IsZero() {
 		name = name.At(w.Digest)
@@ -120,11 +132,12 @@ func (r Request) find(ctx context.Context, w Wanted) *found {
 			if _, ok := r.has(b.Digest); ok {
 				return nil
 			}
-			ref := name.At(b.Digest)
-			ref.Kind = content.KindBlob
-			a, err := r.Source.Resolve(ctx, ref, content.Whole)
+			ref, a, err := name.Blob(b.Digest), content.Answer{}, lost[b.Digest]
+			if err == nil {
+				a, err = r.Source.Resolve(ctx, ref, content.Whole)
+			}
 			switch {
-			case errors.Is(err, content.ErrNotFound):
+			case errors.Is(err, content.ErrNotFound), b.Foreign && content.IsAbsent(err):
 				mu.Lock()
 				defer mu.Unlock()
 				f.lacks[b.Digest] = true
@@ -151,10 +164,12 @@ func (r Request) has(d content.Digest) (repository string, ok bool) {
 }
 
 // add adds an image to the plan.
-func (p *Plan) add(r Request, name content.Ref, f *found) {
+func (p *Plan) add(r Request, w Wanted, f *found) {
+	name := w.Name
 	if f.err != nil {
 		p.LeftOut = append(p.LeftOut, LeftOut{name.String(), f.err.Error()})
-		p.absent = append(p.absent, name.String())
+		p.addAbsent(w)
+		p.lacksRecalled = p.lacksRecalled || errors.Is(f.err, content.ErrRecalled)
 		return
 	}
 	i := Image{Name: name.String(), Digest: f.Image.Digest, Missing: f.Missing}
@@ -170,8 +185,11 @@ func (p *Plan) add(r Request, name content.Ref, f *found) {
 	if len(i.Missing) > 0 {
 		p.LeftOut = append(p.LeftOut, LeftOut{i.Name, "parts of it are missing: " + strings.Join(i.Missing, ", ")})
 	}
-	if !slices.ContainsFunc(whole, func(m warm.Manifest) bool { return m.Digest == i.Digest }) {
-		p.absent = append(p.absent, i.Name)
+	isWhole := func(d content.Digest) bool {
+		return slices.ContainsFunc(whole, func(m warm.Manifest) bool { return m.Digest == d })
+	}
+	if !isWhole(i.Digest) {
+		p.addAbsent(w)
 		return
 	}
 	for _, x := range f.platforms {
@@ -186,9 +204,19 @@ func (p *Plan) add(r Request, name content.Ref, f *found) {
 		}
 	}
 	for _, t := range f.Tags {
-		i.Tags = append(i.Tags, Tag{t.Name, t.Digest})
+		if isWhole(t.Digest) {
+			i.Tags = append(i.Tags, Tag{t.Name, t.Digest})
+		}
 	}
 	p.images = append(p.images, i)
+}
+
+// addAbsent records that an image is left out, by each name under which a site may have it.
+func (p *Plan) addAbsent(w Wanted) {
+	p.absent = append(p.absent, w.Name.String())
+	if w.Name.Tag != "" && !w.Digest.IsZero() {
+		p.absent = append(p.absent, w.Name.At(w.Digest).String())
+	}
 }
 
 // list adds an object to the contents once.

@@ -15,7 +15,7 @@ import (
 type SiteList struct {
 	Name   string   `json:"name"`
 	Number int64    `json:"number"`           // a later list of this name has a higher one
-	Absent []string `json:"absent,omitempty"` // images of the list that could not be exported; the site keeps what it has of them
+	Absent []string `json:"absent,omitempty"` // images or ranges of the list that could not be exported; the site keeps what it has of them
 }
 
 // IsOlder reports whether other has a later list of the same name and signer.

@@ -57,7 +57,11 @@ func (w *Want) Write(to io.Writer) error {
 // ReadWant reads a file of what a site lacks.
 func ReadWant(r io.Reader) (*Want, error) {
 	w := &Want{blobs: map[content.Digest]bool{}}
-	err := readSections(r, func(line string) error {
+	text, err := readText(r)
+	if err != nil {
+		return nil, err
+	}
+	err = readSections(text, func(line string) error {
 		words := strings.Fields(line)
 		name := words[0]
 		tagged, digest, _ := strings.Cut(name, "@")

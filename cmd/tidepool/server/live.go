@@ -11,6 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/trace"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/webhook"
@@ -105,10 +106,11 @@ func (r *Server) activate(l *live) {
 			})
 		})
 	}
-	l.clients = r.withSetup(l, access.Forwarded(l.cfg.Door.Proxies, &proxy.Handler{
+	l.clients = r.withSetup(l, r.withAbout(l, access.Forwarded(l.cfg.Door.Proxies, &proxy.Handler{
 		Store: r.store, Names: clientNames(l.cfg), Candidates: l.cfg.Candidates(), DeniedIsMissing: l.cfg.DeniedIsMissing, Memory: r.store,
 		Stead: l.loginMapper(), Guard: l.guard, Pushes: r.pushes(l), Tunnels: r.tunnels, CheckLogin: l.registries.CheckLogin, ID: r.id,
 		Hold: time.Duration(l.cfg.Hold), Log: r.log.Named("proxy"), Direct: r.directly(l.cfg.Bucket.DirectClients),
+		Frozen: func(tag content.Ref) bool { return l.cfg.Aging(tag).Fresh == cache.Forever },
 		Observe: func(x proxy.Exchange) {
 			r.numbers.Observe(answer(x))
 			saving(r.saved, x)
@@ -123,20 +125,21 @@ func (r *Server) activate(l *live) {
 			}
 			r.audit.pull(x, l.guard)
 		},
-	}))
+	})))
 	l.operations = r.operations(l).Routes()
 	l.admin = access.Forwarded(l.cfg.Door.Proxies, r.audit.orders(l.guard, adminOnly(l.guard, r.ofCluster(l.operations))))
 }
 
 // operations returns the handler of the admin API.
 func (r *Server) operations(l *live) admin.Handler {
+	imported := &warm.Warmer{Name: importedName(l.cfg), Places: l.cfg.Candidates()} // also finds images of registries that are not configured
 	return admin.Handler{
 		Ready: r.ready, Health: r.health, Offline: l.registries, Saved: func() any { return r.saved.Report() },
 		Status: func(ctx context.Context) any { return r.status(ctx) }, Warmer: l.images,
 		Ring:  func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
-		Admit: r.admitBy(l.images), Recall: r.recallBy(l.images.Find), Recalls: r.recalls, Pulls: r.recallPulls,
+		Admit: r.admitBy(l.images), Recall: r.recallBy(imported.Find), Recalls: r.recalls, Pulls: r.recallPulls,
 		History: l.images.history, Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
-		Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
+		About: func() any { return r.about(l) }, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
 		Days: r.days, Downloads: r.downloads, Chart: r.chart, OwnName: isOwnName(l.guard, l.cfg.Door.URL),
 		Metrics: r.numbers.Handler(), Build: r.environment.Build, LogLevel: r.environment.LogLevel,
 	}

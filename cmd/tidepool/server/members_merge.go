@@ -34,6 +34,7 @@ func (r *Server) ofCluster(own http.Handler) http.Handler {
 		own.ServeHTTP(w, req)
 	})
 	mux.Handle("GET /api/v1/inventory", r.inventoryOfCluster(own))
+	mux.Handle("GET /api/v1/about", merged(c, own, !here, mergeAbout))
 	mux.Handle("GET /api/v1/pins", merged(c, own, here, c.mergePins))
 	mux.Handle("GET /api/v1/history", merged(c, own, !here, mergeHistory))
 	offline := merged(c, own, !here, mergeOffline)

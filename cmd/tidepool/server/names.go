@@ -10,6 +10,12 @@ func ImageName(cfg config.Config) func(name string) (registry, repo string, err 
 	return names(cfg).Image
 }
 
+// importedName is ImageName that also takes registries that are not configured: they may have imported images.
+func importedName(cfg config.Config) func(name string) (registry, repo string, err error) {
+	n := clientNames(cfg)
+	return n.Image
+}
+
 // clientNames returns the names for clients' requests.
 func clientNames(cfg config.Config) proxy.Names {
 	n := names(cfg)

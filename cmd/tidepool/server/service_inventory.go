@@ -15,7 +15,7 @@ func (r *Server) inventory(w io.Writer) error { return r.ownInventory().Write(w,
 // ownInventory returns the blobs that are pinned or were pushed. What is only cached may be evicted before an export that left it
 // out has arrived.
 func (r *Server) ownInventory() *bundle.Inventory {
-	v := new(bundle.Inventory)
+	v := &bundle.Inventory{Servers: ownID(r.cfg.Data)}
 	for _, p := range r.store.Pins() {
 		if p.Owner == cache.UnusedOwner || p.Ref.Registry == content.ListsRegistry {
 			continue // it goes soon, or is no image

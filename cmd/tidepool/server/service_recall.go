@@ -37,6 +37,7 @@ type RecalledImage struct {
 type Recalls struct {
 	Schema int      `json:"schema"`
 	Images []Recall `json:"images"`
+	Undone []Recall `json:"undone,omitempty"` // recalls that were taken back, with the time of that
 }
 
 // Recall is an image that clients do not get.
@@ -52,9 +53,11 @@ type Recall struct {
 func (r *Server) recalls() any {
 	doc := Recalls{Schema: Schema, Images: []Recall{}}
 	for _, x := range r.store.Recalls() {
-		if !x.Undone {
-			doc.Images = append(doc.Images, Recall{x.Image, x.Digest, x.Reason, x.At.UTC(), x.By})
+		list := &doc.Images
+		if x.Undone {
+			list = &doc.Undone
 		}
+		*list = append(*list, Recall{x.Image, x.Digest, x.Reason, x.At.UTC(), x.By})
 	}
 	return doc
 }

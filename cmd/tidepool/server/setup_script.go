@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -131,19 +132,19 @@ func authorityFor(chain []*x509.Certificate) string {
 // registryHost matches names that clients take for the host of a registry.
 var registryHost = regexp.MustCompile(`^([a-z0-9-]+(\.[a-z0-9-]+)+(:[0-9]{1,5})?|[a-z0-9-]+:[0-9]{1,5})$`)
 
-// openRegistries returns the registries of which everybody may pull all images.
-func (l *live) openRegistries() (names []string, err error) {
+// openRegistries returns the registries of which everybody may pull all images, among the configured and the imported ones.
+func (l *live) openRegistries(imported []string) (names []string, err error) {
 	anyone, err := l.guard.IdentityOf(access.Anyone)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(l.cfg.ClientNames(), func(name string) bool {
+	return slices.DeleteFunc(append(l.cfg.ClientNames(), imported...), func(name string) bool {
 		return !registryHost.MatchString(name) || !l.guard.Decide(anyone, access.Pull, name, "any/image").Allowed
 	}), nil
 }
 
 // setupScript returns the script for a client.
-func (r *Server) setupScript(l *live, client string) (string, error) {
+func (r *Server) setupScript(ctx context.Context, l *live, client string) (string, error) {
 	chain, err := chainOf(r.tls)
 	if err != nil {
 		return "", err
@@ -153,7 +154,8 @@ func (r *Server) setupScript(l *live, client string) (string, error) {
 		return "", err
 	}
 	to := deploy.Server{Address: address}
-	if to.Registries, err = l.openRegistries(); err != nil {
+	imported := r.aboutCluster(ctx, l).Imported
+	if to.Registries, err = l.openRegistries(imported); err != nil {
 		return "", err
 	}
 	if len(to.Registries) == 0 {
@@ -182,7 +184,7 @@ func (r *Server) withSetup(l *live, next http.Handler) http.Handler {
 				" prints what belongs into the client's files.", http.StatusForbidden)
 			return
 		}
-		text, err := r.setupScript(l, client)
+		text, err := r.setupScript(req.Context(), l, client)
 		if err != nil {
 			http.Error(w, "# "+err.Error(), http.StatusNotFound)
 			return

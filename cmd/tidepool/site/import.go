@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 )
 
@@ -137,7 +138,11 @@ func listOf(b *bundle.Bundle) List {
 		l.Images[i.Name] = i.Digest
 	}
 	for _, name := range b.Site.Absent {
-		l.Images[name] = content.Digest{}
+		if item, err := warm.Parse(name); err == nil && !item.One() {
+			l.Ranges = append(l.Ranges, name)
+		} else {
+			l.Images[name] = content.Digest{}
+		}
 	}
 	return l
 }

@@ -9,6 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -36,23 +39,33 @@ type Record struct {
 	Signer  string                    `json:"signer"`  // as in bundle.List
 	Lists   map[string]List           `json:"lists"`   // the newest of each name
 	Brought map[string]content.Digest `json:"brought"` // images that files of this signer have brought, by their complete names
+
+	Recalls map[string]bundle.Recall `json:"recalls,omitempty"` // the latest that files of this signer had, by their digests
 }
 
 // List is a list that a site got.
 type List struct {
 	Number int64                     `json:"number"`
-	Images map[string]content.Digest `json:"images"` // by their complete names; zero: it could not be exported
-	Lacks  []string                  `json:"lacks"`  // those that the site does not have yet
+	Images map[string]content.Digest `json:"images"`           // by their complete names; zero: it could not be exported
+	Lacks  []string                  `json:"lacks"`            // those that the site does not have yet
+	Ranges []string                  `json:"ranges,omitempty"` // of tags, for which no image could be exported
 }
 
-// names reports whether any list has an image.
+// names reports whether any list has an image, or a range with it that could not be exported.
 func (r *Record) names(image string) bool {
 	for _, l := range r.Lists {
-		if _, ok := l.Images[image]; ok {
+		if _, ok := l.Images[image]; ok || slices.ContainsFunc(l.Ranges, func(text string) bool { return isIn(text, image) }) {
 			return true
 		}
 	}
 	return false
+}
+
+// isIn reports whether a range or a pattern of tags matches an image.
+func isIn(text, image string) bool {
+	item, err := warm.Parse(text)
+	tag, isSame := strings.CutPrefix(image, item.Name+":")
+	return err == nil && isSame && len(item.Choose([]string{tag}, 0)) > 0
 }
 
 func recordRef(signer string) content.Ref {

@@ -1,0 +1,39 @@
+package site
+
+import (
+	"context"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+)
+
+// Recalls records the recalls of a signed file, and returns those that count for its digests: files may come in any order, so an earlier
+// one may have had later ones. One that was taken back has the reason of the recall that a file brought before it, or none. So a recall
+// that was made at the site can be told from it, and stays.
+func Recalls(ctx context.Context, at Registry, b *bundle.Bundle, dryRun bool) (latest []bundle.Recall, err error) {
+	x := &Import{At: at, DryRun: dryRun, records: map[string]*Record{}}
+	if dryRun {
+		if x.records, err = readRecords(ctx, at); err != nil {
+			return nil, err
+		}
+	}
+	err = x.change(ctx, b.Signer, func(r *Record) { latest = r.addRecalls(b.Recalls) })
+	return latest, err
+}
+
+func (r *Record) addRecalls(all []bundle.Recall) (latest []bundle.Recall) {
+	if r.Recalls == nil {
+		r.Recalls = map[string]bundle.Recall{}
+	}
+	for _, x := range all {
+		key := x.Digest().String()
+		old, known := r.Recalls[key]
+		if x.Undone {
+			x.Because = old.Because
+		}
+		if !known || x.At.After(old.At) {
+			r.Recalls[key] = x
+		}
+		latest = append(latest, r.Recalls[key])
+	}
+	return latest
+}
