@@ -17,7 +17,7 @@ import (
 func (l *imageList) documents(text []byte) bool {
 	var all []finding
 	isDocument := false
-	for _, d := range splitDocuments(fence.ReplaceAll(text, nil)) {
+	for _, d := range splitDocuments(markdownFence.ReplaceAll(text, nil)) {
 		s := &imageSearch{}
 		if d.root == nil {
 			s.inText(1, string(d.text), func(string) bool { return true })
@@ -78,8 +78,8 @@ type document struct {
 var (
 	separator = regexp.MustCompile(`(?m)^---(?:[ \t].*)?$`)
 	// YAML allows neither tabs that indent nor the fences of Markdown, but people paste both.
-	tabs  = regexp.MustCompile(`(?m)^\t+`)
-	fence = regexp.MustCompile("(?m)^```.*$")
+	tabs          = regexp.MustCompile(`(?m)^\t+`)
+	markdownFence = regexp.MustCompile("(?m)^```.*$")
 )
 
 func spaces(tabs []byte) []byte { return bytes.Repeat([]byte("  "), len(tabs)) }
