@@ -30,7 +30,13 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	if err != nil {
 		return Pushed{}, err
 	}
-	if err := c.o.Bucket.Push(ctx, p, &doc, cacheForBucket{c}); err != nil {
+	err = c.o.Bucket.Push(ctx, p, &doc, cacheForBucket{c})
+	if errors.Is(err, content.ErrChanged) { // the client reads the tag again, and must not get what is known here
+		for _, name := range p.Names(doc.Digest) {
+			c.setTag(Request{Ref: name}, nil)
+		}
+	}
+	if err != nil {
 		return Pushed{}, err
 	}
 	at := c.o.Now()

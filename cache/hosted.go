@@ -123,9 +123,6 @@ func (c *Cache) Push(ctx context.Context, p Push) (Pushed, error) {
 		return Pushed{}, err
 	}
 	if c.inBucket(p.Ref.Registry) {
-		if p.Over != nil {
-			return Pushed{}, fmt.Errorf("%s: a tag in a bucket is moved without If-Match and If-None-Match: %w", p.Ref, ErrUnsupported)
-		}
 		if err := c.moveFirst(ctx, p.Names(p.Ref.Digest)...); err != nil {
 			return Pushed{}, err
 		}

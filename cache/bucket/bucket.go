@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -181,6 +180,24 @@ func (b *Bucket) read(ctx context.Context, key string, patience time.Duration) (
 	return data, o, err
 }
 
+func (b *Bucket) stat(ctx context.Context, key string) (Object, error) {
+	return b.statWithin(ctx, key, b.Patience)
+}
+
+// statWithin returns an object without its content. The answer to HEAD has no code, so its 404 may also be for the access key or the
+// bucket. After a failure, it counts only if another request is answered too.
+func (b *Bucket) statWithin(ctx context.Context, key string, patience time.Duration) (o Object, err error) {
+	err = b.try(ctx, patience, func() error {
+		o, err = b.Objects.Stat(ctx, key)
+		if errors.Is(err, content.ErrNotFound) && b.State().Err != nil {
+			_, _, failed := b.Objects.List(ctx, key, "", 1)
+			return cmp.Or(failed, err)
+		}
+		return err
+	})
+	return o, err
+}
+
 // unlessMissing returns err, or nil if that says that there is no such object.
 func unlessMissing(err error) error {
 	if errors.Is(err, content.ErrNotFound) {
@@ -228,15 +245,6 @@ func each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 	return all.Wait()
 }
 
-// conditions says whether the storage supports conditional writes.
-type conditions uint8
-
-const (
-	unknown conditions = iota
-	kept
-	ignored
-)
-
 // checkEvery is how often an idle bucket is asked whether it can be used.
 const checkEvery = 30 * time.Second
 
@@ -244,43 +252,10 @@ const checkEvery = 30 * time.Second
 func (b *Bucket) Watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		if _, err := b.keepsConditions(ctx); err == nil {
-			_ = b.list(ctx, shortPatience, b.changeKeys(), "", 1, func(Object) bool { return false })
+			_, _, _ = b.read(ctx, b.probeKeys()+"none", shortPatience) // the state has the result; a list would cost twelve times as much
 		}
 		_ = system.Sleep(ctx, checkEvery)
 	}
-}
-
-// keepsConditions reports whether the storage supports conditional writes. Some ignore them without a word.
-func (b *Bucket) keepsConditions(ctx context.Context) (bool, error) {
-	b.mu.Lock()
-	now := b.conditions
-	b.mu.Unlock()
-	if now != unknown {
-		return now == kept, nil
-	}
-	key := b.probeKeys() + rand.Text()
-	if err := b.write(ctx, key, []byte("1"), Writing{}); err != nil {
-		return false, err
-	}
-	now = kept
-	for _, how := range []Writing{{New: true}, {Over: "00000000000000000000000000000000"}} {
-		err := b.write(ctx, key, []byte("2"), how)
-		if errors.Is(err, errChanged) {
-			continue
-		}
-		if err != nil && !errors.Is(err, ErrRefused) {
-			return false, err
-		}
-		now = ignored
-	}
-	b.mu.Lock()
-	b.conditions = now
-	b.mu.Unlock()
-	if now == ignored {
-		b.Log.Warn("the bucket's storage does not support conditional writes: the last push of a tag counts, and immutable tags take no pushes")
-	}
-	_ = b.delete(ctx, key) // otherwise the clean-up does that
-	return now == kept, nil
 }
 
 func (b *Bucket) delete(ctx context.Context, key string) error {

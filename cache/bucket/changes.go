@@ -105,7 +105,7 @@ func (c *change) others(ctx context.Context, kind string) (map[string]bool, erro
 	err := c.list(ctx, c.Patience, c.changeKeys(), "", maxPage, func(o Object) bool {
 		if o.Key == c.key {
 			c.seen, listed = o.Since, true
-		} else if strings.HasPrefix(o.Key, c.changeKeys()+kind) {
+		} else if isMade(o.Key, c.changeKeys()+kind) {
 			all = append(all, o)
 		}
 		return true
@@ -152,7 +152,7 @@ func (c *change) now() time.Time {
 
 // awaitDeletions returns when nobody deletes what is about to be used.
 func (c *change) awaitDeletions(ctx context.Context, names []string) error {
-	for {
+	for end := time.Now().Add(c.Patience); ; {
 		gone, err := c.others(ctx, deleting)
 		if err != nil {
 			return err
@@ -160,8 +160,8 @@ func (c *change) awaitDeletions(ctx context.Context, names []string) error {
 		if !containsAny(gone, names) {
 			return nil
 		}
-		if system.Sleep(ctx, changePause()) != nil {
-			return fmt.Errorf("a part of the image is being deleted: %w: %w", context.Cause(ctx), content.ErrUnavailable)
+		if time.Now().After(end) || system.Sleep(ctx, changePause()) != nil {
+			return fmt.Errorf("a part of the image is being deleted: %w", content.ErrUnavailable)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func newContents(repo content.Ref) *contents {
 // add adds an object by the end of its key.
 func (r *contents) add(key string, o Object) {
 	what, name, _ := strings.Cut(key, "/")
-	if what == "tags" {
+	if what == "tags" && content.ValidTag(name) {
 		r.tags[name] = o
 		return
 	}

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -143,6 +144,35 @@ func TestOneServerCleansUp(t *testing.T) {
 		}
 		if every := 24 * time.Hour / time.Duration(max(1, begun)); every < 5*time.Minute || every > 15*time.Minute {
 			t.Errorf("it began %d times in a day, and is due each 7.5 minutes", begun)
+		}
+	})
+}
+
+// TestCleanUpLeavesWhatOthersStore has other programs use folders of the same names.
+func TestCleanUpLeavesWhatOthersStore(t *testing.T) {
+	cleaned(t, hosted.PushRule{}, func(t *testing.T, storage *fake, b *Bucket) {
+		d := content.Sum([]byte("x"))
+		others := []string{"changes/release-notes.md", "changes/push-plan.md", "changes/failed-push-report", "probe/uptime.json", "names/team/ann",
+			"blobs/" + path(d) + "/data", "blobs/sha256/" + d.Hex(), "repos/Team/App/-/tags/v1", "repos/git.test/app/-/tags/v1/notes"}
+		for _, key := range append([]string{"probe/" + rand.Text(), "changes/" + deleting + rand.Text()}, others...) {
+			if err := b.write(t.Context(), "test/"+key, nil, Writing{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		storage.mu.Lock()
+		storage.unfinished = []string{"test/backups/db.tar", "test/blobs/video", b.blobKey(d), "test/cache/blobs/" + path(d)}
+		storage.mu.Unlock()
+		time.Sleep(goneTags + time.Hour)
+		for _, key := range others {
+			if _, err := storage.Stat(t.Context(), "test/"+key); err != nil {
+				t.Error(err)
+			}
+		}
+		own := len(storage.keys("probe/")) + len(storage.keys("changes/")) - 4
+		storage.mu.Lock()
+		defer storage.mu.Unlock()
+		if own != 0 || fmt.Sprint(storage.unfinished) != "[test/backups/db.tar test/blobs/video]" {
+			t.Errorf("%d objects of tidepool's are left, and the uploads %q", own, storage.unfinished)
 		}
 	})
 }

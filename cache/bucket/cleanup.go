@@ -62,21 +62,22 @@ func (c *cleaner) key() string { return c.Prefix + "cleaned" }
 // begin reports whether it is this server's turn.
 func (c *cleaner) begin(ctx context.Context) (bool, error) {
 	last, err := c.stat(ctx, c.key())
-	how := Writing{New: true}
-	if err == nil {
-		if time.Since(last.Since) < c.every*3/4 {
-			return false, nil
-		}
-		how = Writing{Over: last.ETag}
-	} else if !errors.Is(err, content.ErrNotFound) {
+	switch {
+	case errors.Is(err, content.ErrNotFound):
+		last = Object{}
+	case err != nil:
+		return false, err
+	case last.Size > 0:
+		c.Log.Warn("the bucket is not cleaned up, because another program uses this key: give the bucket's url a prefix", zap.String("key", c.key()))
+		return false, nil
+	case time.Since(last.Since) < c.every*3/4:
+		return false, nil
+	}
+	supported, err := c.findConditions(ctx)
+	if err != nil {
 		return false, err
 	}
-	if supported, err := c.keepsConditions(ctx); err != nil {
-		return false, err
-	} else if !supported {
-		how = Writing{}
-	}
-	if err := c.write(ctx, c.key(), nil, how); err != nil {
+	if err := c.write(ctx, c.key(), nil, supported.over(last.ETag)); err != nil {
 		if errors.Is(err, errChanged) {
 			return false, nil
 		}
@@ -104,14 +105,20 @@ func (c *cleaner) run(ctx context.Context) error {
 
 // cleanUploads cancels uploads of large blobs that nobody continues.
 func (c *cleaner) cleanUploads(ctx context.Context) error {
-	return c.try(ctx, c.Patience, func() error { return c.Objects.DropUnfinished(ctx, c.Prefix, c.now.Add(-uploadFor)) })
+	for _, folder := range []string{"blobs/sha256/", "blobs/sha512/", "cache/blobs/sha256/", "cache/blobs/sha512/"} {
+		err := c.try(ctx, c.Patience, func() error { return c.Objects.DropUnfinished(ctx, c.Prefix+folder, c.now.Add(-uploadFor)) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// cleanProbes deletes what killed servers have left of their look at the storage, see keepsConditions.
+// cleanProbes deletes what killed servers have left of their look at the storage, see findConditions.
 func (c *cleaner) cleanProbes(ctx context.Context) error {
 	var failed error
 	err := c.list(ctx, c.Patience, c.probeKeys(), "", maxPage, func(o Object) bool {
-		if c.isOld(o, abandoned) {
+		if isMade(o.Key, c.probeKeys()) && c.isOld(o, abandoned) {
 			failed = errors.Join(failed, c.delete(ctx, o.Key))
 		}
 		return true
@@ -124,7 +131,8 @@ func (c *cleaner) cleanProbes(ctx context.Context) error {
 func (c *cleaner) cleanChanges(ctx context.Context) error {
 	var old []Object
 	err := c.list(ctx, c.Patience, c.changeKeys(), "", maxPage, func(o Object) bool {
-		if c.isOld(o, abandoned) || strings.HasPrefix(o.Key, c.changeKeys()+failed) {
+		is := func(kind string) bool { return isMade(o.Key, c.changeKeys()+kind) }
+		if is(failed) || (is(pushing) || is(deleting)) && c.isOld(o, abandoned) {
 			old = append(old, o)
 		}
 		return true
@@ -171,7 +179,8 @@ func (c *cleaner) suspect(ctx context.Context, change string) error {
 
 func parseRepository(name string) (content.Ref, bool) {
 	registry, repo, ok := strings.Cut(name, "/")
-	return content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}, ok
+	ref := content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}
+	return ref, ok && tagIn(ref, "any").Check() == nil
 }
 
 // cleanRepositories looks at each repository by itself.
@@ -210,7 +219,7 @@ func (c *cleaner) readNames(ctx context.Context) error {
 	c.names = map[content.Ref]bool{}
 	prefix := c.Prefix + "names/"
 	return c.list(ctx, c.Patience, prefix, "", maxPage, func(o Object) bool {
-		if ref, ok := parseRepository(strings.TrimSuffix(strings.TrimPrefix(o.Key, prefix), "!")); ok {
+		if ref, ok := parseRepository(strings.TrimSuffix(strings.TrimPrefix(o.Key, prefix), "!")); ok && strings.HasSuffix(o.Key, "!") {
 			c.names[ref] = true
 		}
 		return true
@@ -238,7 +247,7 @@ func (c *cleaner) cleanBlobs(ctx context.Context) error {
 		old = nil
 	}
 	err := c.list(ctx, c.Patience, prefix, "", maxPage, func(o Object) bool {
-		if d, err := digestAt(o.Key, prefix); err == nil && c.isOld(o, waiting) {
+		if d, err := digestAt(o.Key, prefix); err == nil && o.Key == c.blobKey(d) && c.isOld(o, waiting) {
 			old = append(old, d)
 		}
 		if len(old) == maxPage {

@@ -1,17 +1,19 @@
 package bucket
 
 import (
-	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -55,6 +57,8 @@ type Writing struct {
 	// storages ignore this.
 	Over string
 	New  bool
+
+	Unquoted bool // Over is sent without quotes, as some storages want it
 }
 
 var (
@@ -96,31 +100,36 @@ type Client struct {
 	options minio.PutObjectOptions
 	google  bool
 	login   *credentials.Credentials
-	signer  *minio.Client // makes URLs for clients
+	region  string
+	public  address // where clients reach the bucket
+
+	wantsMD5 atomic.Bool // the storage has refused a write without Content-MD5
 }
 
 // NewClient returns a client. It makes no request.
 func NewClient(o ClientOptions) (*Client, error) {
-	lookup := map[string]minio.BucketLookupType{"path": minio.BucketLookupPath, "host": minio.BucketLookupDNS}[o.Style]
-	options := minio.Options{
-		Creds: credentials.New(&provider{login: o.Login}), Secure: o.Endpoint.Scheme == "https", Transport: behindProxy{o.Transport}, Region: o.Region,
-		BucketLookup: lookup, MaxRetries: 1, // callers know how long they can wait
-	}
+	at := o.address(o.Endpoint)
+	login, next := credentials.New(&provider{login: o.Login}), http.RoundTripper(behindProxy{o.Transport})
 	if o.Google != nil {
-		options.Creds, options.Transport = credentials.NewStatic("", "", "", credentials.SignatureAnonymous), &google{next: o.Transport, token: o.Google}
+		login, next = credentials.NewStatic("", "", "", credentials.SignatureAnonymous), &google{next: next, token: o.Google}
+	}
+	options := minio.Options{
+		Creds: login, Secure: o.Endpoint.Scheme == "https", Transport: corrected{next, at.host, o.Region, login}, Region: o.Region,
+		BucketLookup: minio.BucketLookupPath, MaxRetries: 1, // callers know how long they can wait
+	}
+	if at.inHost {
+		options.BucketLookup = minio.BucketLookupDNS
 	}
 	core, err := minio.NewCore(o.Endpoint.Host, &options)
 	if err != nil {
 		return nil, fmt.Errorf("the bucket's endpoint %s: %w", o.Endpoint.Host, err)
 	}
+	core.SetS3EnableDualstack(false)
 	// The storage gets the SHA-256 of the content in the signature. It would ignore that over http with the library's own hash.
-	c := &Client{core: core, bucket: o.Bucket, single: maxSinglePut, google: o.Google != nil, login: options.Creds, signer: core.Client,
+	c := &Client{core: core, bucket: o.Bucket, single: maxSinglePut, google: o.Google != nil, login: login, region: o.Region, public: at,
 		options: minio.PutObjectOptions{StorageClass: o.StorageClass, DisableContentSha256: true}}
 	if o.Public.Host != "" {
-		options.Secure = o.Public.Scheme == "https"
-		if c.signer, err = minio.New(o.Public.Host, &options); err != nil {
-			return nil, fmt.Errorf("the bucket's public endpoint %s: %w", o.Public.Host, err)
-		}
+		c.public = o.address(o.Public)
 	}
 	if o.KMSKey != "" {
 		if c.options.ServerSideEncryption, err = encrypt.NewSSEKMS(o.KMSKey, nil); err != nil {
@@ -128,22 +137,6 @@ func NewClient(o ClientOptions) (*Client, error) {
 		}
 	}
 	return c, nil
-}
-
-// behindProxy makes requests to a storage that may be behind a reverse proxy. While the storage is away, some proxies answer 404. That must
-// not be taken for a missing object: images would be refused, and the clean-up would delete what belongs to them.
-type behindProxy struct{ next http.RoundTripper }
-
-// RoundTrip implements http.RoundTripper.
-func (b behindProxy) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := b.next.RoundTrip(r)
-	if err != nil || res.StatusCode != http.StatusNotFound || res.Header.Get("X-Amz-Request-Id") != "" {
-		return res, err
-	}
-	if kind := res.Header.Get("Content-Type"); !strings.HasPrefix(kind, "text/html") && !strings.HasPrefix(kind, "text/plain") {
-		return res, nil
-	}
-	return nil, errors.Join(errors.New("a proxy answered 404 in place of the storage"), res.Body.Close())
 }
 
 // provider gives the library the current login.
@@ -247,58 +240,94 @@ func (c *Client) Put(ctx context.Context, key string, body io.ReaderAt, size int
 	} else if how.Over != "" {
 		o.SetMatchETag(how.Over)
 	}
+	if how.Over != "" && how.Unquoted {
+		ctx = context.WithValue(ctx, unquotedKey{}, true)
+	}
 	if size > c.single {
 		return c.putParts(ctx, key, body, size, o)
 	}
-	sum := how.SHA256.Hex()
-	if how.SHA256.Algorithm() != "sha256" {
-		var err error
-		if sum, err = sumOf(body, 0, size); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	watch := newWatch(cancel)
-	defer watch.stop()
-	_, err := c.core.PutObject(ctx, c.bucket, key, &watchedReader{io.NewSectionReader(body, 0, size), watch}, size, "", sum, o)
-	return c.failed(ctx, "write", key, err)
+	return c.send(ctx, key, io.NewSectionReader(body, 0, size), how.SHA256, func(ctx context.Context, body io.Reader, md5, sha256 string) error {
+		_, err := c.core.PutObject(ctx, c.bucket, key, body, size, md5, sha256, o)
+		return err
+	})
 }
 
-// sumOf returns the SHA-256 of n bytes from off on.
-func sumOf(r io.ReaderAt, off, n int64) (string, error) {
-	h := sha256.New()
-	if _, err := io.Copy(h, io.NewSectionReader(r, off, n)); err != nil {
-		return "", fmt.Errorf("read what is to be written to the bucket: %w", err)
+// send makes a request with a body and its checksums. d is the body's digest, if that is known. Buckets that lock their objects want an
+// MD5. Others get none, because it takes as long as the upload.
+func (c *Client) send(ctx context.Context, key string, body *io.SectionReader, d content.Digest,
+	request func(ctx context.Context, body io.Reader, md5, sha256 string) error) error {
+	sha, md := d.Hex(), ""
+	if d.Algorithm() != "sha256" {
+		sum, err := sumOf(body, sha256.New())
+		if err != nil {
+			return err
+		}
+		sha = hex.EncodeToString(sum)
 	}
-	return hex.EncodeToString(h.Sum(nil)), nil
+	if c.wantsMD5.Load() {
+		sum, err := sumOf(body, md5.New())
+		if err != nil {
+			return err
+		}
+		md = base64.StdEncoding.EncodeToString(sum)
+	}
+	watched, cancel := context.WithCancelCause(ctx)
+	watch := newWatch(cancel)
+	defer watch.stop()
+	err := request(watched, &watchedReader{io.NewSectionReader(body, 0, body.Size()), watch}, md, sha)
+	if md == "" && strings.Contains(strings.ToLower(minio.ToErrorResponse(err).Message), "content-md5") {
+		c.wantsMD5.Store(true)
+		return c.send(ctx, key, body, d, request)
+	}
+	return c.failed(watched, "write", key, err)
 }
+
+func sumOf(body *io.SectionReader, h hash.Hash) ([]byte, error) {
+	if _, err := io.Copy(h, io.NewSectionReader(body, 0, body.Size())); err != nil {
+		return nil, fmt.Errorf("read what is to be written to the bucket: %w", err)
+	}
+	return h.Sum(nil), nil
+}
+
+// maxMessage is how much of a storage's message is shown.
+const maxMessage = 300
 
 // failed returns an error of one of the kinds that Objects has.
 func (c *Client) failed(ctx context.Context, what, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	kind := content.ErrUnavailable
-	answer := minio.ToErrorResponse(err)
-	switch {
-	case answer.Code == minio.NoSuchBucket:
-		kind = ErrRefused
-	case answer.StatusCode == http.StatusNotFound:
-		kind = content.ErrNotFound
-	case answer.StatusCode == http.StatusPreconditionFailed, answer.StatusCode == http.StatusConflict:
-		kind = errChanged
-	case answer.StatusCode == http.StatusTooManyRequests, answer.Code == "SlowDown", answer.Code == "SlowDownRead", answer.Code == "SlowDownWrite":
-		kind = ErrSlowDown
-	case answer.StatusCode == http.StatusNotImplemented, answer.StatusCode >= 400 && answer.StatusCode < 500 &&
-		answer.StatusCode != http.StatusRequestTimeout && answer.Code != "RequestTimeout":
-		kind = ErrRefused
-	}
+	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
+	} else if answered {
+		text := answer.Error()
+		if answer.Message == "" && answer.Code != "" {
+			text = answer.Code
+		}
+		err = errors.New(content.OneLine(text[:min(len(text), maxMessage)]))
 	} else if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err // the key says what the URL does
 	}
-	return fmt.Errorf("%s %s in the bucket %s: %w: %w", what, key, c.bucket, err, kind)
+	return fmt.Errorf("%s %s in the bucket %s: %w: %w", what, key, c.bucket, err, kindOf(answer))
+}
+
+// kindOf returns what a storage's refusal means. Only two codes say that something is missing: storages also answer 404 for a bucket or an
+// access key that they do not know.
+func kindOf(answer minio.ErrorResponse) error {
+	switch status, code := answer.StatusCode, answer.Code; {
+	case code == minio.NoSuchKey, code == minio.NoSuchUpload:
+		return content.ErrNotFound
+	case status == http.StatusPreconditionFailed, status == http.StatusConflict:
+		return errChanged
+	case status == http.StatusTooManyRequests, strings.HasPrefix(code, "SlowDown"):
+		return ErrSlowDown
+	case status == http.StatusRequestTimeout, code == "RequestTimeout", status == http.StatusNotFound && code == "":
+		return content.ErrUnavailable
+	case status == http.StatusNotImplemented, status >= 400 && status < 500:
+		return ErrRefused
+	}
+	return content.ErrUnavailable
 }
 
 // stallTimeout is how long a transfer may go without a byte, and a short request without an answer.
@@ -348,78 +377,4 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 func (b *watchedBody) Close() error {
 	b.watch.stop()
 	return b.ReadCloser.Close()
-}
-
-// google translates requests of the S3 protocol into those of Google's XML API. Both are nearly the same, but Google has headers of its
-// own for logins, conditions and encryption, refuses requests that have headers of both, and ignores S3's conditions.
-type google struct {
-	next  http.RoundTripper
-	token func(context.Context) (token string, until time.Time, err error)
-
-	mu    sync.Mutex // held while a token is requested
-	last  string
-	until time.Time
-}
-
-// tokenRest is how long a token must still be valid.
-const tokenRest = time.Minute
-
-func (g *google) login(ctx context.Context) (string, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if time.Until(g.until) > tokenRest {
-		return g.last, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
-	defer cancel()
-	token, until, err := g.token(ctx)
-	if err != nil {
-		return "", fmt.Errorf("the bucket's login: %w: %w", err, ErrRefused)
-	}
-	g.last, g.until = token, until
-	return token, nil
-}
-
-// googleHeaders are S3's headers that Google has under another name.
-var googleHeaders = map[string]string{
-	"X-Amz-Storage-Class":                         "X-Goog-Storage-Class",
-	"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "X-Goog-Encryption-Kms-Key-Name",
-}
-
-// RoundTrip implements http.RoundTripper.
-func (g *google) RoundTrip(r *http.Request) (*http.Response, error) {
-	token, err := g.login(r.Context())
-	if err != nil {
-		if r.Body != nil {
-			_ = r.Body.Close()
-		}
-		return nil, err
-	}
-	r = r.Clone(r.Context())
-	for s3, own := range googleHeaders {
-		if value := r.Header.Get(s3); value != "" {
-			r.Header.Set(own, value)
-		}
-	}
-	for name := range r.Header {
-		if strings.HasPrefix(name, "X-Amz-") {
-			r.Header.Del(name)
-		}
-	}
-	// An object's generation takes the place of its ETag. 0 is that of an object that does not exist.
-	if r.Header.Get("If-None-Match") == "*" {
-		r.Header.Del("If-None-Match")
-		r.Header.Set("X-Goog-If-Generation-Match", "0")
-	} else if tag := r.Header.Get("If-Match"); tag != "" {
-		r.Header.Del("If-Match")
-		r.Header.Set("X-Goog-If-Generation-Match", cmp.Or(strings.TrimLeft(strings.Trim(tag, `"`), "0"), "0"))
-	}
-	r.Header.Set("Authorization", "Bearer "+token)
-	res, err := g.next.RoundTrip(r)
-	if err == nil {
-		if generation := res.Header.Get("X-Goog-Generation"); generation != "" {
-			res.Header.Set("ETag", `"`+generation+`"`)
-		}
-	}
-	return res, err
 }

@@ -25,7 +25,7 @@ import (
 const secret = "a secret of this test"
 
 // serve starts an object storage with the bucket "images", and returns its address.
-func serve(t *testing.T) string {
+func serve(t *testing.T, flags ...string) string {
 	t.Helper()
 	program, err := exec.LookPath("versitygw")
 	if err != nil && os.Getenv("TIDEPOOL_E2E") == "required" {
@@ -42,7 +42,7 @@ func serve(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(program, "--access", "tidepool", "--secret", secret, "--port", addr, "posix", dir)
+	cmd := exec.Command(program, append(flags, "--access", "tidepool", "--secret", secret, "--port", addr, "posix", dir)...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -137,6 +137,7 @@ func TestClientBehindProxy(t *testing.T) {
 		if strings.HasSuffix(r.URL.Path, "/missing") {
 			w.Header().Set("Content-Type", "application/xml")
 			w.WriteHeader(http.StatusNotFound)
+			_, _ = io.WriteString(w, "<Error><Code>NoSuchKey</Code></Error>")
 			return
 		}
 		http.NotFound(w, r)

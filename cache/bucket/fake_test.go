@@ -18,9 +18,10 @@ import (
 
 // fake is an object storage in memory. Its faults can be changed at any time.
 type fake struct {
-	mu      sync.Mutex
-	objects map[string]fakeObject
-	version int
+	mu         sync.Mutex
+	objects    map[string]fakeObject
+	unfinished []string // the keys of old uploads in parts
+	version    int
 	faults
 	random *rand.Rand // guarded by mu
 }
@@ -185,4 +186,9 @@ func (f *fake) List(ctx context.Context, prefix, after string, n int) (list []Ob
 	return list, more, err
 }
 
-func (f *fake) DropUnfinished(context.Context, string, time.Time) error { return nil }
+func (f *fake) DropUnfinished(ctx context.Context, prefix string, _ time.Time) error {
+	return f.do(ctx, func() error {
+		f.unfinished = slices.DeleteFunc(f.unfinished, func(key string) bool { return strings.HasPrefix(key, prefix) })
+		return nil
+	})
+}

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (g *googleStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
-	key, found := strings.CutPrefix(r.URL.Path, "/images/")
+	key, found := strings.CutPrefix(r.URL.Path, "/my_images/")
 	if !found || key == "" {
 		g.list(w, r.URL.Query())
 		return
@@ -61,6 +62,7 @@ func (g *googleStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			g.t.Error(err)
 		}
+		w.Header().Set("Content-Type", "text/html; charset=UTF-8")
 		g.last++
 		g.objects[key] = googleObject{data, g.last, r.Header}
 	case http.MethodDelete:
@@ -68,7 +70,9 @@ func (g *googleStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		if !exists {
+			w.Header().Set("Content-Type", "application/xml; charset=UTF-8")
 			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprint(w, "<Error><Code>NoSuchKey</Code></Error>")
 			return
 		}
 		w.Header().Set("ETag", `"an MD5"`)
@@ -78,6 +82,7 @@ func (g *googleStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *googleStorage) list(w http.ResponseWriter, q url.Values) {
+	w.Header().Set("Content-Type", "application/xml; charset=UTF-8")
 	fmt.Fprint(w, "<ListBucketResult>")
 	for _, key := range slices.Sorted(maps.Keys(g.objects)) {
 		if strings.HasPrefix(key, q.Get("prefix")) && key > q.Get("marker") {
@@ -90,14 +95,16 @@ func (g *googleStorage) list(w http.ResponseWriter, q url.Values) {
 // TestGoogle makes the requests of a bucket at a server that knows only Google's headers.
 func TestGoogle(t *testing.T) {
 	storage := &googleStorage{t: t, objects: map[string]googleObject{}}
-	s := httptest.NewServer(storage)
-	defer s.Close()
-	at, err := url.Parse(s.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	transport := answering(func(r *http.Request) *http.Response {
+		w := httptest.NewRecorder()
+		r = r.Clone(r.Context())
+		r.Body = cmp.Or[io.ReadCloser](r.Body, http.NoBody)
+		storage.ServeHTTP(w, r)
+		return w.Result()
+	})
+	at := url.URL{Scheme: "https", Host: "storage.googleapis.com"}
 	asked := 0
-	c, err := NewClient(ClientOptions{Endpoint: *at, Region: "auto", Bucket: "images", Transport: s.Client().Transport, KMSKey: "key", StorageClass: "NEARLINE",
+	c, err := NewClient(ClientOptions{Endpoint: at, Region: "auto", Bucket: "my_images", Transport: transport, KMSKey: "key", StorageClass: "NEARLINE",
 		Google: func(context.Context) (string, time.Time, error) {
 			asked++
 			return "token", time.Now().Add(time.Hour), nil
@@ -134,8 +141,11 @@ func TestGoogle(t *testing.T) {
 	if err != nil || more || len(list) != 1 || list[0].Key != "a" {
 		t.Errorf("the list is %v, %v, %v", list, more, err)
 	}
-	if kept, err := open(t, c).keepsConditions(t.Context()); !kept || err != nil {
-		t.Errorf("conditional writes are supported: %v, %v", kept, err)
+	b := open(t, c)
+	mustPush(t, b, "latest", "first")
+	mustPush(t, b, "latest", "second")
+	if err := whole(t.Context(), b, tagged("latest")); err != nil || b.State().IgnoresConditions {
+		t.Errorf("%v, and the state is %+v", err, b.State())
 	}
 	if _, err := c.Sign(t.Context(), "a", time.Minute); err == nil {
 		t.Error("a URL without a key to sign it")

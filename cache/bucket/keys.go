@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -20,6 +21,7 @@ import (
 //	repos/REGISTRY/REPO/-/unused/DIGEST      since when nothing may use this manifest or blob; see delete.go
 //	names/REGISTRY/REPO!                     the repositories, for the catalog
 //	changes/push-ID, changes/delete-ID       what is about to be used or deleted; see changes.go
+//	probe/ID                                 shows what the storage supports; see conditions.go
 //	cleaned                                  when the last clean-up began
 //	recalls/DIGEST/TIME                      says that an image was recalled, or that this was undone
 //	admissions/XX                            says since when the images of some repositories are known, see admit.rules
@@ -82,6 +84,15 @@ func (b *Bucket) probeKeys() string { return b.Prefix + "probe/" }
 func (b *Bucket) recallKeys() string { return b.Prefix + "recalls/" }
 
 func (b *Bucket) admissionKeys() string { return b.Prefix + "admissions/" }
+
+// randomName is what rand.Text returns.
+var randomName = regexp.MustCompile(`^[A-Z2-7]{26,}$`)
+
+// isMade reports whether a key is a prefix and a random name. Other programs may use the same bucket, and folders of the same names.
+func isMade(key, prefix string) bool {
+	name, ok := strings.CutPrefix(key, prefix)
+	return ok && randomName.MatchString(name)
+}
 
 // text returns a digest without the colon, which some storages do not accept.
 func text(d content.Digest) string { return d.Algorithm() + "-" + d.Hex() }

@@ -62,7 +62,7 @@ func (c *Client) putParts(ctx context.Context, key string, body io.ReaderAt, siz
 		if o, e := c.Stat(ctx, key); e == nil && o.Size == size {
 			return nil
 		}
-		err = fmt.Errorf("%w: %w", err, content.ErrUnavailable)
+		err = fmt.Errorf("%v: %w", err, content.ErrUnavailable) // and not ErrNotFound
 	}
 	return err
 }
@@ -122,14 +122,11 @@ func (c *Client) DropUnfinished(ctx context.Context, prefix string, before time.
 }
 
 func (c *Client) putPart(ctx context.Context, key, id string, number int, part *io.SectionReader) (etag string, err error) {
-	sum, err := sumOf(part, 0, part.Size())
-	if err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	watch := newWatch(cancel)
-	defer watch.stop()
-	done, err := c.core.PutObjectPart(ctx, c.bucket, key, id, number, &watchedReader{part, watch}, part.Size(),
-		minio.PutObjectPartOptions{Sha256Hex: sum, DisableContentSha256: true})
-	return done.ETag, c.failed(ctx, "write", key, err)
+	err = c.send(ctx, key, part, content.Digest{}, func(ctx context.Context, body io.Reader, md5, sha256 string) error {
+		done, err := c.core.PutObjectPart(ctx, c.bucket, key, id, number, body, part.Size(),
+			minio.PutObjectPartOptions{Md5Base64: md5, Sha256Hex: sha256, DisableContentSha256: true})
+		etag = done.ETag
+		return err
+	})
+	return etag, err
 }

@@ -253,14 +253,6 @@ func (x *push) confirmParts(ctx context.Context) error {
 	return x.missingError()
 }
 
-func (b *Bucket) stat(ctx context.Context, key string) (o Object, err error) {
-	err = b.try(ctx, b.Patience, func() error {
-		o, err = b.Objects.Stat(ctx, key)
-		return err
-	})
-	return o, err
-}
-
 func (x *push) confirmManifest(ctx context.Context, d content.Digest) error {
 	doc, err := x.manifest(ctx, x.Ref.Repository().At(d), x.Patience)
 	if errors.Is(err, content.ErrNotFound) {

@@ -2,14 +2,15 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -45,18 +46,12 @@ func (b *Bucket) Resolve(ctx context.Context, ref content.Ref, want content.Want
 // resolveBlob always asks the bucket: a client that is told that it has a blob does not upload it.
 func (b *Bucket) resolveBlob(ctx context.Context, ref content.Ref) (content.Answer, error) {
 	b.has.Remove(ref)
-	a := content.Answer{Desc: content.Desc{Digest: ref.Digest}}
-	err := each(ctx, 2, func(ctx context.Context, i int) (err error) {
-		if i == 0 {
-			a.Size, err = b.sizeOf(ctx, ref, shortPatience)
-			return err
-		}
-		return b.try(ctx, shortPatience, func() error {
-			_, err := b.Objects.Stat(ctx, b.blobKey(ref.Digest))
-			return err
-		})
-	})
-	return a, err
+	var bytesError error
+	var both sync.WaitGroup
+	both.Go(func() { _, bytesError = b.statWithin(ctx, b.blobKey(ref.Digest), shortPatience) })
+	size, err := b.sizeOf(ctx, ref, shortPatience)
+	both.Wait()
+	return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: size}}, cmp.Or(err, bytesError)
 }
 
 // Open implements content.Source.
@@ -270,83 +265,4 @@ func (b *Bucket) Repositories(ctx context.Context, registry, last string, n int)
 		return len(names) != n
 	})
 	return names, err
-}
-
-const (
-	// MinDirect is the size of the smallest blob that clients get from the bucket themselves. For smaller ones, the additional request
-	// takes longer than it saves.
-	MinDirect = 32 << 20
-	// directFor is how long a URL for a client is valid. After that, the client has to ask here again.
-	directFor, minDirectFor = 10 * time.Minute, time.Minute
-)
-
-// errNotDirect means that a client must get a blob from this server.
-var errNotDirect = errors.New("not for clients themselves")
-
-// signer makes URLs by which clients read objects without a login.
-type signer interface {
-	Sign(ctx context.Context, key string, valid time.Duration) (string, error)
-}
-
-// Sign returns a URL by which anybody can read an object for some time.
-func (c *Client) Sign(ctx context.Context, key string, valid time.Duration) (string, error) {
-	login, err := c.login.GetWithContext(nil)
-	if err != nil {
-		return "", err
-	}
-	if !login.Expiration.IsZero() { // the URL ends with the login that has signed it
-		valid = min(valid, time.Until(login.Expiration))
-	}
-	if valid < minDirectFor {
-		return "", fmt.Errorf("the bucket's login ends in %v: %w", valid, errNotDirect)
-	}
-	u, err := c.signer.Presign(ctx, http.MethodGet, c.bucket, key, valid.Truncate(time.Second), nil)
-	if err != nil {
-		return "", fmt.Errorf("sign the URL of %s: %w", key, err)
-	}
-	return u.String(), nil
-}
-
-// Direct returns a URL by which a client reads a large blob from the bucket. The error says why the client should read it from here.
-func (b *Bucket) Direct(ctx context.Context, blob content.Ref) (string, error) {
-	size, err := b.sizeOf(ctx, blob, shortPatience)
-	if err != nil {
-		return "", err
-	}
-	return b.sign(ctx, blob.Digest, size)
-}
-
-func (b *Bucket) sign(ctx context.Context, d content.Digest, size int64) (string, error) {
-	s, ok := b.Objects.(signer)
-	if !ok || size < MinDirect {
-		return "", errNotDirect
-	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	if _, err := b.Objects.Stat(ctx, b.blobKey(d)); err != nil { // the client could not ask here again
-		return "", err
-	}
-	return s.Sign(ctx, b.blobKey(d), directFor)
-}
-
-// Direct is like that of a Bucket.
-func (c *Cached) Direct(ctx context.Context, blob content.Ref) (string, error) {
-	if !c.keeps(ctx, blob, content.Whole) {
-		return "", errNotDirect
-	}
-	if c.pause() > 0 {
-		return "", errSlow
-	}
-	r, err := c.sizeOf(ctx, blob)
-	if err == nil {
-		err = c.allowed(ctx, blob, r.at)
-	}
-	if err != nil {
-		return "", err
-	}
-	at, err := c.in.sign(ctx, blob.Digest, r.size)
-	if errors.Is(err, content.ErrUnavailable) {
-		c.failed(ctx)
-	}
-	return at, err
 }

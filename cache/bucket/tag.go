@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // tagRecord is the content of a tag's object. That of a deleted tag is empty. It stays, because a condition needs an object: else a
@@ -29,6 +31,7 @@ type tag struct {
 	*Bucket
 	name content.Ref
 	rule hosted.PushRule
+	over *content.Digest // of a push: what the tag must stand for, see hosted.Push
 	key  string
 	now  []byte // the content of its object
 	etag string // "": there is no object
@@ -63,15 +66,37 @@ func (t *tag) read(ctx context.Context, patience time.Duration) error {
 func (x *push) findTags(ctx context.Context) error {
 	for _, name := range x.Names(x.doc.Digest) {
 		if name.Tag != "" {
-			x.tags = append(x.tags, x.tag(name, x.local))
+			t := x.tag(name, x.local)
+			t.over = x.Over
+			x.tags = append(x.tags, t)
 		}
 	}
 	return each(ctx, len(x.tags), func(ctx context.Context, i int) error {
 		if err := x.tags[i].read(ctx, x.Patience); err != nil {
 			return err
 		}
-		return x.tags[i].checkMutable(ctx, x.doc.Digest)
+		return x.tags[i].checkMove(ctx, x.doc.Digest)
 	})
+}
+
+// checkMove returns an error if a push may not make the tag stand for d.
+func (t *tag) checkMove(ctx context.Context, d content.Digest) error {
+	if t.over == nil {
+		return t.checkMutable(ctx, d)
+	}
+	supported, err := t.keepsConditions(ctx)
+	switch {
+	case err != nil:
+		return err
+	case !supported:
+		return fmt.Errorf("%s cannot be pushed with If-Match or If-None-Match: the bucket's storage ignores conditional writes: %w", t.name,
+			content.ErrUnsupported)
+	case t.Digest == *t.over || t.Digest == d:
+		return t.checkMutable(ctx, d)
+	case t.Digest.IsZero():
+		return fmt.Errorf("%s does not exist: %w", t.name, content.ErrChanged)
+	}
+	return fmt.Errorf("%s stands for %s: %w", t.name, t.Digest, content.ErrChanged)
 }
 
 // checkMutable returns an error if the tag may not get another digest. A zero digest means that it is to be deleted.
@@ -103,7 +128,7 @@ func (t *tag) move(ctx context.Context, d content.Desc, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	return t.replace(ctx, record, func() error { return t.checkMutable(ctx, d.Digest) })
+	return t.replace(ctx, record, func() error { return t.checkMove(ctx, d.Digest) })
 }
 
 // errGone means that somebody else has deleted or moved a tag that is to be deleted.
@@ -127,27 +152,47 @@ func (t *tag) drop(ctx context.Context, unchanged bool) error {
 // replace writes the tag's object, if nobody else has done so since it was read. Otherwise it reads it again, and asks again whether it
 // may.
 func (t *tag) replace(ctx context.Context, record []byte, may func() error) error {
-	for {
-		how := Writing{Type: "application/json"}
-		if supported, err := t.keepsConditions(ctx); err != nil {
+	end := time.Now().Add(t.Patience)
+	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+		etag := t.etag
+		repeated, err := t.writeOnce(ctx, record)
+		if !errors.Is(err, errChanged) && !(errors.Is(err, content.ErrNotFound) && etag != "") {
 			return err
-		} else if supported {
-			how.Over, how.New = t.etag, t.etag == ""
 		}
-		err := t.write(ctx, t.key, record, how)
-		if !errors.Is(err, errChanged) && !(errors.Is(err, content.ErrNotFound) && how.Over != "") {
-			return err
+		if system.Sleep(ctx, pause/2+rand.N(pause/2)) != nil || time.Now().After(end) {
+			return fmt.Errorf("%s: the bucket says at each try that the tag was changed in the meantime: %w", t.name, content.ErrUnavailable)
 		}
 		if err := t.read(ctx, t.Patience); err != nil {
 			return err
 		}
-		if bytes.Equal(t.now, record) {
+		switch {
+		case bytes.Equal(t.now, record):
 			return nil // the answer to an earlier write was lost
+		case t.etag == etag:
+			t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
+		case repeated && t.over != nil:
+			return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
+				content.ErrUnavailable)
 		}
 		if err := may(); err != nil {
 			return err
 		}
 	}
+}
+
+// writeOnce writes the tag's object if that is as it was read. It reports whether the request had to be repeated.
+func (t *tag) writeOnce(ctx context.Context, record []byte) (repeated bool, err error) {
+	c, err := t.findConditions(ctx)
+	if err != nil {
+		return false, err
+	}
+	how, tries := c.over(t.etag), 0
+	how.Type = "application/json"
+	err = t.try(ctx, t.Patience, func() error {
+		tries++
+		return t.Objects.Put(ctx, t.key, bytes.NewReader(record), int64(len(record)), how)
+	})
+	return tries > 1, err
 }
 
 // Pushes calls push with the manifests of a repository in the order in which another store has to get them to have the same images. What a

@@ -39,7 +39,7 @@ type BucketAWS struct {
 // BucketURL names a bucket, and a prefix for all its keys.
 type BucketURL struct{ Bucket, Prefix string }
 
-var bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
+var bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]$`)
 
 // UnmarshalText reads s3://BUCKET/PREFIX.
 func (u *BucketURL) UnmarshalText(b []byte) error {
@@ -70,19 +70,32 @@ func (u BucketURL) String() string {
 // On reports whether there is a bucket.
 func (b Bucket) On() bool { return b.URL.Bucket != "" }
 
+// amazonRegion finds the region in a host of Amazon's.
+var amazonRegion = regexp.MustCompile(`(?:\.|s3-)([a-z]{2,4}(?:-[a-z]+)+-\d+)\.(?:vpce\.)?amazonaws\.(?:com|com\.cn|eu)$`)
+
+// amazonDomains are the domains of Amazon's other partitions, by how the names of their regions begin.
+var amazonDomains = map[string]string{"cn-": "amazonaws.com.cn", "eusc-": "amazonaws.eu", "us-iso-": "c2s.ic.gov", "us-isob-": "sc2s.sgov.gov",
+	"us-isof-": "csp.hci.ic.gov", "eu-isoe-": "cloud.adc-e.uk"}
+
 // At returns the URL and the region of the object storage.
 func (b Bucket) At() (endpoint url.URL, region string) {
-	if b.Endpoint.Host != "" {
-		return url.URL(b.Endpoint), cmp.Or(b.Region, "us-east-1")
-	}
-	if b.Google != nil {
+	switch endpoint = url.URL(b.Endpoint); {
+	case endpoint.Host == "s3.amazonaws.com" && b.Region != "": // it does not lead to all regions
+	case endpoint.Host != "":
+		if found := amazonRegion.FindStringSubmatch(endpoint.Hostname()); found != nil {
+			region = found[1]
+		}
+		return endpoint, cmp.Or(b.Region, region, "us-east-1")
+	case b.Google != nil:
 		return url.URL{Scheme: "https", Host: "storage.googleapis.com"}, cmp.Or(b.Region, "auto")
 	}
-	host := "s3." + b.Region + ".amazonaws.com"
-	if strings.HasPrefix(b.Region, "cn-") {
-		host += ".cn"
+	domain := "amazonaws.com"
+	for start, own := range amazonDomains {
+		if strings.HasPrefix(b.Region, start) {
+			domain = own
+		}
 	}
-	return url.URL{Scheme: "https", Host: host}, b.Region
+	return url.URL{Scheme: "https", Host: "s3." + b.Region + "." + domain}, b.Region
 }
 
 func (l *loader) checkBucket() {

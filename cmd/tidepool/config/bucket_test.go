@@ -40,3 +40,24 @@ func TestBucket(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestWhereBucketIs(t *testing.T) {
+	for keys, want := range map[string]string{
+		`region: eu-central-1`:   "s3.eu-central-1.amazonaws.com eu-central-1",
+		`region: cn-north-1`:     "s3.cn-north-1.amazonaws.com.cn cn-north-1",
+		`region: eusc-de-east-1`: "s3.eusc-de-east-1.amazonaws.eu eusc-de-east-1",
+		`region: us-isob-east-1`: "s3.us-isob-east-1.sc2s.sgov.gov us-isob-east-1",
+		`region: me-west-1, endpoint: "https://s3.amazonaws.com"`:            "s3.me-west-1.amazonaws.com me-west-1",
+		`endpoint: "https://s3-fips.us-gov-west-1.amazonaws.com"`:            "s3-fips.us-gov-west-1.amazonaws.com us-gov-west-1",
+		`endpoint: "https://bucket.vpce-1a.s3.eu-west-1.vpce.amazonaws.com"`: "bucket.vpce-1a.s3.eu-west-1.vpce.amazonaws.com eu-west-1",
+		`endpoint: "https://s3.eu-west-1.corp"`:                              "s3.eu-west-1.corp us-east-1",
+	} {
+		cfg, err := load(t, `bucket: {url: "s3://my_images", cached: true, aws: {}, `+keys+"}", config.Inputs{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if at, region := cfg.Bucket.At(); at.Host+" "+region != want {
+			t.Errorf("%s: %s in %s, want %s", keys, at.Host, region, want)
+		}
+	}
+}

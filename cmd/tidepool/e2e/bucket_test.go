@@ -38,10 +38,14 @@ func newStorage(t *testing.T) *storage {
 	s := &storage{t: t, dir: t.TempDir(), addr: address(t)}
 	must(t, os.Mkdir(filepath.Join(s.dir, "images"), 0o755))
 	s.restart()
-	s.secret = mustWrite(t, filepath.Join(t.TempDir(), "secret"), storageSecret+"\n")
-	s.conf = s.with("")
-	s.text = read(t, s.conf)
+	s.configure()
 	return s
+}
+
+func (s *storage) configure() {
+	s.secret = mustWrite(s.t, filepath.Join(s.t.TempDir(), "secret"), storageSecret+"\n")
+	s.conf = s.with("")
+	s.text = read(s.t, s.conf)
 }
 
 // with returns a configuration that has more keys for the bucket.
@@ -52,9 +56,11 @@ bucket: {url: "s3://images/pushed", endpoint: "http://`+s.addr+`", access_key: t
 `)
 }
 
-func (s *storage) restart() {
+func (s *storage) restart() { s.restartWith("tidepool") }
+
+func (s *storage) restartWith(accessKey string) {
 	s.t.Helper()
-	s.process = start(s.t, nil, "versitygw", "--access", "tidepool", "--secret", storageSecret, "--port", s.addr, "posix", s.dir)
+	s.process = start(s.t, nil, "versitygw", "--access", accessKey, "--secret", storageSecret, "--port", s.addr, "posix", s.dir)
 	s.await(s.t, "the object storage answers", func() bool { return reachable(s.addr) })
 }
 

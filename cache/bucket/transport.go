@@ -1,0 +1,191 @@
+package bucket
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/minio/minio-go/v7/pkg/signer"
+)
+
+// This file has what lies between the library and the network: requests are corrected, and answers are checked.
+
+// address is where a bucket is reached.
+type address struct {
+	scheme, host string // the host has the bucket's name if inHost is true
+	inHost       bool
+}
+
+func (o ClientOptions) address(endpoint url.URL) address {
+	a := address{scheme: endpoint.Scheme, host: strings.TrimSuffix(endpoint.Host, map[string]string{"http": ":80", "https": ":443"}[endpoint.Scheme])}
+	isHostName := !strings.Contains(o.Bucket, "_")
+	a.inHost = o.Style == "host" || o.Style != "path" && isHostName && s3utils.IsVirtualHostSupported(endpoint, o.Bucket)
+	if a.inHost {
+		a.host = o.Bucket + "." + a.host
+	}
+	return a
+}
+
+// of returns the URL of an object.
+func (a address) of(bucket, key string) string {
+	if !a.inHost {
+		key = bucket + "/" + key
+	}
+	return a.scheme + "://" + a.host + "/" + s3utils.EncodePath(key)
+}
+
+// unquotedKey is in the context of a request whose If-Match is sent without quotes.
+type unquotedKey struct{}
+
+// corrected changes what the library has no setting for, and signs the request again. The library replaces each host of Amazon's by one
+// from a list of its own, which lacks new regions, and it always puts quotes around an ETag.
+type corrected struct {
+	next   http.RoundTripper
+	host   string
+	region string
+	login  *credentials.Credentials
+}
+
+// RoundTrip implements http.RoundTripper.
+func (c corrected) RoundTrip(r *http.Request) (*http.Response, error) {
+	unquoted := r.Context().Value(unquotedKey{}) != nil
+	if r.URL.Host == c.host && !unquoted {
+		return c.next.RoundTrip(r)
+	}
+	login, err := c.login.GetWithContext(nil)
+	if err != nil {
+		return nil, notSent(r, err)
+	}
+	r = r.Clone(r.Context())
+	r.URL.Host, r.Host = c.host, c.host
+	if unquoted {
+		r.Header.Set("If-Match", strings.Trim(r.Header.Get("If-Match"), `"`))
+	}
+	return c.next.RoundTrip(signer.SignV4(*r, login.AccessKeyID, login.SecretAccessKey, login.SessionToken, c.region))
+}
+
+// notSent closes the body of a request, as a RoundTripper must, and returns err.
+func notSent(r *http.Request, err error) error {
+	if r.Body != nil {
+		_ = r.Body.Close()
+	}
+	return err
+}
+
+// behindProxy makes requests to a storage that may be behind a reverse proxy. While the storage is away, some proxies answer 404. That must
+// not be taken for a missing object: images would be refused, and the clean-up would delete what belongs to them. Others send a page to
+// log in, with 200. The error for such an answer has its status and no code.
+type behindProxy struct{ next http.RoundTripper }
+
+// maxRefusal is more than the size of a storage's error document.
+const maxRefusal = 64 << 10
+
+// RoundTrip implements http.RoundTripper.
+func (b behindProxy) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := b.next.RoundTrip(r)
+	if err != nil || isFromStorage(r, res) {
+		return res, err
+	}
+	_ = res.Body.Close()
+	return nil, minio.ErrorResponse{StatusCode: res.StatusCode,
+		Message: fmt.Sprintf("a proxy answered %d %s in place of the storage", res.StatusCode, http.StatusText(res.StatusCode))}
+}
+
+func isFromStorage(r *http.Request, res *http.Response) bool {
+	kind, hasID := res.Header.Get("Content-Type"), res.Header.Get("X-Amz-Request-Id") != ""
+	isPage := strings.HasPrefix(kind, "text/html")
+	switch {
+	case res.StatusCode < http.StatusMultipleChoices && r.Method != http.MethodGet:
+		return !isPage || hasID || res.ContentLength <= 0 // Google calls its empty answers text/html
+	case res.StatusCode != http.StatusNotFound:
+		return !isPage || hasID
+	case r.Method == http.MethodHead:
+		return hasID || !isPage && !strings.HasPrefix(kind, "text/plain")
+	}
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxRefusal))
+	err = errors.Join(err, res.Body.Close())
+	res.Body = io.NopCloser(bytes.NewReader(body))
+	return err == nil && bytes.Contains(body, []byte("<Code>")) // without one, the library makes up NoSuchKey
+}
+
+// google translates requests of the S3 protocol into those of Google's XML API. Both are nearly the same, but Google has headers of its
+// own for logins, conditions and encryption, refuses requests that have headers of both, and ignores S3's conditions.
+type google struct {
+	next  http.RoundTripper
+	token func(context.Context) (token string, until time.Time, err error)
+
+	mu    sync.Mutex // held while a token is requested
+	last  string
+	until time.Time
+}
+
+// tokenRest is how long a token must still be valid.
+const tokenRest = time.Minute
+
+func (g *google) login(ctx context.Context) (string, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if time.Until(g.until) > tokenRest {
+		return g.last, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	token, until, err := g.token(ctx)
+	if err != nil {
+		return "", fmt.Errorf("the bucket's login: %w: %w", err, ErrRefused)
+	}
+	g.last, g.until = token, until
+	return token, nil
+}
+
+// googleHeaders are S3's headers that Google has under another name.
+var googleHeaders = map[string]string{
+	"X-Amz-Storage-Class":                         "X-Goog-Storage-Class",
+	"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "X-Goog-Encryption-Kms-Key-Name",
+}
+
+// RoundTrip implements http.RoundTripper.
+func (g *google) RoundTrip(r *http.Request) (*http.Response, error) {
+	token, err := g.login(r.Context())
+	if err != nil {
+		return nil, notSent(r, err)
+	}
+	r = r.Clone(r.Context())
+	for s3, own := range googleHeaders {
+		if value := r.Header.Get(s3); value != "" {
+			r.Header.Set(own, value)
+		}
+	}
+	for name := range r.Header {
+		if strings.HasPrefix(name, "X-Amz-") {
+			r.Header.Del(name)
+		}
+	}
+	// An object's generation takes the place of its ETag. 0 is that of an object that does not exist.
+	if r.Header.Get("If-None-Match") == "*" {
+		r.Header.Del("If-None-Match")
+		r.Header.Set("X-Goog-If-Generation-Match", "0")
+	} else if tag := r.Header.Get("If-Match"); tag != "" {
+		r.Header.Del("If-Match")
+		r.Header.Set("X-Goog-If-Generation-Match", cmp.Or(strings.TrimLeft(strings.Trim(tag, `"`), "0"), "0"))
+	}
+	r.Header.Set("Authorization", "Bearer "+token)
+	res, err := g.next.RoundTrip(r)
+	if err == nil {
+		if generation := res.Header.Get("X-Goog-Generation"); generation != "" {
+			res.Header.Set("ETag", `"`+generation+`"`)
+		}
+	}
+	return res, err
+}
