@@ -111,7 +111,7 @@ func (c *Cache) forgetDeleted(ref Ref) {
 // cacheForBucket is the cache as the bucket needs it.
 type cacheForBucket struct{ c *Cache }
 
-func (l cacheForBucket) PushRule(repo Ref) PushRule { return l.c.hosted.PushRule(repo) }
+func (l cacheForBucket) PushRule(tag Ref) PushRule { return l.c.tagRule(tag) }
 
 func (l cacheForBucket) Uploaded(blob Ref) (size int64, ok bool) {
 	if !l.c.hosted.Has(blob) || !l.c.disk.Holds(blob.Digest) {

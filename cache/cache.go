@@ -77,6 +77,10 @@ type Options struct {
 	InBucket func(registry string) bool
 	// PushRule returns how the pushed images of a repository are handled. Default: the zero rule.
 	PushRule func(repo Ref) PushRule
+	// TagRule is asked in place of PushRule, if it is set.
+	TagRule func(tag Ref) PushRule
+	// PulledElsewhere returns when clients have last pulled some tags at other members. Rules do not delete what is in use. Optional.
+	PulledElsewhere func(ctx context.Context, tags []Ref) ([]time.Time, error)
 	// Unpushed is called when a client or a rule has deleted pushed content. It must not block. Optional.
 	Unpushed func(Pin)
 	// Unused is how long pushed content is kept that no tag and no manifest uses. Default: a day, and 30 days for what a

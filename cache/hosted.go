@@ -141,7 +141,7 @@ func (c *Cache) DeletePushed(ctx context.Context, ref Ref) error {
 	if c.inBucket(ref.Registry) {
 		return c.deleteInBucket(ctx, ref)
 	}
-	return c.hosted.DeletePushed(ctx, ref)
+	return c.hosted.WithRoom(func() error { return c.hosted.DeletePushed(ctx, ref) })
 }
 
 // Mount makes a stored blob of another repository a part of the repository to. The caller must be allowed to read it there.
@@ -275,7 +275,8 @@ const (
 // openHosted opens the pushed and pinned content. It must be called before any content can be evicted.
 func (c *Cache) openHosted() *hosted.Store {
 	o := hosted.Options{
-		Now: c.o.Now, Clustered: c.o.Owns != nil, Hosted: c.isHosted, PushRule: c.o.PushRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
+		Now: c.o.Now, Clustered: c.o.Owns != nil, Hosted: c.isHosted, TagRule: c.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
+		Pulled: c.pulledAnywhere,
 	}
 	if c.o.Bucket != nil {
 		o.Uploaded = func(blob Ref, size int64) {
@@ -283,9 +284,6 @@ func (c *Cache) openHosted() *hosted.Store {
 				c.o.Bucket.Send(cacheForBucket{c}, blob, size)
 			}
 		}
-	}
-	if o.PushRule == nil {
-		o.PushRule = func(Ref) PushRule { return PushRule{} }
 	}
 	if o.Unpushed == nil {
 		o.Unpushed = func(Pin) {}

@@ -200,24 +200,3 @@ func (c *Cache) stored(ref Ref, doc *document, counted map[Digest]bool, whole fu
 	}
 	return missing, bytes
 }
-
-const (
-	// pulledHint is the prefix of the hints that record when a tag was last asked for.
-	pulledHint = "pulled\x00"
-	// pulledEvery is how exactly that is known.
-	pulledEvery = time.Minute
-)
-
-// MarkPulled records that a client has asked for a tag.
-func (c *Cache) MarkPulled(tag Ref) {
-	if req := (Request{Ref: tag}); !c.pulled.isActive(req) {
-		c.pulled.begin(req, pulledEvery)
-		c.LeaveHint(pulledHint+tag.String(), c.o.Now().UTC().Format(time.RFC3339))
-	}
-}
-
-// Pulled returns when a client last asked this cache for a tag, to the minute; zero: it is not known.
-func (c *Cache) Pulled(tag Ref) time.Time {
-	at, _ := time.Parse(time.RFC3339, c.Hint(pulledHint+tag.String())) // zero if there is none
-	return at
-}

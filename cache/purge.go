@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ var ErrPinned = errors.New("it is pinned")
 func PinnedError(p Pin) error {
 	switch p.Owner {
 	case PushOwner:
-		return fmt.Errorf("%w: %w", ErrPinned, &PushedError{Image: p.Ref})
+		return fmt.Errorf("%w: %w, and tidepool purge --deleted frees the space of deleted images", ErrPinned, &PushedError{Image: p.Ref})
 	case HeldOwner:
 		return fmt.Errorf("%w, because tidepool tag holds %s: release the tag first, with tidepool tag --release", ErrPinned, p.Ref)
 	}
@@ -49,7 +50,7 @@ type Purged struct {
 // With dry, Purge only returns what it would delete. If the error is ErrPinned, nothing was deleted.
 func (c *Cache) Purge(ctx context.Context, scope Ref, upTo time.Time, dry bool) (Purged, error) {
 	pins := c.PinsIn(scope)
-	deleted := slices.DeleteFunc(slices.Clone(pins), func(p Pin) bool { return p.Unused != Deleted })
+	deleted := c.deletedIn(scope, pins)
 	pins = slices.DeleteFunc(pins, func(p Pin) bool { return p.IsUnused() }) // it goes by itself
 	if len(pins) > 0 {
 		return Purged{}, PinnedError(pins[0])
@@ -60,18 +61,52 @@ func (c *Cache) Purge(ctx context.Context, scope Ref, upTo time.Time, dry bool) 
 	}
 	c.findTags(p)
 	c.findContent(p)
-	for _, x := range deleted {
-		for _, d := range x.Digests() {
-			p.add(d, false)
-			if dry {
-				p.unpinned[d]++
-			}
-		}
-		if !dry {
-			c.hosted.Drop(x)
+	c.addDeleted(p, deleted, dry)
+	return c.execute(ctx, p, dry)
+}
+
+// deletedIn returns the pins of deleted content in scope. pins are those that PinsIn returns for it.
+func (c *Cache) deletedIn(scope Ref, pins []Pin) []Pin {
+	pins = slices.Clone(pins)
+	for _, was := range c.History(scope) { // a deleted tag is not in the pin of its image
+		if p, ok := c.hosted.Unused(scope.At(was.Digest)); ok && !slices.ContainsFunc(pins, func(x Pin) bool { return x.Ref == p.Ref }) {
+			pins = append(pins, p)
 		}
 	}
+	return slices.DeleteFunc(pins, func(p Pin) bool { return p.Unused != Deleted })
+}
+
+// PurgeDeleted deletes the pushed content that was deleted and still takes space, of the repositories for which in returns true. All
+// other content stays. With dry, it only returns what it would delete.
+func (c *Cache) PurgeDeleted(ctx context.Context, in func(repo Ref) bool, dry bool) (Purged, error) {
+	deleted := c.hosted.UnusedSince(func(why Unused, _ time.Time) bool { return why == Deleted })
+	p := c.plan(Ref{}, c.o.Now())
+	p.from = map[Digest][]Ref{}
+	c.addDeleted(p, slices.DeleteFunc(deleted, func(x Pin) bool { return !in(x.Ref.Repository()) }), dry)
 	return c.execute(ctx, p, dry)
+}
+
+// addDeleted adds deleted content to a purge, and removes its pins with what belongs to it.
+func (c *Cache) addDeleted(p *purge, deleted []Pin, dry bool) {
+	for _, x := range deleted {
+		gone := []Pin{x}
+		if !dry {
+			gone = c.hosted.DropUnused(x)
+		}
+		for _, x := range gone {
+			for _, d := range x.Digests() {
+				if dry {
+					p.unpinned[d]++
+				}
+			}
+			for _, d := range append(x.Digests(), cmp.Or(x.Ref.Digest, x.Manifest())) { // a deleted manifest is not in its pin, and would keep its layers
+				p.add(d, false)
+				if p.from != nil {
+					p.from[d] = append(p.from[d], x.Ref.Repository())
+				}
+			}
+		}
+	}
 }
 
 // Drop deletes content of a repository under the same conditions as Purge. Another member has purged the tag and has

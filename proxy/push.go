@@ -251,7 +251,9 @@ func (h *Handler) deletePushed(ctx context.Context, a *response) error {
 	if done, err := h.passOn(a, a.ask.ref); done {
 		return err
 	}
-	if err := h.deleteEverywhere(ctx, a); err != nil {
+	if err := h.deleteEverywhere(ctx, a); errors.Is(err, content.ErrNoRoom) {
+		return refuse(denied, "the disk of this registry is so full that it cannot record a deletion: remove 2 MiB of other files from it")
+	} else if err != nil {
 		return pushError(err)
 	}
 	return a.send(http.StatusAccepted, nil)

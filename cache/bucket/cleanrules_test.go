@@ -176,3 +176,24 @@ func TestCleanUpLeavesWhatOthersStore(t *testing.T) {
 		}
 	})
 }
+
+// TestPulledTagStaysInBucket pulls a tag at a server that does not clean up.
+func TestPulledTagStaysInBucket(t *testing.T) {
+	rule := hosted.PushRule{Name: "rule", Newest: 1}
+	cleaned(t, rule, func(t *testing.T, storage *fake, b *Bucket) {
+		mustPush(t, b, "prod", "layer")
+		for i := range 10 {
+			b.KeepPulled(tagged("prod"), &uploads{rule: rule})
+			time.Sleep(time.Minute)
+			mustPush(t, b, fmt.Sprint(i), fmt.Sprint("layer ", i))
+			time.Sleep(45 * time.Minute)
+		}
+		if tags := storage.keys(inApp + "tags/"); fmt.Sprint(tags) != "[9 prod]" {
+			t.Errorf("the tags are %q", tags)
+		}
+		time.Sleep(2 * time.Hour)
+		if left := append(storage.keys(inApp+"tags/"), storage.keys(inApp+"pulled/")...); fmt.Sprint(left) != "[9]" {
+			t.Errorf("without pulls, %q are left", left)
+		}
+	})
+}

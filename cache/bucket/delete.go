@@ -300,6 +300,10 @@ func (b *Bucket) Keep(blob content.Ref, local hosted.Local) {
 
 // KeepPulled implements hosted.Bucket.
 func (b *Bucket) KeepPulled(image content.Ref, local hosted.Local) {
+	if image.Tag != "" {
+		b.keepTag(image, local)
+		return
+	}
 	every := local.UnusedFor(hosted.Replaced) / 24
 	if !b.isDue(image, every) {
 		return

@@ -14,6 +14,7 @@ import (
 //	has/sha256/ab/ab12…/REGISTRY/REPO!       says that the repository has this blob; its content is the size
 //	repos/REGISTRY/REPO/-/manifests/DIGEST   the bytes of a manifest
 //	repos/REGISTRY/REPO/-/tags/TAG           what the tag stands for; empty: it was deleted
+//	repos/REGISTRY/REPO/-/pulled/TAG         when a tag was pulled last, if a rule deletes old ones
 //	repos/REGISTRY/REPO/-/uses/DIGEST/TAG    the tag stands for this manifest, or did
 //	repos/REGISTRY/REPO/-/uses/DIGEST/-      the manifest was pushed without a tag
 //	repos/REGISTRY/REPO/-/uses/DIGEST/-INDEX it is a part of this index
@@ -40,6 +41,7 @@ func (r repoKeys) manifests() string                { return string(r) + "manife
 func (r repoKeys) manifest(d content.Digest) string { return r.manifests() + text(d) }
 func (r repoKeys) unused(d content.Digest) string   { return string(r) + "unused/" + text(d) }
 func (r repoKeys) tags() string                     { return string(r) + "tags/" }
+func (r repoKeys) pulled(tag string) string         { return string(r) + "pulled/" + tag }
 func (r repoKeys) uses(d content.Digest) string     { return string(r) + "uses/" + text(d) + "/" }
 func (r repoKeys) referrers(subject content.Digest) string {
 	return string(r) + "referrers/" + text(subject) + "/"

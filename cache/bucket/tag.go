@@ -41,7 +41,7 @@ type tag struct {
 func (b *Bucket) tag(name content.Ref, local hosted.Local) *tag {
 	t := &tag{Bucket: b, name: name, key: b.repo(name).tags() + name.Tag}
 	if local != nil {
-		t.rule = local.PushRule(name.Repository())
+		t.rule = local.PushRule(name)
 	}
 	return t
 }
@@ -152,7 +152,7 @@ func (t *tag) drop(ctx context.Context, unchanged bool) error {
 // replace writes the tag's object, if nobody else has done so since it was read. Otherwise it reads it again, and asks again whether it
 // may.
 func (t *tag) replace(ctx context.Context, record []byte, may func() error) error {
-	end := time.Now().Add(t.Patience)
+	end, probed := time.Now().Add(t.Patience), false
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		etag := t.etag
 		repeated, err := t.writeOnce(ctx, record)
@@ -168,9 +168,10 @@ func (t *tag) replace(ctx context.Context, record []byte, may func() error) erro
 		switch {
 		case bytes.Equal(t.now, record):
 			return nil // the answer to an earlier write was lost
-		case t.etag == etag:
+		case t.etag == etag && !probed:
 			t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
-		case repeated && t.over != nil:
+			probed = true
+		case t.etag != etag && repeated && t.over != nil:
 			return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
 				content.ErrUnavailable)
 		}

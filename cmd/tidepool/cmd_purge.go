@@ -20,25 +20,28 @@ import (
 
 func purgeCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "purge IMAGE[:TAG|@DIGEST|:*]… | -f FILE",
+		Use:   "purge IMAGE[:TAG|@DIGEST|:*]… | -f FILE | --deleted",
 		Short: "Remove images from a running tidepool",
 		Long: `Remove images from a running tidepool and from all other members of its cluster: their tags, and the content that no
 other stored image needs. alpine:* means all of a repository. An image named by its digest is always removed. Running
 downloads are finished; the next pull fetches the image again and asks the registry for permission. Images that are
 pinned at any member stay at all of them until tidepool unpin.
 
+With --deleted it frees the space of pushed images that were deleted, and removes nothing else: in the repositories that are named, or in all.
+
 It shows what will be removed and asks for confirmation, unless --yes is given.`,
-		Example: "  tidepool purge alpine:3 --dry-run\n  tidepool purge 'ghcr.io/org/app:*' --yes",
+		Example: "  tidepool purge alpine:3 --dry-run\n  tidepool purge 'ghcr.io/org/app:*' --yes\n  tidepool purge --deleted --yes",
 	}
 	find, asJSON := adminClientFlag(cmd), output(cmd)
 	files := fileFlag(cmd.Flags())
 	var o admin.PurgeOrder
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be removed")
 	cmd.Flags().BoolVar(&o.Here, "here", false, "only at this member of the cluster")
+	cmd.Flags().BoolVar(&o.Deleted, "deleted", false, "only pushed images that were deleted and still take space")
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		o.Images, err = imagesOf(*files, args, cmd.InOrStdin())
-		if err == nil && len(o.Images) == 0 {
+		if err == nil && len(o.Images) == 0 && (!o.Deleted || len(*files) > 0) {
 			err = errors.New("say which images: tidepool purge alpine:3, or -f FILE with one on a line")
 		}
 		if err == nil && !*yes && !o.DryRun && !canAnswer(cmd.InOrStdin()) {

@@ -447,9 +447,9 @@ components:
           schema:
             type: object
             additionalProperties: false
-            required: [images]
             properties:
-              images: {type: array, items: {type: string}, description: "As docker writes them; app:* is all of a repository."}
+              images: {type: array, nullable: true, items: {type: string}, description: "As docker writes them; app:* is all of a repository."}
+              deleted: {type: boolean, description: "Only pushed images that were deleted: of the repositories in images, or without these of all."}
               dry_run: {type: boolean, description: "Forget nothing, and say what would go."}
               here: {type: boolean, description: "Tell no other member."}
     warm:

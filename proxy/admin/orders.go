@@ -25,6 +25,8 @@ type PurgeOrder struct {
 	Images []string `json:"images"`
 	DryRun bool     `json:"dry_run"`
 	Here   bool     `json:"here"`
+
+	Deleted bool `json:"deleted,omitempty"` // only pushed images that were deleted: of the repositories in Images, or of all
 }
 
 // unpinOrder is the body of POST /api/v1/unpin.

@@ -72,7 +72,7 @@ func (b *Index) evictBatch(limit int64) (more bool) {
 func (b *Index) evictSome() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.evict(b.used() - max(1, b.storedBytes/64))
+	b.evict(max(b.used()-max(1, b.storedBytes/64), b.used()-b.cached()+b.share()))
 }
 
 // setBudget sets the configured budget, and the number of bytes that the file system can still store. That number may
@@ -82,10 +82,40 @@ func (b *Index) setBudget(wanted, more int64) bool {
 	defer b.mu.Unlock()
 	before := b.evicted
 	b.configured, b.budget = wanted, max(0, min(wanted, b.used()+more))
+	b.mostCached = max(b.mostCached, b.cached())
 	b.shrink(b.budget)
 	short := b.evicted > before
 	b.evict(NoEnd) // The limit for hot copies may be lower now, or they had readers when new ones were added.
 	return short
+}
+
+// Another program may take each byte that becomes free, until the disk is full. So a share of the cached content is never evicted for other
+// files: its registry may be down. b.mu must be held for the following.
+
+// cached returns the size of the stored content without a pin.
+func (b *Index) cached() int64 { return b.storedBytes - b.pinnedBytes }
+
+// share returns how much of the cached content stays: half of the most that there was.
+func (b *Index) share() int64 {
+	return min(b.cached(), min(b.mostCached, max(0, b.configured-b.pinnedBytes))/2)
+}
+
+// fixed returns the bytes that no eviction can free now.
+func (b *Index) fixed() int64 { return max(b.used()-b.cached(), b.floor()) }
+
+// floor returns how many bytes stay in use while other files take a part of the budget; otherwise 0.
+func (b *Index) floor() int64 {
+	if b.budget >= b.configured || b.used() <= b.budget {
+		return 0
+	}
+	return b.used() - b.cached() + b.share()
+}
+
+// isSqueezed reports whether other files leave less than what stays.
+func (b *Index) isSqueezed() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.floor() > b.budget
 }
 
 // victim returns the next record to evict, or 0 if there is none. b.mu must be held.

@@ -112,7 +112,7 @@ func TestRemovalInBatches(t *testing.T) {
 		var committer sync.WaitGroup
 		committer.Go(func() { d.Commit(ctx) })
 		scanFiles(d.Index, n, 1<<10)
-		d.setBudget(1<<30, -1<<30)
+		d.setBudget(1, 1<<30)
 		<-slow.begun
 		d.setBudget(1<<30, 1<<30)
 		data := make([]byte, 2<<20)

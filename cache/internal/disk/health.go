@@ -27,25 +27,27 @@ const (
 	// reserveName is a file whose space is given up when the disk is full, because deleting needs a little space too.
 	reserveName = "reserve"
 	reserveSize = 1 << 20
+	// ReserveRoom is the free space in which the whole reserve is written.
+	ReserveRoom = 2 * reserveSize
 )
 
 // adjustBudget adjusts the budget to the free space of the file system, of which the last 5 % are never used. It records whether
 // other files leave nearly nothing. Before the scan has finished, the store's own files count as others.
 func (d *Store) adjustBudget() {
 	free, total, err := d.FS.Space(d.Root)
-	if err != nil || time.Now().Before(d.reclaimUntil) {
+	if err != nil || time.Now().Before(d.reclaimUntil) && free >= total/leastUsable {
 		return
 	}
 	wanted := d.configured
 	if wanted <= 0 {
 		wanted = total / 100 * defaultShare
 	}
-	if d.Index.setBudget(wanted, free-total/minFreeShare) {
+	if !time.Now().Before(d.reclaimUntil) && d.Index.setBudget(wanted, free-total/minFreeShare) {
 		d.reclaimUntil = time.Now().Add(reclaimTime)
 	}
 	wanted = min(wanted, total)
 	var full error
-	if usable := d.Sums().Budget; d.Scanned.Load() && usable < wanted/leastUsable {
+	if usable := d.Sums().Budget; d.Scanned.Load() && (usable < wanted/leastUsable || free < total/leastUsable || d.Index.isSqueezed()) {
 		full = fmt.Errorf("the disk is full: other files leave only %d MiB of %d MiB for images; "+
 			"remove some of them, or use a larger disk for %s", usable>>20, wanted>>20, d.Root)
 	}
@@ -71,7 +73,7 @@ func (d *Store) record(problem *atomic.Pointer[error], err error) (changed bool)
 func (d *Store) Failed(err error) error {
 	if err != nil && d.record(&d.writeError, err) {
 		d.Log.Warn("cannot write to the data directory: new content is served without being stored", zap.Error(err))
-		if noRoom(err) {
+		if NoRoom(err) {
 			d.Index.evictSome()
 		}
 	}
@@ -118,7 +120,7 @@ func (d *Store) Health() error {
 // Retry calls write. If the disk is full, it calls it again with the space of the reserve.
 func (d *Store) Retry(write func() error) error {
 	err := write()
-	if !noRoom(err) || !d.exists(reserveName) {
+	if !NoRoom(err) || !d.exists(reserveName) {
 		return err
 	}
 	if e := d.FS.Remove(d.In(reserveName)); e != nil {
@@ -127,15 +129,25 @@ func (d *Store) Retry(write func() error) error {
 	return write()
 }
 
-// KeepReserve writes the reserve if it is missing and there is enough space.
-func (d *Store) KeepReserve() {
+// KeepReserve writes the reserve, or on a nearly full disk a smaller one. It reports whether the whole one is there.
+func (d *Store) KeepReserve() (whole bool) {
+	have := int64(0)
+	if fi, err := d.FS.Lstat(d.In(reserveName)); err == nil {
+		have = fi.Size()
+	}
+	if have >= reserveSize {
+		return true
+	}
 	free, _, err := d.FS.Space(d.Root)
-	if err != nil || free < 4*reserveSize || d.exists(reserveName) {
-		return
+	size := min(reserveSize, free/2)
+	if err != nil || size <= have {
+		return err != nil // then nothing is known of the space, and nothing should be given up for it
 	}
-	if err := d.ReplaceFile(d.In(reserveName), make([]byte, reserveSize)); err != nil {
+	if err := d.ReplaceFile(d.In(reserveName), make([]byte, size)); err != nil {
 		d.Log.Debug("there is no reserve for a full disk", zap.Error(err))
+		return !NoRoom(err)
 	}
+	return size == reserveSize
 }
 
 // IsSystemError reports whether err comes from the operating system.
@@ -144,8 +156,8 @@ func IsSystemError(err error) bool {
 	return errors.As(err, &number)
 }
 
-// noRoom reports whether err means that there is no more space, no free inode, or that a quota is used up.
-func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// NoRoom reports whether err means that there is no more space, no free inode, or that a quota is used up.
+func NoRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // Exhausted reports whether err means that this process or the system has no more file descriptors or memory. The file
 // itself may be good.

@@ -36,7 +36,8 @@ type Index struct {
 	pinned           map[content.Short]int32 // number of pins by digest
 	pinnedBytes      int64                   // stored and pinned
 	hotCopyBytes     int64
-	evictionDisabled int // more than 0 while the pins are not known, because any content may be pinned
+	mostCached       int64 // the most that was stored without a pin, see floor
+	evictionDisabled int   // more than 0 while the pins are not known, because any content may be pinned
 	evicted          uint64
 	unwanted         []*Entry // files to remove that are not in the list of them
 	// removedDuringScan has the files that were removed since the start, so that the scan does not add them again. It
@@ -78,11 +79,18 @@ func (b *Index) Limit() int64 {
 func (b *Index) Reserve(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.reservedBytes+b.deletedOpenBytes+b.pinnedBytes+n > b.budget || !b.shrink(max(b.budget, b.used())-n) {
+	if b.fixed()+n > b.budget || !b.shrink(max(b.budget, b.used())-n) {
 		return false
 	}
 	b.reservedBytes += n
 	return true
+}
+
+// shortage returns how many pinned bytes must go so that n bytes can be reserved.
+func (b *Index) shortage(n int64) int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(n, b.fixed()+n-b.budget)
 }
 
 // Release cancels a reservation of n bytes. If n is negative, it reserves space that a file uses already.
@@ -370,7 +378,7 @@ func (b *Index) isPinned(k Key) bool { return k.Partial == 0 && b.pinned[k.Diges
 // an eviction. b.mu must be held. It is unlocked for moments in between.
 func (b *Index) shrink(limit int64) bool {
 	if b.used() > limit {
-		b.evict(limit - b.budget/64)
+		b.evict(max(limit-b.budget/64, b.floor()))
 	}
 	return b.used() <= limit
 }

@@ -290,7 +290,7 @@ func TestReplaceFileKeepsOld(t *testing.T) {
 		t.Fatal(err)
 	}
 	files.beforeRename = func(string) error { return syscall.ENOSPC }
-	if err := d.ReplaceFile(path, []byte("new")); !noRoom(err) {
+	if err := d.ReplaceFile(path, []byte("new")); !NoRoom(err) {
 		t.Error(err)
 	}
 	if b, err := os.ReadFile(path); string(b) != "old" {

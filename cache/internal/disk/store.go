@@ -44,11 +44,11 @@ type Store struct {
 	Root string
 	*Index
 	Log *zap.Logger
-	// DropDeleted unpins at least n bytes of deleted content, and reports whether there were any. Optional.
-	DropDeleted func(n int64) bool
-	lock        *os.File // nil if the file system is read-only
-	configured  int64    // the configured budget in bytes; 0 means a share of the file system
-	Clean       bool     // the last process has stopped cleanly, so all stored files are verified
+	// MakeRoom removes n bytes of pinned content that nothing uses, and reports whether it has removed any. Optional.
+	MakeRoom   func(n int64) bool
+	lock       *os.File // nil if the file system is read-only
+	configured int64    // the configured budget in bytes; 0 means a share of the file system
+	Clean      bool     // the last process has stopped cleanly, so all stored files are verified
 
 	// reclaimUntil is when the file system has surely freed the space of removed files. Only the commit loop uses it.
 	reclaimUntil time.Time

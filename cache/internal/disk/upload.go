@@ -102,7 +102,7 @@ func (u *Upload) Write(f File, p []byte, off int64) error {
 	}
 	if _, err := f.WriteAt(p, off); err != nil {
 		u.disk.Failed(err)
-		if noRoom(err) {
+		if NoRoom(err) {
 			err = errors.Join(content.ErrNoRoom, err)
 		}
 		return err
@@ -136,9 +136,25 @@ func (u *Upload) Discard() {
 	u.disk.Index.Unlink(u.path + targetSuffix)
 }
 
-// ReservePushed reserves n bytes for pushed content. If there is no space, it takes that of deleted content.
+// ReservePushed reserves n bytes for pushed content. If there is no space, it takes that of unused content.
 func (d *Store) ReservePushed(n int64) bool {
-	return d.Index.Reserve(n) || d.DropDeleted != nil && d.DropDeleted(n) && d.Index.Reserve(n)
+	return d.Index.Reserve(n) || d.MakeRoom != nil && d.MakeRoom(d.Index.shortage(n)) && d.Index.Reserve(n)
+}
+
+// RemoveNow removes the content that is not pinned, and its files. It returns its size.
+func (d *Store) RemoveNow(digests []content.Digest) (freed int64) {
+	for _, g := range digests {
+		k := Key{Digest: g}
+		if !d.Holds(g) {
+			continue
+		}
+		size := d.SizeOf(k)
+		if d.Index.Remove(k); !d.Index.Has(k) {
+			freed += size
+			_ = d.removeFile(&Entry{key: k}) // the commit loop tries it too, and logs why it fails
+		}
+	}
+	return freed
 }
 
 // StoreDurably stores verified content from memory. When it has returned nil, the content survives a power failure.

@@ -67,7 +67,7 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	if left, err = s.write(p); err != nil {
 		return left, err
 	}
-	s.reserve.Do(s.disk.KeepReserve)
+	s.reserve.Do(func() { s.disk.KeepReserve() })
 	var old *stored
 	s.change(func() { old = s.index.set(newStored(p)) })
 	if old != nil && !old.At.Equal(p.At) {

@@ -49,7 +49,7 @@ func (e *ImmutableError) Error() string {
 // checkMutable returns an error if a tag may not get another digest. A zero digest means that it is to be deleted. The tag of an
 // image's signatures gets each new signature, and can be deleted when the image is gone.
 func (s *Store) checkMutable(tag content.Ref, now content.Digest) error {
-	rule := s.PushRule(tag.Repository())
+	rule := s.TagRule(tag)
 	if !rule.Immutable {
 		return nil
 	}
@@ -312,7 +312,7 @@ func (s *Store) Tag(tag content.Ref) (Part, bool) {
 	if held, ok := s.Held(tag); ok {
 		return Part{Ref: tag, Desc: held.Parts[0].Desc, AsOf: held.At}, true
 	}
-	if s.Hosted(tag.Registry) || s.IsPushed(tag) && s.PushRule(tag.Repository()).Wins {
+	if s.Hosted(tag.Registry) || s.IsPushed(tag) && s.TagRule(tag).Wins {
 		return s.Name(tag)
 	}
 	return Part{}, false

@@ -44,13 +44,15 @@ type Options struct {
 	Now       func() time.Time
 	Clustered bool                       // other members may have what was pushed to a hosted registry
 	Hosted    func(registry string) bool // whether a registry is tidepool's own
-	PushRule  func(repo content.Ref) PushRule
+	TagRule   func(tag content.Ref) PushRule
+	// Pulled returns when clients have last pulled some tags, at any member of the cluster; zero: never.
+	Pulled    func(ctx context.Context, tags []content.Ref) ([]time.Time, error)
 	Unpushed  func(Pin)                          // called when a client or a rule has deleted pushed content
 	UnusedFor func(why Unused) time.Duration     // how long unused content is kept
 	Uploaded  func(blob content.Ref, size int64) // called when a client has uploaded a blob; may be nil
 }
 
-// PushRule says how the pushed images of a repository are handled.
+// PushRule says how the pushed images of a repository, or some of its tags, are handled.
 type PushRule struct {
 	Name      string        // of the rule, for errors
 	Immutable bool          // a tag of an image that was pushed can neither be moved nor deleted
@@ -63,7 +65,7 @@ type PushRule struct {
 // Open reads the pins and the unfinished uploads, before any content can be evicted.
 func Open(d *disk.Store, c Cache, o Options) *Store {
 	s := &Store{Pins: Load(d, o.Now), Options: o, cache: c, pushing: NewLocks()}
-	d.DropDeleted = s.dropDeleted
+	d.MakeRoom = s.makeRoom
 	s.uploads = s.loadUploads()
 	return s
 }
@@ -154,7 +156,7 @@ type Bucket interface {
 	// Delete deletes a tag, a manifest with all its tags, or a blob that no manifest needs.
 	Delete(ctx context.Context, ref content.Ref, from Local) error
 	// Keep makes sure that a blob stays long enough for a push that relies on it, and KeepPulled does so for an image that was pulled by
-	// its digest. Neither waits for that.
+	// its digest or its tag. Neither waits for that.
 	Keep(blob content.Ref, from Local)
 	KeepPulled(image content.Ref, from Local)
 	// Known reports whether the bucket has a tag or a manifest, or had it until it was deleted, and when that was pushed or deleted.
@@ -173,7 +175,7 @@ type Local interface {
 	Uploaded(blob content.Ref) (size int64, ok bool)
 	// File opens a blob that its repository has, and fetches it if another member of the cluster has it.
 	File(ctx context.Context, blob content.Ref) (f LocalFile, size int64, err error)
-	PushRule(repo content.Ref) PushRule
+	PushRule(tag content.Ref) PushRule
 	UnusedFor(why Unused) time.Duration
 }
 

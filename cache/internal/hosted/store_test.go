@@ -51,9 +51,12 @@ func (s *site) start() {
 		s.t.Fatal(err)
 	}
 	s.Store = Open(d, s, Options{
-		Now:      func() time.Time { return s.clock },
-		Hosted:   func(string) bool { return true },
-		PushRule: func(content.Ref) PushRule { return s.rule },
+		Now:     func() time.Time { return s.clock },
+		Hosted:  func(string) bool { return true },
+		TagRule: func(content.Ref) PushRule { return s.rule },
+		Pulled: func(_ context.Context, tags []content.Ref) ([]time.Time, error) {
+			return make([]time.Time, len(tags)), nil
+		},
 		Unpushed: func(p Pin) { s.unpushed = append(s.unpushed, p.Ref) },
 		UnusedFor: func(why Unused) time.Duration {
 			return map[Unused]time.Duration{Waiting: time.Hour, Replaced: 10 * time.Hour, Deleted: 5 * time.Hour}[why]

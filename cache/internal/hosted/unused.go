@@ -86,7 +86,7 @@ func (s *Store) expireUnused(ctx context.Context) {
 				return
 			}
 			repo := p.Ref.Repository()
-			for _, x := range s.dropUnused(p) {
+			for _, x := range s.DropUnused(p) {
 				gone[repo] = append(gone[repo], x.Digests()...)
 			}
 		}
@@ -94,23 +94,10 @@ func (s *Store) expireUnused(ctx context.Context) {
 	}
 }
 
-// dropUnused deletes a pin of unused content, and what belongs to that. It returns all deleted pins.
-func (s *Store) dropUnused(p Pin) []Pin {
+// DropUnused deletes a pin of unused content, and what belongs to that. It returns all deleted pins.
+func (s *Store) DropUnused(p Pin) []Pin {
 	s.Drop(p)
 	return append(s.dropAttached(p.Ref.Repository(), manifestsOf(p)), p)
-}
-
-// dropDeleted unpins deleted content, the oldest first, until n bytes more can be evicted. It reports whether there was any.
-func (s *Store) dropDeleted(n int64) bool {
-	before := s.disk.Sums().Pinned
-	deleted := s.UnusedSince(func(why Unused, _ time.Time) bool { return why == Deleted })
-	for _, p := range deleted {
-		s.dropUnused(p)
-		if s.disk.Sums().Pinned <= before-n {
-			break
-		}
-	}
-	return len(deleted) > 0
 }
 
 // manifestsOf returns the manifests in a pin.
@@ -150,43 +137,4 @@ func (s *Store) dropAttached(repo content.Ref, images []content.Digest) (dropped
 		}
 	}
 	return dropped
-}
-
-// expireTags deletes the pushed tags that their repository's rule does not keep.
-func (s *Store) expireTags(ctx context.Context) {
-	s.eachRepository(func(repo content.Ref, tags []PushedTag) {
-		rule := s.PushRule(repo)
-		for _, tag := range rule.Expired(tags, s.Now()) {
-			log := s.log.With(zap.Stringer("tag", tag), zap.String("rule", rule.Name))
-			if ctx.Err() != nil {
-				return
-			}
-			if rule.DryRun {
-				log.Info("an old tag would be deleted without dry_run")
-			} else if err := s.DeletePushed(ctx, tag); err != nil {
-				log.Warn("cannot delete an old tag", zap.Error(err))
-			} else {
-				log.Info("deleted an old tag")
-			}
-		}
-	})
-}
-
-// Expired returns the tags of a repository that the rule does not keep: they are neither among the newest nor new enough. The tags of
-// signatures, attestations and SBOMs stay as long as their image.
-func (r PushRule) Expired(tags []PushedTag, now time.Time) (expired []content.Ref) {
-	if r.Newest <= 0 && r.Keep <= 0 || r.Immutable {
-		return nil
-	}
-	tags = slices.DeleteFunc(tags, func(t PushedTag) bool {
-		_, attached := content.AttachedTo(t.Tag)
-		return attached
-	})
-	slices.SortStableFunc(tags, func(a, b PushedTag) int { return b.At.Compare(a.At) })
-	for _, t := range tags[min(len(tags), r.Newest):] {
-		if now.Sub(t.At) >= r.Keep {
-			expired = append(expired, t.Ref)
-		}
-	}
-	return expired
 }

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -21,25 +25,60 @@ type Push struct {
 
 // PushRule says how the pushed images of some repositories are handled.
 type PushRule struct {
-	On        Glob     `yaml:"on" doc:"pattern for REGISTRY/REPOSITORY: apps.corp/team/**"`
+	On        TagGlob  `yaml:"on" doc:"pattern for REGISTRY/REPOSITORY, and for some of its tags: apps.corp/team/**, apps.corp/app:env-*"`
 	Immutable bool     `yaml:"immutable" doc:"the tag of an image that was pushed can neither be moved nor deleted"`
 	Newest    int      `yaml:"newest" doc:"delete old tags, but keep this many"`
-	Keep      Duration `yaml:"keep" doc:"delete old tags, but keep those that were pushed within this time: 90d"`
+	Keep      Duration `yaml:"keep" doc:"delete old tags, but keep those that were pushed or pulled within this time: 90d"`
 	DryRun    bool     `yaml:"dry_run" doc:"only log which tags newest and keep would delete"`
 	Wins      bool     `yaml:"wins" doc:"serve a pushed tag even if the registry has it too"`
 }
 
-// PushRules returns a function for the rule of a repository.
-func (c Config) PushRules() func(repo content.Ref) cache.PushRule {
+// TagGlob is a Glob, which a colon and a pattern for tags may follow.
+type TagGlob string
+
+// UnmarshalText refuses patterns that match nothing.
+func (g *TagGlob) UnmarshalText(b []byte) error {
+	repos, tags := TagGlob(b).cut()
+	switch {
+	case strings.Contains(string(b), "@"):
+		return fmt.Errorf("%q: rules are about repositories and tags: leave the digest out", b)
+	case tags == "" || !doublestar.ValidatePattern(tags) || !tagPattern.MatchString(tags):
+		return fmt.Errorf("%q matches no tag: write it as apps.corp/app:env-* or apps.corp/app:{prod,test}", b)
+	}
+	*g = TagGlob(b)
+	return new(Glob).UnmarshalText([]byte(repos))
+}
+
+var (
+	tagPattern  = regexp.MustCompile(`^[\w.*?{},\[\]!^-]+$`)
+	hostAndPort = regexp.MustCompile(`^[^/*]+:\d+$`)
+)
+
+// cut returns the patterns for repositories and for tags.
+func (g TagGlob) cut() (repos Glob, tags string) {
+	i := strings.LastIndexAny(string(g), ":/")
+	if i < 0 || g[i] == '/' || hostAndPort.MatchString(string(g)) {
+		return Glob(g), "*"
+	}
+	return Glob(g[:i]), string(g[i+1:])
+}
+
+// PushRules returns a function for the rule of a tag.
+func (c Config) PushRules() func(tag content.Ref) cache.PushRule {
 	if len(c.Push.Rules) == 0 {
 		return nil
 	}
-	matchers := make([]matcher, len(c.Push.Rules))
+	matchers := make([]func(name, tag string) bool, len(c.Push.Rules))
 	for i, r := range c.Push.Rules {
-		matchers[i] = r.On.compile()
+		repos, tags := r.On.cut()
+		form := repos.compile()
+		matchers[i] = func(name, tag string) bool {
+			return form.matches(name) && (tags == "*" || doublestar.MatchUnvalidated(tags, tag))
+		}
 	}
-	return func(repo content.Ref) cache.PushRule {
-		i := slices.IndexFunc(matchers, func(m matcher) bool { return m.matches(repo.Registry + "/" + repo.Repo) })
+	return func(tag content.Ref) cache.PushRule {
+		name := tag.Registry + "/" + tag.Repo
+		i := slices.IndexFunc(matchers, func(matches func(name, tag string) bool) bool { return matches(name, tag.Tag) })
 		if i < 0 {
 			return cache.PushRule{}
 		}
@@ -96,11 +135,12 @@ func (l *loader) checkPush() {
 		l.wrong("push.untagged", "a push needs some time between its first blob and its manifest: write 24h, or at least 1m")
 	}
 	for i, r := range l.Push.Rules {
-		l.checkPushRule(fmt.Sprintf("push.rules[%d]", i), r)
+		l.checkPushRule(fmt.Sprintf("push.rules[%d]", i), r, i == len(l.Push.Rules)-1)
 	}
 }
 
-func (l *loader) checkPushRule(key string, r PushRule) {
+// checkPushRule checks a rule. One that says nothing keeps the rules after it from its tags.
+func (l *loader) checkPushRule(key string, r PushRule, last bool) {
 	switch {
 	case r.On == "":
 		l.wrong(key, "say which repositories it is about, as on: apps.corp/team/**")
@@ -109,10 +149,11 @@ func (l *loader) checkPushRule(key string, r PushRule) {
 		l.wrong(key+".newest", "write a number of tags, or leave it out")
 	case r.Immutable && (r.Newest > 0 || r.Keep > 0):
 		l.wrong(key+".immutable", "immutable tags are never deleted: leave newest and keep out")
-	case !r.Immutable && !r.Wins && r.Newest == 0 && r.Keep == 0:
+	case last && !r.Immutable && !r.Wins && r.Newest == 0 && r.Keep == 0:
 		l.wrong(key, "say what is different for these repositories: immutable, newest, keep or wins")
 	}
-	if why := l.unreachable(r.On); why != "" {
+	repos, _ := r.On.cut()
+	if why := l.unreachable(repos); why != "" {
 		l.wrong(key+".on", "%s", why)
 	}
 }

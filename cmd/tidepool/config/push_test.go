@@ -33,7 +33,11 @@ func TestHosted(t *testing.T) {
 	for text, want := range map[string]string{
 		"upstreams: {apps.corp: {type: hosted, fetches: 3}}":              "upstreams.apps.corp.fetches: a hosted registry is tidepool's own",
 		"upstreams: {apps.corp: {type: hosted, endpoints: ['http://x']}}": "upstreams.apps.corp.endpoints: a hosted registry is tidepool's own",
-		"push: {untagged: 0s}": "push.untagged: a push needs some time",
+		"push: {rules: [{on: 'docker.io/a/b:', newest: 1}]}":              "matches no tag",
+		"push: {rules: [{on: 'docker.io/a/b:{x', newest: 1}]}":            "matches no tag",
+		"push: {rules: [{on: 'docker.io/a/b@sha256:12', newest: 1}]}":     "leave the digest out",
+		"push: {rules: [{on: 'docker.io/a/b:prod'}]}":                     "say what is different",
+		"push: {untagged: 0s}":                                            "push.untagged: a push needs some time",
 	} {
 		if _, err := load(t, text+"\n", config.Inputs{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s:\n got %v\nwant %s", text, err, want)

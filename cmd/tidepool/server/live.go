@@ -36,7 +36,7 @@ type live struct {
 	operations http.Handler // the admin API of this server, for everybody and without those of other members
 	admin      http.Handler
 
-	pushRule  func(repo content.Ref) cache.PushRule   // nil: there are no rules
+	pushRule  func(tag content.Ref) cache.PushRule    // nil: there are no rules
 	admitRule func(repo content.Ref) *cache.AdmitRule // nil: there are no rules
 
 	end     context.CancelFunc // ends the rules under warm, and what is told to other members
@@ -153,10 +153,10 @@ func (l *live) loginMapper() proxy.LoginMapper {
 	return l.callers
 }
 
-// ruleOfPushes returns how the pushed images of a repository are handled.
-func (r *Server) ruleOfPushes(repo content.Ref) cache.PushRule {
-	if rule := r.live.Load().pushRule; rule != nil && repo.Registry != content.ListsRegistry { // no rule for images is meant for it
-		return rule(repo)
+// ruleOfPushes returns how a pushed tag is handled.
+func (r *Server) ruleOfPushes(tag content.Ref) cache.PushRule {
+	if rule := r.live.Load().pushRule; rule != nil && tag.Registry != content.ListsRegistry { // no rule for images is meant for it
+		return rule(tag)
 	}
 	return cache.PushRule{}
 }

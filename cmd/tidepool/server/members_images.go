@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -279,6 +280,28 @@ func (c *clusterNode) askParts(ctx context.Context, own func(partsQuery) partsAn
 		return nil
 	})
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(silent, more))))
+}
+
+// pulled returns when clients have last pulled some tags at the other members. It fails if a living one does not say so.
+func (c *clusterNode) pulled(ctx context.Context, tags []content.Ref) ([]time.Time, error) {
+	q, last := partsQuery{}, make([]time.Time, len(tags))
+	for _, tag := range tags {
+		q.Images = append(q.Images, tag.String())
+	}
+	silent := c.askParts(ctx, func(partsQuery) partsAnswer { return partsAnswer{} }, nil, func(string) partsQuery { return q },
+		func(_ partsQuery, a partsAnswer) {
+			for i, at := range a.Pulled {
+				if at.After(last[i]) {
+					last[i] = at
+				}
+			}
+		})
+	for _, name := range silent {
+		if _, lives := c.members.View().Members[name]; lives {
+			return nil, fmt.Errorf("%s does not say when they were pulled", name)
+		}
+	}
+	return last, nil
 }
 
 // add adds the parts that another member has stored.

@@ -126,7 +126,7 @@ func TestReplacedImageStays(t *testing.T) {
 	})
 }
 
-// TestDeletedImagesMakeRoom checks that a push takes the space of deleted images, but not that of a tag's former image, nor that of
+// TestDeletedImagesMakeRoom checks that a push takes the space of deleted images, before that of a tag's former image, and never that of
 // a blob that waits for its manifest. A purge can delete them too.
 func TestDeletedImagesMakeRoom(t *testing.T) {
 	const mib = 1 << 20
@@ -139,7 +139,6 @@ func TestDeletedImagesMakeRoom(t *testing.T) {
 		for i := 4; i < 9; i++ {
 			w.image("old", fmt.Sprint(i), layer(i))
 		}
-		w.send("POST", "/v2/old/blobs/uploads/?digest="+content.Sum([]byte(layer(9)+layer(0)+layer(1))).String(), []byte(layer(9)+layer(0)+layer(1))).refuses(t, 403, "DENIED")
 		for i := 4; i < 9; i++ {
 			w.send("DELETE", fmt.Sprint("/v2/old/manifests/", i), nil).is(t, 202)
 		}

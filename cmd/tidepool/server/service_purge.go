@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -37,6 +38,9 @@ const everyTag = ":*"
 
 // Purge purges images here and, unless the order says here, at the other members.
 func (w *imageService) Purge(ctx context.Context, o admin.PurgeOrder) (any, error) {
+	if o.Deleted {
+		return w.purgeDeleted(ctx, o)
+	}
 	if len(o.Images) == 0 {
 		return nil, errors.New("say which images, as in alpine:3; alpine:* is all of a repository")
 	}
@@ -62,6 +66,41 @@ func (w *imageService) Purge(ctx context.Context, o admin.PurgeOrder) (any, erro
 		}
 		answer.Images = append(answer.Images, one)
 	}
+	return answer, nil
+}
+
+// purgeTimeout is how long another member may take to remove its deleted images.
+const purgeTimeout = time.Minute
+
+// purgeDeleted removes deleted images here and, unless the order says here, at the other members. Each of them has other ones.
+func (w *imageService) purgeDeleted(ctx context.Context, o admin.PurgeOrder) (Purged, error) {
+	repos := map[content.Ref]bool{}
+	for _, text := range o.Images {
+		x := w.scopeOf(text)
+		if x.err != nil {
+			return Purged{}, x.err
+		}
+		for _, at := range x.places {
+			repos[at.Repository()] = true
+		}
+	}
+	p, err := w.store.PurgeDeleted(ctx, func(repo content.Ref) bool { return len(repos) == 0 || repos[repo] }, o.DryRun)
+	answer := Purged{Schema: Schema, DryRun: o.DryRun, Images: []PurgedImage{{Image: "deleted images", Things: p.Things, Bytes: p.Bytes}}}
+	if err != nil || o.Here {
+		return answer, err
+	}
+	o.Here = true
+	var mu sync.Mutex
+	answer.Silent = w.cluster.eachOtherWithin(ctx, purgeTimeout, func(ctx context.Context, m cluster.Member) error {
+		theirs, err := askRecalls[Purged](ctx, w.cluster, m, "/api/v1/purge", o)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, x := range theirs.Images {
+			answer.Images[0].Things += x.Things
+			answer.Images[0].Bytes += x.Bytes
+		}
+		return err
+	})
 	return answer, nil
 }
 

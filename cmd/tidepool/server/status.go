@@ -56,7 +56,7 @@ func pinsFill(store *cache.Cache) error {
 		what  string
 	}{
 		{unused[cache.Replaced], "images whose tags were pushed again (push.replaced)"},
-		{unused[cache.Deleted], "deleted images, which tidepool purge removes"},
+		{unused[cache.Deleted], "deleted images, which tidepool purge --deleted removes"},
 	} {
 		if x.bytes > s.PinnedBytes/100 {
 			more += fmt.Sprintf("; %s of that are %s", humanize.IBytes(uint64(x.bytes)), x.what)

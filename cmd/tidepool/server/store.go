@@ -24,7 +24,7 @@ func (r *Server) openStore(ctx context.Context) (err error) {
 			return err
 		}
 		source, options.Keep, options.Owns = r.cluster.router, r.cluster.router.Keep, r.cluster.router.Owns
-		options.Lied = r.cluster.router.Lied
+		options.Lied, options.PulledElsewhere = r.cluster.router.Lied, r.cluster.pulled
 		options.Landed, options.Named = r.cluster.copies.Landed, r.cluster.copies.Named
 		options.Unpushed = func(p cache.Pin) { // tell the other members that pushed content was deleted
 			r.cluster.tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
@@ -64,7 +64,7 @@ func (r *Server) storeOptions() cache.Options {
 		Callers:      func(registry string) time.Duration { return known(registry).callers },
 		Hosted:       func(registry string) bool { return r.live.Load().hosted(registry) && !r.inBucket(registry) },
 		Offline:      func(registry string) bool { return !r.inBucket(registry) && r.registries().IsOffline(registry) },
-		PushRule:     r.ruleOfPushes,
+		TagRule:      r.ruleOfPushes,
 		Admit:        r.ruleOfNew,
 		Held:         r.imageHeld,
 		UnusedFor:    func(why cache.Unused) time.Duration { return r.live.Load().cfg.Push.UnusedFor(why) },

@@ -1,0 +1,78 @@
+package hosted
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// DeletesTags reports whether the rule deletes old tags.
+func (r PushRule) DeletesTags() bool { return (r.Newest > 0 || r.Keep > 0) && !r.Immutable }
+
+// leastPulledFor is twice the time to which pulls are recorded.
+const leastPulledFor = 2 * time.Minute
+
+// PulledFor returns how long a pull keeps a tag. unused is how long deleted content stays.
+func (r PushRule) PulledFor(unused time.Duration) time.Duration {
+	return max(cmp.Or(r.Keep, unused), leastPulledFor)
+}
+
+// OldTags returns the tags of a repository that are neither among the newest of their rule nor new enough. The tags of signatures,
+// attestations and SBOMs stay as long as their image.
+func OldTags(tags []PushedTag, ruleOf func(tag content.Ref) PushRule, now time.Time) (old []PushedTag) {
+	slices.SortStableFunc(tags, func(a, b PushedTag) int { return b.At.Compare(a.At) })
+	counted := map[PushRule]int{}
+	for _, t := range tags {
+		rule := ruleOf(t.Ref)
+		if _, attached := content.AttachedTo(t.Tag); attached || !rule.DeletesTags() {
+			continue
+		}
+		if counted[rule]++; counted[rule] > rule.Newest && now.Sub(t.At) >= rule.Keep {
+			old = append(old, t)
+		}
+	}
+	return old
+}
+
+// expireTags deletes the old tags that nobody has pulled lately.
+func (s *Store) expireTags(ctx context.Context) {
+	s.eachRepository(func(repo content.Ref, tags []PushedTag) {
+		old := OldTags(tags, s.TagRule, s.Now())
+		if len(old) == 0 || ctx.Err() != nil {
+			return
+		}
+		names := make([]content.Ref, len(old))
+		for i, t := range old {
+			names[i] = t.Ref
+		}
+		pulled, err := s.Pulled(ctx, names)
+		if err != nil {
+			s.log.Warn("old tags stay for now, because they may be in use", zap.Stringer("repository", repo), zap.Error(err))
+			return
+		}
+		for i, t := range old {
+			if rule := s.TagRule(t.Ref); ctx.Err() == nil && s.Now().Sub(pulled[i]) > rule.PulledFor(s.UnusedFor(Deleted)) {
+				s.expireTag(ctx, t, rule)
+			}
+		}
+	})
+}
+
+func (s *Store) expireTag(ctx context.Context, t PushedTag, rule PushRule) {
+	log := s.log.With(zap.Stringer("tag", t.Ref), zap.String("rule", rule.Name))
+	if now, _ := s.Pushed(t.Ref); !now.At.Equal(t.At) {
+		return // it was pushed again in the meantime
+	}
+	if rule.DryRun {
+		log.Info("an old tag would be deleted without dry_run")
+	} else if err := s.WithRoom(func() error { return s.DeletePushed(ctx, t.Ref) }); err != nil {
+		log.Warn("cannot delete an old tag", zap.Error(err))
+	} else {
+		log.Info("deleted an old tag")
+	}
+}

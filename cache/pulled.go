@@ -1,0 +1,57 @@
+package cache
+
+import (
+	"context"
+	"time"
+)
+
+// This file has when tags were pulled, and the rules that keep pushed tags.
+
+const (
+	// pulledHint is the prefix of the hints that record when a tag was last asked for.
+	pulledHint = "pulled\x00"
+	// pulledEvery is how exactly that is known.
+	pulledEvery = time.Minute
+)
+
+// MarkPulled records that a client has asked for a tag.
+func (c *Cache) MarkPulled(tag Ref) {
+	if req := (Request{Ref: tag}); !c.pulled.isActive(req) {
+		c.pulled.begin(req, pulledEvery)
+		c.LeaveHint(pulledHint+tag.String(), c.o.Now().UTC().Format(time.RFC3339))
+		if c.inBucket(tag.Registry) {
+			c.o.Bucket.KeepPulled(tag, cacheForBucket{c})
+		}
+	}
+}
+
+// Pulled returns when a client last asked this cache for a tag, to the minute; zero: it is not known.
+func (c *Cache) Pulled(tag Ref) time.Time {
+	at, _ := time.Parse(time.RFC3339, c.Hint(pulledHint+tag.String())) // zero if there is none
+	return at
+}
+
+// pulledAnywhere is Pulled for all members of the cluster.
+func (c *Cache) pulledAnywhere(ctx context.Context, tags []Ref) (at []time.Time, err error) {
+	at = make([]time.Time, len(tags))
+	if c.o.PulledElsewhere != nil {
+		if at, err = c.o.PulledElsewhere(ctx, tags); err != nil {
+			return nil, err
+		}
+	}
+	for i, tag := range tags {
+		at[i] = later(at[i], c.Pulled(tag))
+	}
+	return at, nil
+}
+
+// tagRule returns how a pushed tag is handled.
+func (c *Cache) tagRule(tag Ref) PushRule {
+	switch {
+	case c.o.TagRule != nil:
+		return c.o.TagRule(tag)
+	case c.o.PushRule != nil:
+		return c.o.PushRule(tag.Repository())
+	}
+	return PushRule{}
+}
