@@ -6,16 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"time"
-
-	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // Pushes to some registries go to a bucket. For pulls, such a registry is like any other: the bucket is its Source, and the disk has
@@ -31,7 +26,7 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 		return Pushed{}, err
 	}
 	err = c.o.Bucket.Push(ctx, p, &doc, cacheForBucket{c})
-	if errors.Is(err, content.ErrChanged) { // the client reads the tag again, and must not get what is known here
+	if errors.Is(err, content.ErrChanged) || errors.Is(err, ErrRemoved) { // the tag may be another one than is known here
 		for _, name := range p.Names(doc.Digest) {
 			c.setTag(Request{Ref: name}, nil)
 		}
@@ -192,111 +187,4 @@ func (c *Cache) Usable(tag Ref, asOf time.Time) bool {
 // SizeInManifest returns the size of a blob, if a manifest that is known here has it.
 func (c *Cache) SizeInManifest(blob Ref) (size int64, ok bool) {
 	return c.sizeFromManifest(Request{Ref: blob})
-}
-
-// moveRetry is the pause after images could not be moved.
-const moveRetry = time.Minute
-
-// Moving says how far the upload of images is that were pushed before there was a bucket.
-type Moving struct {
-	Images, Moved     int
-	Bytes, MovedBytes int64 // what several images share counts once
-	Err               error // why the last image that failed is not in the bucket yet; it is tried again
-}
-
-// Moving returns how far that is, since the start of this process; nil if there is nothing to move.
-func (c *Cache) Moving() *Moving { return c.moving.Load() }
-
-// moveToBucket uploads what was pushed before there was a bucket, the oldest first. Until then it is served from the disk.
-func (c *Cache) moveToBucket(ctx context.Context) {
-	c.hosted.Wait()
-	var now Moving
-	counted := map[Digest]bool{}
-	for ctx.Err() == nil {
-		old := slices.DeleteFunc(c.hosted.Manifests(), func(m hosted.PushedManifest) bool { return !c.inBucket(m.Ref.Registry) })
-		if len(old) == 0 {
-			c.moving.Store(nil)
-			return
-		}
-		content.SortBy(old, func(a, b hosted.PushedManifest) int { return a.At.Compare(b.At) })
-		now.Images = now.Moved + len(old)
-		now.Bytes = now.MovedBytes + sizeOfAll(old, maps.Clone(counted))
-		now.Err = nil
-		c.moving.Store(new(now))
-		for i, m := range old {
-			err := c.moveManifest(ctx, m)
-			if ctx.Err() != nil {
-				return
-			}
-			if err != nil {
-				now.Err = err
-				c.log.Warn("a pushed image is not in the bucket yet", zap.Stringer("image", m.Ref), zap.Error(err))
-			} else {
-				now.Moved++
-				now.MovedBytes += sizeOfAll(old[i:i+1], counted)
-			}
-			c.moving.Store(new(now))
-		}
-		c.log.Info("moved pushed images to the bucket", zap.Int("images", now.Moved), zap.Int("left", now.Images-now.Moved))
-		if now.Err != nil {
-			_ = system.Sleep(ctx, moveRetry)
-		}
-	}
-}
-
-// sizeOfAll returns the size of the content of some images that was not counted before.
-func sizeOfAll(images []hosted.PushedManifest, counted map[Digest]bool) (n int64) {
-	for _, m := range images {
-		for _, x := range m.Contents() {
-			if !counted[x.Digest] {
-				counted[x.Digest] = true
-				n += x.Size
-			}
-		}
-	}
-	return n
-}
-
-// moveFirst moves images that are about to be changed. Otherwise a deleted one would come back, and a tag that must not change would.
-func (c *Cache) moveFirst(ctx context.Context, names ...Ref) error {
-	for _, name := range names {
-		if m, ok := c.hosted.Pushed(name); ok {
-			if err := c.moveManifest(ctx, m); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// moveManifest uploads an image, unless its name was pushed or deleted in the bucket later. While servers get the bucket one after the other,
-// those without it still take pushes.
-func (c *Cache) moveManifest(ctx context.Context, m hosted.PushedManifest) error {
-	there, deleted, at, err := c.o.Bucket.Known(ctx, m.Ref)
-	if err != nil {
-		return err
-	}
-	if !m.At.After(at) && (deleted || there && m.Ref.Tag != "") { // a manifest may be there without all of its parts
-		c.hosted.Drop(m.Pin)
-		return nil
-	}
-	manifests := slices.DeleteFunc(m.Contents(), func(x Part) bool { return x.Ref.Kind != KindManifest })
-	for i, x := range slices.Backward(manifests) { // an index comes before what it needs
-		doc, _ := c.storedDocument(x.Ref, x.Digest)
-		if doc == nil {
-			return fmt.Errorf("%s is damaged: %w", x.Ref, content.ErrNotHeld)
-		}
-		push := Push{Ref: x.Ref, Data: doc.Data, Gaps: true, Sparse: true, At: m.At}
-		if i == 0 && m.Ref.Tag != "" {
-			push.Tags = []string{m.Ref.Tag}
-		}
-		if _, err := c.pushToBucket(ctx, push); err != nil {
-			return err
-		}
-	}
-	for _, x := range m.Contents() { // they stay readable without the pin
-		c.recordProof(Request{Ref: x.Ref}, x.Size)
-	}
-	c.hosted.Drop(m.Pin)
-	return nil
 }

@@ -64,6 +64,8 @@ func (c *Cache) freshnessOf(req Request, at time.Time) freshness {
 	invalid := c.invalidations.of(req.Ref)
 	_, pinned := c.pinnedName(req)
 	switch {
+	case req.Asking && c.inBucket(req.Ref.Registry) && !pinned:
+		return unusable // a command may delete the only copy of an image by the answer
 	case !invalid.purged.IsZero() && !at.After(invalid.purged) && !pinned:
 		return unusable
 	case !c.stillValid(req.Ref.Registry, at) && !pinned, !c.isCallerAllowed(req):

@@ -84,13 +84,16 @@ func (b *takingBucket) Push(context.Context, Push, *manifest.Document, hosted.Lo
 	return nil
 }
 
-// TestNewerImageIsMovedToBucket checks that an image that was pushed to this server's disk takes the place of an earlier one in the bucket,
-// and that a later one stays.
-func TestNewerImageIsMovedToBucket(t *testing.T) {
+// TestImageIsMovedUnlessBucketKnowsIt checks that an image on this server's disk is uploaded, unless the bucket has the same push or a later
+// deletion.
+func TestImageIsMovedUnlessBucketKnowsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tag := Ref{Registry: ownRegistry, Repo: "app", Kind: KindManifest, Tag: "latest"}
 		for _, deleted := range []bool{false, true} {
-			for since, pushes := range map[time.Duration]int{-time.Minute: 1, 0: 0, time.Minute: 0} {
+			for since, pushes := range map[time.Duration]int{-time.Minute: 1, 0: 0, time.Minute: 1} {
+				if deleted && since > 0 {
+					pushes = 0
+				}
 				r := &pushTrial{t: t, dir: ramDir(t), acked: map[Ref]Digest{}}
 				if err := errors.Join(r.start(disk.OS{}), r.push(tag, 1)); err != nil {
 					t.Fatal(err)
@@ -98,7 +101,7 @@ func TestNewerImageIsMovedToBucket(t *testing.T) {
 				p, _ := r.c.hosted.Pushed(tag)
 				b := &takingBucket{deleted: deleted, at: p.At.Add(since)}
 				r.c.o.Bucket = b
-				if err := r.c.moveManifest(t.Context(), p); err != nil || b.pushes != pushes || r.c.hosted.IsPushed(tag) {
+				if err := r.c.moveManifest(t.Context(), p, false); err != nil || b.pushes != pushes || r.c.hosted.IsPushed(tag) {
 					t.Errorf("changed %v after the push, deleted: %t: %d pushes, %v", since, deleted, b.pushes, err)
 				}
 				_ = r.c.Close()

@@ -61,7 +61,8 @@ func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) 
 // serveFirst sends a manifest or a blob from the first candidate that has it.
 func (h *Handler) serveFirst(ctx context.Context, a *response) error {
 	hinted := h.hintedIndex(a)
-	if i := h.knownCandidate(ctx, a, a.ask.candidates, hinted); i > 0 {
+	takesTag := func(ref content.Ref) bool { return ref.Tag != "" && h.Pushes != nil && h.isHosted(ref.Registry) } // it may have been pushed since
+	if i := h.knownCandidate(ctx, a, a.ask.candidates, hinted); i > 0 && !slices.ContainsFunc(a.ask.candidates[:i], takesTag) {
 		if err := h.contentAt(ctx, a, a.ask.candidates[i]); !h.missing(a, err) {
 			return err
 		}

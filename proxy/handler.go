@@ -164,7 +164,7 @@ func (h *Handler) serve(a *response) error {
 	if !a.ask.root && a.ask.ref.Kind == content.KindBlob && errors.Is(err, content.ErrNotFound) && h.hasMembers(a) && h.isShared(a.ask.ref.Registry) {
 		err = h.readAmongMembers(ctx, a) // one of them may have it, and wait for its manifest
 	}
-	err = h.asMissing(a, h.nothingImported(a, err))
+	err = h.awaitBucket(ctx, a, h.asMissing(a, h.nothingImported(a, err)))
 	if a.ask.refusal != nil && errors.Is(err, content.ErrNotFound) {
 		return a.ask.refusal
 	}

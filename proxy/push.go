@@ -64,7 +64,7 @@ func (h *Handler) isPush(r *http.Request) bool {
 
 // push answers the requests for which isPush is true.
 func (h *Handler) push(a *response) error {
-	err := h.answerPush(a)
+	err := h.withAdvice(a, h.answerPush(a))
 	if _, answered := errors.AsType[*httpError](err); answered || !errors.Is(err, content.ErrUnavailable) || a.r.Method == http.MethodGet ||
 		a.r.Method == http.MethodHead {
 		return err
@@ -123,18 +123,21 @@ func (h *Handler) selectTarget(a *response, action access.Action) error {
 	if len(h.Pushes.Hosted) == 0 && h.Pushes.Takes(a.ask.ref.Registry) != nil {
 		return errMethod
 	}
-	if a.ask.ref.Registry == h.Names.Default && !h.isHosted(h.Names.Default) && !h.Names.namesRegistry(a.ask.place) {
-		return h.unnamedRegistry(a)
-	}
+	asked := a.ask.ref
 	if err := h.resolveCandidates(a); err != nil {
 		return err
 	}
 	refs := a.ask.allRefs()
 	i := slices.IndexFunc(refs, func(ref content.Ref) bool { return h.Pushes.Takes(ref.Registry) == nil })
+	isOwn := h.isHosted(asked.Registry) || i == 0 && h.isHosted(refs[0].Registry) // then pulls of this name get what is pushed
+	if asked.Registry == h.Names.Default && !isOwn && !h.Names.namesRegistry(a.ask.place) {
+		a.ask.ref = asked
+		return h.unnamedRegistry(a)
+	}
 	if i < 0 {
 		return refuse(readOnly, "%v", h.Pushes.Takes(refs[0].Registry)).with("Allow", "GET, HEAD")
 	}
-	a.ask.ref, a.ask.candidates = refs[i], nil
+	a.ask.ref, a.ask.candidates, a.ask.behind = refs[i], nil, refs[i+1:]
 	return h.authorize(a, action)
 }
 
@@ -178,6 +181,7 @@ func (h *Handler) pushManifest(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
+	sources := h.partSources(a)
 	if done, err := h.passOn(a, a.ask.ref); done {
 		return err
 	}
@@ -185,7 +189,7 @@ func (h *Handler) pushManifest(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
-	pushed, err := h.Pushes.Store.Push(ctx, cache.Push{Ref: a.ask.ref, Tags: tags, MediaType: a.r.Header.Get("Content-Type"),
+	pushed, err := h.pushWithParts(ctx, sources, cache.Push{Ref: a.ask.ref, Tags: tags, MediaType: a.r.Header.Get("Content-Type"),
 		Data: data, Gaps: h.Pushes.Gaps(a.ask.ref.Registry), Sparse: h.Pushes.Sparse, Over: over})
 	if err != nil {
 		return pushError(err)

@@ -23,6 +23,7 @@ type parsedRequest struct {
 	path       string        // as the client sent it, for the Link header of lists
 	called     string        // registry and repository as the client named them, before aliases; "": as in ref
 	candidates []content.Ref // where to look for the object, in order; nil: at ref only
+	behind     []content.Ref // of a push: the candidates after the one that takes it
 	refusal    error         // the answer if no candidate has the object, because the client may not know of further ones
 
 	place                  // how the client named the repository

@@ -38,7 +38,7 @@ type Bucket struct {
 	Pushed    func()
 	pushed    sync.Once
 	has       *lru.Cache[content.Ref, int64]               // blobs that their repository has, with their size
-	manifests *lru.Cache[content.Ref, *manifest.Document]  // for lists of referrers
+	manifests *lru.Cache[content.Ref, *manifest.Document]  // for lists of referrers and of images
 	sent      *lru.Cache[content.Digest, struct{}]         // blobs that this process has uploaded
 	homes     *lru.Cache[content.Digest, content.Ref]      // the last of these repositories, by the blob
 	children  *lru.Cache[content.Digest, []content.Digest] // of manifests, for the clean-up

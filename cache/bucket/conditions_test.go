@@ -131,3 +131,27 @@ func TestConditionalPushNeedsConditions(t *testing.T) {
 		t.Errorf("a condition that cannot be kept: %v", err)
 	}
 }
+
+// TestImageOfAnotherStore moves an image to a bucket that has its tag. Whichever does not get the tag stays under its digest.
+func TestImageOfAnotherStore(t *testing.T) {
+	for _, x := range []struct {
+		immutable bool
+		since     time.Duration // the bucket's image was pushed
+		getsTag   bool
+	}{{false, time.Hour, true}, {false, -time.Hour, false}, {true, time.Hour, false}, {true, -time.Hour, true}} {
+		b := open(t, newFake())
+		first := mustPush(t, b, "two", "layer")
+		data := []byte(`{"schemaVersion":2,"manifests":[]}`)
+		err := pushManifest(t.Context(), b, &uploads{rule: hosted.PushRule{Immutable: x.immutable}},
+			hosted.Push{Ref: tagged("two"), Data: data, At: time.Now().Add(x.since)})
+		now, _ := b.Resolve(t.Context(), tagged("two"), content.Whole)
+		if !errors.Is(err, when(!x.getsTag, hosted.ErrRemoved)) || (now.Digest != first) != x.getsTag {
+			t.Errorf("%+v: %v, and the tag stands for %s", x, err, now.Digest)
+		}
+		for _, d := range []content.Digest{first, content.Sum(data)} {
+			if _, err := b.Resolve(t.Context(), app.At(d), content.Whole); err != nil {
+				t.Errorf("%+v: %v", x, err)
+			}
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -28,9 +29,21 @@ type push struct {
 	alone   []string // uses that end, because a tag or an index has their manifest from now on
 }
 
-// Push stores a manifest. When it has returned nil, the bucket has the manifest, its tags and all that it needs.
-func (b *Bucket) Push(ctx context.Context, p hosted.Push, doc *manifest.Document, local hosted.Local) (err error) {
+// Push stores a manifest. When it has returned nil, the bucket has the manifest, its tags and all that it needs. An image that is moved
+// from another store may not get its tag, see tag.stays. Then it is stored as a replaced one, and the error is hosted.ErrRemoved.
+func (b *Bucket) Push(ctx context.Context, p hosted.Push, doc *manifest.Document, local hosted.Local) error {
 	x := &push{Bucket: b, Push: p, local: local, doc: doc, keys: b.repo(p.Ref)}
+	if err := x.store(ctx); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(x.tags, func(t *tag) bool { return t.stays() && t.Digest != doc.Digest }) {
+		return fmt.Errorf("%s: %w", p.Ref, hosted.ErrRemoved)
+	}
+	return nil
+}
+
+func (x *push) store(ctx context.Context) (err error) {
+	b, p, doc := x.Bucket, x.Push, x.doc
 	if err := x.findTags(ctx); err != nil {
 		return err
 	}

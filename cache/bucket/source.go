@@ -164,6 +164,18 @@ func (b *Bucket) manifest(ctx context.Context, ref content.Ref, patience time.Du
 	return &doc, err
 }
 
+// knownManifest is manifest for lists, which ask for the same ones again and again.
+func (b *Bucket) knownManifest(ctx context.Context, ref content.Ref) (*manifest.Document, error) {
+	if doc, ok := b.manifests.Get(ref); ok {
+		return doc, nil
+	}
+	doc, err := b.manifest(ctx, ref, shortPatience)
+	if err == nil {
+		b.manifests.Add(ref, doc)
+	}
+	return doc, err
+}
+
 func (b *Bucket) openTags(ctx context.Context, ref content.Ref) (content.Answer, error) {
 	list := struct {
 		Name string   `json:"name"`
@@ -221,13 +233,7 @@ func (b *Bucket) openReferrers(ctx context.Context, ref content.Ref) (content.An
 	}
 	docs := make([]*manifest.Document, len(names))
 	err = each(ctx, len(names), func(ctx context.Context, i int) (err error) {
-		if doc, ok := b.manifests.Get(names[i]); ok {
-			docs[i] = doc
-			return nil
-		}
-		if docs[i], err = b.manifest(ctx, names[i], shortPatience); err == nil {
-			b.manifests.Add(names[i], docs[i])
-		}
+		docs[i], err = b.knownManifest(ctx, names[i])
 		if errors.Is(err, content.ErrNotFound) {
 			docs[i], err = nil, nil // it was deleted, or its push has not ended yet
 		}

@@ -29,12 +29,13 @@ type tagRecord struct {
 // tag is a tag as it was when it was read.
 type tag struct {
 	*Bucket
-	name content.Ref
-	rule hosted.PushRule
-	over *content.Digest // of a push: what the tag must stand for, see hosted.Push
-	key  string
-	now  []byte // the content of its object
-	etag string // "": there is no object
+	name  content.Ref
+	rule  hosted.PushRule
+	over  *content.Digest // of a push: what the tag must stand for, see hosted.Push
+	moved time.Time       // of a push from another store: when it was pushed there
+	key   string
+	now   []byte // the content of its object
+	etag  string // "": there is no object
 	tagRecord
 }
 
@@ -67,7 +68,7 @@ func (x *push) findTags(ctx context.Context) error {
 	for _, name := range x.Names(x.doc.Digest) {
 		if name.Tag != "" {
 			t := x.tag(name, x.local)
-			t.over = x.Over
+			t.over, t.moved = x.Over, x.At
 			x.tags = append(x.tags, t)
 		}
 	}
@@ -81,6 +82,9 @@ func (x *push) findTags(ctx context.Context) error {
 
 // checkMove returns an error if a push may not make the tag stand for d.
 func (t *tag) checkMove(ctx context.Context, d content.Digest) error {
+	if !t.moved.IsZero() {
+		return nil // stays decides
+	}
 	if t.over == nil {
 		return t.checkMutable(ctx, d)
 	}
@@ -122,16 +126,37 @@ func (t *tag) checkMutable(ctx context.Context, now content.Digest) error {
 		content.ErrUnsupported)
 }
 
+// stays reports whether the tag does not get an image that is moved from another store. An immutable tag keeps the earlier image, and any
+// other gets the later one.
+func (t *tag) stays() bool {
+	if t.moved.IsZero() || t.etag == "" {
+		return false
+	}
+	if _, attached := content.AttachedTo(t.name.Tag); t.rule.Immutable && !attached && !t.Digest.IsZero() {
+		return !t.moved.Before(t.At)
+	}
+	return !t.moved.After(t.At)
+}
+
 // move makes the tag stand for d, as of a time.
 func (t *tag) move(ctx context.Context, d content.Desc, at time.Time) error {
 	record, err := json.Marshal(tagRecord{d.Digest, d.Size, d.MediaType, at.UTC()})
-	if err != nil {
+	if err != nil || t.stays() {
 		return err
 	}
-	return t.replace(ctx, record, func() error { return t.checkMove(ctx, d.Digest) })
+	err = t.replace(ctx, record, func() error {
+		if t.stays() {
+			return errGone
+		}
+		return t.checkMove(ctx, d.Digest)
+	})
+	if errors.Is(err, errGone) {
+		return nil
+	}
+	return err
 }
 
-// errGone means that somebody else has deleted or moved a tag that is to be deleted.
+// errGone means that somebody else has deleted or moved a tag in the meantime, and that this counts.
 var errGone = errors.New("the tag was changed")
 
 // drop deletes the tag, if it still stands for what it did when it was read. With unchanged, nobody may have pushed the same again.

@@ -40,6 +40,7 @@ type deletion struct {
 
 // deletionsOf finds out what has to be deleted, by image.
 func deletionsOf(ctx context.Context, src content.Source, refs []content.Ref) *deletions {
+	ctx = content.WithAsking(ctx) // another server with the same bucket may have moved a tag
 	plan := &deletions{Schema: server.Schema, Images: []deletion{}}
 	tags := map[content.Ref]map[string]content.Digest{} // by repository
 	for _, ref := range refs {

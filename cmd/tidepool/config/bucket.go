@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"net/url"
 	"reflect"
 	"regexp"
@@ -96,6 +97,20 @@ func (b Bucket) At() (endpoint url.URL, region string) {
 		}
 	}
 	return url.URL{Scheme: "https", Host: "s3." + b.Region + "." + domain}, b.Region
+}
+
+// IsPrivateAddress reports whether a host is an IP address that is not one of the internet.
+func IsPrivateAddress(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return err == nil && (ip.IsPrivate() || !ip.IsGlobalUnicast())
+}
+
+func (l *loader) warnBucket() {
+	public := url.URL(cmp.Or(l.Bucket.PublicEndpoint, l.Bucket.Endpoint))
+	if len(l.Bucket.DirectClients) > 0 && IsPrivateAddress(public.Hostname()) {
+		l.Warnings = append(l.Warnings, "bucket.direct_clients: crane and other clients refuse a redirect to the private address "+public.Hostname()+
+			", so tidepool sends the layers itself: give the storage a host name, and set that as public_endpoint")
+	}
 }
 
 func (l *loader) checkBucket() {

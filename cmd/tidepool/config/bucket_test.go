@@ -61,3 +61,16 @@ func TestWhereBucketIs(t *testing.T) {
 		}
 	}
 }
+
+func TestPrivateAddressForClientsIsWarnedOf(t *testing.T) {
+	for keys, warns := range map[string]bool{
+		`endpoint: "http://10.1.2.3:7070"`:                                    true,
+		`endpoint: "http://s3.corp", public_endpoint: "http://[fd00::1]"`:     true,
+		`endpoint: "http://10.1.2.3:7070", public_endpoint: "http://s3.corp"`: false,
+	} {
+		cfg, err := load(t, `bucket: {url: "s3://images", cached: true, aws: {}, direct_clients: [10.0.0.0/8], `+keys+"}", config.Inputs{})
+		if err != nil || strings.Contains(strings.Join(cfg.Warnings, "\n"), "give the storage a host name") != warns {
+			t.Errorf("%s: %q, %v", keys, cfg.Warnings, err)
+		}
+	}
+}

@@ -101,6 +101,7 @@ func Load(in Inputs) (Loaded, error) {
 		l.warnFiles()
 		l.warnRules()
 		l.warnAdmit()
+		l.warnBucket()
 	}
 	if len(l.faults) == 0 {
 		return l.Loaded, nil

@@ -75,6 +75,7 @@ type settings struct {
 
 type registry struct {
 	Type        string   `yaml:"type,omitempty"`
+	Of          []string `yaml:"of,omitempty,flow"`
 	Endpoints   []string `yaml:"endpoints,omitempty,flow"`
 	Credentials []login  `yaml:"credentials,omitempty,flow"`
 	CAFile      string   `yaml:"ca_file,omitempty"`

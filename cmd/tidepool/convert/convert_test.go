@@ -117,7 +117,8 @@ func TestConvert(t *testing.T) {
 		{"mirror.yml", "proxy: {remoteurl: http://hub.corp:5000}", map[string]string{"default_upstream": "hub.corp:5000"},
 			[]string{"must be hub.corp:5000 here: if that is a mirror of Docker Hub", "endpoints: [http://hub.corp:5000]"}},
 		{"bucket.yml", inBucket, map[string]string{
-			"default_upstream": "registry.corp", "upstreams.registry.corp.type": "hosted", "access.rules[0].may[2]": "delete", "bucket.url": "s3://images/registry/tidepool",
+			"default_upstream": "both.registry.corp", "upstreams.both.registry.corp.of[1]": "old.registry.corp",
+			"upstreams.registry.corp.type": "hosted", "access.rules[0].may[2]": "delete", "bucket.url": "s3://images/registry/tidepool",
 			"bucket.endpoint": "http://s3.corp:7070", "bucket.region": "eu-central-1", "bucket.access_key": "AKIA", "bucket.style": "path",
 			"bucket.storage_class": "STANDARD_IA", "bucket.kms_key": "corp-key",
 		}, []string{"storage.s3.objectacl: set the owner", "storage.s3.skipverify: tidepool always", "storage.s3.redirectendpoint: clients", "storage.s3.somethingnew: ",
@@ -125,7 +126,7 @@ func TestConvert(t *testing.T) {
 		{"role.yml", "storage: {s3aws: {bucket: images, region: us-east-1}}\nproxy: {remoteurl: https://registry-1.docker.io}", map[string]string{
 			"default_upstream": "docker.io", "bucket.url": "s3://images/tidepool", "bucket.cached": "true", "bucket.region": "us-east-1",
 		}, nil},
-		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}}", map[string]string{"default_upstream": "registry.local", "access.open": "true"}, nil},
+		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}}", map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, nil},
 		{"nginx.conf", nginx, map[string]string{
 			"listen": ":443", "default_upstream": "docker.io", "disk": "200GiB", "access.tls_cert": "/etc/ssl/m.pem", "hosts.ghcr.mirror.corp": "ghcr.io",
 			"upstreams.docker.io.credentials[0].username": "acme",

@@ -95,15 +95,24 @@ func (d *document) storage(s values) bool {
 	return true
 }
 
+// oldAddress is where distribution listens while its images are copied.
+const oldAddress = "127.0.0.1:5002"
+
 // hosted makes a registry of tidepool's own for a configuration without an upstream.
 func (d *document) hosted(host string, deletes bool) {
 	name := "registry.local"
 	if u, err := url.Parse(host); err == nil {
 		name = cmp.Or(strings.ToLower(u.Hostname()), name)
 	}
-	d.DefaultUpstream, d.WellKnown = name, new(false)
+	old, both := "old."+name, "both."+name
+	d.DefaultUpstream, d.WellKnown = both, new(false)
 	d.Upstreams[name] = &registry{Type: "hosted"}
-	d.note("tidepool stores images in its own way: copy them while distribution still runs, with skopeo sync or crane copy")
+	d.Upstreams[old] = &registry{Endpoints: []string{"http://" + oldAddress}}
+	d.Upstreams[both] = &registry{Type: "virtual", Of: []string{name, old}}
+	d.note("distribution goes on to serve the old images to tidepool: set its http.addr to %s and storage.redirect.disable to true, "+
+		"and take out its auth, http.tls and http.host", oldAddress)
+	d.note("new images are pushed under the same names, and kept by tidepool; copy the old ones at any time, as docs/moving.md says; "+
+		"then set default_upstream: %s, and take out %s and %s", name, old, both)
 	if d.Access.Htpasswd == "" {
 		d.Access.Open = true
 		return

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/crane"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
 // This file has servers that share a bucket, and are no cluster.
@@ -108,8 +111,130 @@ func TestBucketWithChangedKey(t *testing.T) {
 	s.kill()
 	s.restartWith("another")
 	pushed(t, at, digest.String())
-	_, _ = crane.Head(pool.addr+"/"+hosted+"/app@sha256:"+strings.Repeat("0", 64), crane.Insecure)
+	if _, err := crane.Manifest(pool.addr+"/"+hosted+"/app:2", crane.Insecure); err == nil || !strings.Contains(err.Error(), "UNAVAILABLE") {
+		t.Errorf("a tag that nobody can look for: %v", err)
+	}
 	pool.await(t, "the status says that the bucket refuses", func() bool {
 		return strings.Contains(run(t, nil, pool.Path, "status", "--admin", pool.admin), "cannot be used since")
 	})
+}
+
+// pushImages pushes another small image to each name, and returns their digests.
+func pushImages(t *testing.T, p *tidepool, seed uint64, names ...string) (digests []string) {
+	t.Helper()
+	k := &kitchen{t: t, repo: "app", seed: seed << 32}
+	for _, name := range names {
+		image := k.oci(own(), types.OCILayer, 1, 1<<10)
+		digest, err := image.Digest()
+		must(t, err)
+		must(t, crane.Push(image, p.addr+"/"+hosted+"/"+name, crane.Insecure))
+		digests = append(digests, digest.String())
+	}
+	return digests
+}
+
+// TestDeleteAsksBucket deletes at a server whose copy of a tag is fresh and out of date.
+func TestDeleteAsksBucket(t *testing.T) {
+	t.Parallel()
+	s := newStorage(t)
+	a, b := serve(t, "--hosted", hosted, "--config", s.conf), serve(t, "--hosted", hosted, "--config", s.conf)
+	at := func(p *tidepool, name string) string { return p.addr + "/" + hosted + "/" + name }
+	remove := func(name string) string {
+		return run(t, []string{"HOME=" + t.TempDir()}, a.Path, "delete", hosted+"/"+name, "--yes", "--from", "http://"+a.addr)
+	}
+	for i, repo := range []string{"web", "shop"} {
+		pushed(t, at(a, repo+":latest"), pushImages(t, b, uint64(60+i), repo+":latest")[0])
+	}
+	second := pushImages(t, b, 62, "web:v2", "shop:latest")
+	must(t, crane.Tag(at(b, "web:v2"), "latest", crane.Insecure))
+	if out := remove("web:v2"); !strings.Contains(out, "the image stays for latest") {
+		t.Errorf("it says %q", out)
+	}
+	if out := remove("shop:latest"); !strings.Contains(out, second[1]) {
+		t.Errorf("it says %q", out)
+	}
+	for repo, want := range map[string]string{"web": "latest", "shop": ""} {
+		if tags, err := crane.ListTags(at(b, repo), crane.Insecure); err != nil || strings.Join(tags, " ") != want {
+			t.Errorf("%s has the tags %q, %v", repo, tags, err)
+		}
+	}
+	s.kill()
+	if out, err := try(nil, a.Path, "delete", hosted+"/web:latest", "--dry-run", "--from", "http://"+a.addr); err == nil {
+		t.Errorf("without the bucket, it says %q", out)
+	}
+}
+
+// TestNewServerShowsBucket asks a server that nobody has pulled from.
+func TestNewServerShowsBucket(t *testing.T) {
+	t.Parallel()
+	s := newStorage(t)
+	first, pool := serve(t, "--hosted", hosted, "--config", s.conf), serve(t, "--hosted", hosted, "--config", s.conf)
+	digests := pushImages(t, first, 63, "app:1", "app:1", "app-x:1", "app/y:1", "app:gone")
+	say := func(args ...string) string { return run(t, nil, pool.Path, append(args, "--admin", pool.admin)...) }
+	list := func() (names []string) {
+		var doc server.Images
+		must(t, json.Unmarshal([]byte(say("ls", "--output", "json")), &doc))
+		for _, i := range doc.Images {
+			if names = append(names, strings.TrimPrefix(i.Image, hosted+"/")); !i.Whole || !i.Pushed || i.Size < 1<<10 {
+				t.Errorf("%+v", i)
+			}
+		}
+		return names
+	}
+	pushed(t, pool.addr+"/"+hosted+"/app:gone", digests[4])
+	must(t, crane.Delete(first.addr+"/"+hosted+"/app:gone", crane.Insecure))
+	if got := strings.Join(list(), " "); got != "app-x:1 app/y:1 app:1" {
+		t.Errorf("the images are %s", got)
+	}
+	if out := say("history", hosted+"/app:1"); !strings.Contains(out, digests[1]) || strings.Index(out, digests[0]) < strings.Index(out, digests[1]) {
+		t.Errorf("the history is %s", out)
+	}
+	if out := say("report", "--output", "json"); regexp.MustCompile(`"\w*spent\w*": ?[1-9]`).MatchString(out) || !strings.Contains(out, "spent") {
+		t.Errorf("a pull from the bucket counts as one from a registry: %s", out)
+	}
+	s.kill()
+	if out := say("ls"); !strings.Contains(out, "the bucket did not answer") {
+		t.Errorf("without the bucket, it says %q", out)
+	}
+}
+
+// TestServersBehindOneNameSayWhy pushes through a balancer to servers that share only a bucket.
+func TestServersBehindOneNameSayWhy(t *testing.T) {
+	t.Parallel()
+	s := newStorage(t)
+	a, b := serve(t, "--hosted", hosted, "--config", s.conf), serve(t, "--hosted", hosted, "--config", s.conf)
+	res, err := http.Post("http://"+a.addr+"/v2/"+hosted+"/app/blobs/uploads/", "", nil)
+	must(t, err)
+	must(t, res.Body.Close())
+	res, err = http.Get("http://" + b.addr + res.Header.Get("Location"))
+	must(t, err)
+	defer res.Body.Close()
+	if text, err := io.ReadAll(res.Body); !strings.Contains(string(text), "servers behind one name must be a cluster") {
+		t.Errorf("%s: %s, %v", res.Status, text, err)
+	}
+}
+
+// TestClusterGetsBucketMemberByMember restarts each member with a bucket. Those that still have none hand their images to the others.
+func TestClusterGetsBucketMemberByMember(t *testing.T) {
+	t.Parallel()
+	s := newStorage(t)
+	c := gather(t, 3, "http://127.0.0.1:1", "--hosted", hosted)
+	var names []string
+	for i := range 12 {
+		names = append(names, fmt.Sprintf("app%d:1", i))
+	}
+	digests := pushImages(t, c.members[0], 64, names...)
+	for _, m := range c.members {
+		m.stop(t)
+		m.args = append(m.args, "--config", s.conf)
+		m.restart()
+		c.settle(3)
+	}
+	other := serve(t, "--hosted", hosted, "--config", s.conf)
+	for i, name := range names {
+		eventually(t, name+" is in the bucket", func() bool {
+			return answers("http://" + other.addr + "/v2/" + hosted + "/" + strings.Replace(name, ":", "/manifests/", 1))
+		})
+		pushed(t, other.addr+"/"+hosted+"/"+name, digests[i])
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -34,7 +35,7 @@ func (r *Server) directly(networks []access.Network) func(ctx context.Context, r
 		case r.cached != nil:
 			at, err = r.cached.Direct(ctx, blob)
 		}
-		if err != nil || at == "" || getsLogin(req, at) {
+		if err != nil || at == "" || !canFollow(req, at) {
 			return ""
 		}
 		if _, err := r.store.Stat(ctx, blob); err != nil { // it may be recalled
@@ -44,10 +45,17 @@ func (r *Server) directly(networks []access.Network) func(ctx context.Context, r
 	}
 }
 
-// getsLogin reports whether the client would send its login for this server to the URL too: clients do so if the host is the same, or
-// below it. The storage refuses requests with a login and a signed URL.
-func getsLogin(req *http.Request, at string) bool {
+// canFollow reports whether a client gets the blob at a URL. If the host is this server's, or below it, clients send their login there
+// too, and the storage refuses requests with a login and a signed URL. crane, and all programs with its library, refuse a private address
+// that is not the registry's.
+func canFollow(req *http.Request, at string) bool {
 	u, err := url.Parse(at)
-	own := (&url.URL{Host: req.Host}).Hostname()
-	return err != nil || len(req.Header["Authorization"]) > 0 && (u.Hostname() == own || strings.HasSuffix(u.Hostname(), "."+own))
+	if err != nil {
+		return false
+	}
+	host, own := u.Hostname(), (&url.URL{Host: req.Host}).Hostname()
+	if len(req.Header["Authorization"]) > 0 && (host == own || strings.HasSuffix(host, "."+own)) {
+		return false
+	}
+	return host == own || !config.IsPrivateAddress(host)
 }

@@ -110,13 +110,15 @@ func (r *Server) activate(l *live) {
 		Store: r.store, Names: clientNames(l.cfg), Candidates: l.cfg.Candidates(), DeniedIsMissing: l.cfg.DeniedIsMissing, Memory: r.store,
 		Stead: l.loginMapper(), Guard: l.guard, Pushes: r.pushes(l), Tunnels: r.tunnels, CheckLogin: l.registries.CheckLogin, ID: r.id,
 		Hold: time.Duration(l.cfg.Hold), Log: r.log.Named("proxy"), Direct: r.directly(l.cfg.Bucket.DirectClients),
-		Frozen: func(tag content.Ref) bool { return l.cfg.Aging(tag).Fresh == cache.Forever },
+		Frozen: func(tag content.Ref) bool {
+			return l.cfg.Aging(tag).Fresh == cache.Forever && !r.inBucket(tag.Registry)
+		},
 		Observe: func(x proxy.Exchange) {
 			r.numbers.Observe(answer(x))
-			saving(r.saved, x)
+			saving(r.saved, x, r.inBucket(x.Ref.Registry))
 			r.seen.add(x)
 			r.failures.add(x)
-			if x.Ref.Tag != "" && x.Ref.Kind == content.KindManifest && x.Status == http.StatusOK {
+			if x.Ref.Tag != "" && x.Ref.Kind == content.KindManifest && x.Status == http.StatusOK && !isOfCommand(x.Request) {
 				r.store.MarkPulled(x.Ref)
 			}
 			l.hooked(x)
@@ -130,6 +132,11 @@ func (r *Server) activate(l *live) {
 	l.admin = access.Forwarded(l.cfg.Door.Proxies, r.audit.orders(l.guard, adminOnly(l.guard, r.ofCluster(l.operations))))
 }
 
+// isOfCommand reports whether a command only looks at a tag. tidepool delete does so with all tags of a repository.
+func isOfCommand(r *http.Request) bool {
+	return r.Method == http.MethodHead && len(r.Header[content.RevalidateHeader]) > 0
+}
+
 // operations returns the handler of the admin API.
 func (r *Server) operations(l *live) admin.Handler {
 	imported := &warm.Warmer{Name: importedName(l.cfg), Places: l.cfg.Candidates()} // also finds images of registries that are not configured
@@ -138,7 +145,7 @@ func (r *Server) operations(l *live) admin.Handler {
 		Status: func(ctx context.Context) any { return r.status(ctx) }, Warmer: l.images,
 		Ring:  func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
 		Admit: r.admitBy(l.images), Recall: r.recallBy(imported.Find), Recalls: r.recalls, Pulls: r.recallPulls,
-		History: l.images.history, Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
+		History: r.history(l.images), Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
 		About: func() any { return r.about(l) }, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
 		Days: r.days, Downloads: r.downloads, Chart: r.chart, OwnName: isOwnName(l.guard, l.cfg.Door.URL),
 		Metrics: r.numbers.Handler(), Build: r.environment.Build, LogLevel: r.environment.LogLevel,

@@ -81,7 +81,7 @@ func (c *clusterNode) mergePins(doc *Pins, others map[string]Pins, silent []stri
 
 // mergeHistory uses the history of the member that has asked the registry last: it owns the tag. Others may know what was before.
 func mergeHistory(doc *History, others map[string]History, silent []string) {
-	doc.Silent = silent
+	doc.Silent = append(doc.Silent, silent...)
 	latest := -1
 	for i := range doc.Places {
 		one := &doc.Places[i]

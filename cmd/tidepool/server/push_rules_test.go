@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 func (w *pool) hasTags(repo, want string) {
@@ -44,6 +47,22 @@ func TestPulledTagIsNotOld(t *testing.T) {
 			w.hasTags("a", want+" prod")
 			time.Sleep(3 * 24 * time.Hour)
 			w.get("/v2/a/manifests/prod").is(t, 404)
+		})
+	}
+}
+
+// TestPushToVirtualUpstream pushes an image whose layer only another member of the virtual upstream has. Who may not pull it there does
+// not get it by its digest.
+func TestPushToVirtualUpstream(t *testing.T) {
+	for rule, status := range map[string]int{"": 201, "{who: anyone, deny: pull, on: 'docker.io/**'}, ": 400} {
+		bubble(t, fmt.Sprint(status), func(t *testing.T) {
+			o, layer := origintest.New(), []byte("an old layer")
+			o.PutBlob("acme/app", origintest.Bytes(layer))
+			w := inBubble(t, o, plan{file: "access: {rules: [" + rule + "{who: anyone, may: [pull, push]}]}\ndefault_upstream: both.test\n" +
+				"upstreams: {apps.test: {type: hosted}, both.test: {type: virtual, of: [apps.test, docker.io]}}"})
+			w.blob("acme/app", []byte("{}"))
+			w.manifest("acme/app", "1", manifestOf(nil, layer)).is(t, status)
+			w.get("/v2/apps.test/acme/app/blobs/"+content.Sum(layer).String()).is(t, map[int]int{201: 200, 400: 404}[status])
 		})
 	}
 }

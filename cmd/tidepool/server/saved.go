@@ -25,8 +25,9 @@ func openSaved(cfg config.Config, now func() time.Time, log *zap.Logger) (*metri
 	return s, stateFile{path: path, written: s.Written, log: log}
 }
 
-// saving counts what a request saved: all of it, unless its content was fetched from the upstream.
-func saving(s *metrics.Saved, x proxy.Exchange) {
+// saving counts what a request saved: all of it, unless its content was fetched from the upstream. The bucket of a hosted
+// registry is no upstream.
+func saving(s *metrics.Saved, x proxy.Exchange, inBucket bool) {
 	if x.Ref.Registry == "" || x.Tier == "" || x.Method != http.MethodGet || x.Status != http.StatusOK && x.Status != http.StatusPartialContent {
 		return
 	}
@@ -35,7 +36,7 @@ func saving(s *metrics.Saved, x proxy.Exchange) {
 	if x.Ref.Kind == content.KindManifest {
 		pulls = 1
 	}
-	if x.Tier == cache.FromUpstream.String() {
+	if x.Tier == cache.FromUpstream.String() && !inBucket {
 		c.Spent, c.Fetched = pulls, x.Took
 	} else {
 		c.Saved = metrics.Sum{Pulls: pulls, Bytes: c.Sent}

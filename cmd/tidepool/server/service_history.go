@@ -32,13 +32,13 @@ type HistoryVersion struct {
 }
 
 // history returns the digests that a tag had, for each of its names.
-func (w *imageService) history(text string) (any, error) {
+func (w *imageService) history(text string) (History, error) {
 	ref, places, err := w.Find(text)
 	if err == nil && ref.Tag == "" {
 		err = fmt.Errorf("%q is not a tag: only tags have a history, as alpine:3", text)
 	}
 	if err != nil {
-		return nil, err
+		return History{}, err
 	}
 	doc := History{Schema: Schema, Asked: ref.String(), Places: []HistoryPlace{}}
 	var latest time.Time

@@ -35,6 +35,13 @@ type hereKey struct{}
 // images returns the first stored images whose names contain a text.
 func (r *Server) images(ctx context.Context, search string, most int) any {
 	q := imagesQuery{search: search, most: most, mayRead: func(ref content.Ref) bool { return mayRead(ctx, ref) }}
+	if r.bucket == nil {
+		return r.storedImages(ctx, q)
+	}
+	return r.withBucket(ctx, q, func() Images { return r.storedImages(ctx, q) })
+}
+
+func (r *Server) storedImages(ctx context.Context, q imagesQuery) Images {
 	own := r.listImages(ctx, q)
 	if r.cluster != nil && ctx.Value(hereKey{}) == nil {
 		return r.cluster.images(ctx, q, own, r.partsOf)

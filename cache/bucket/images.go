@@ -1,0 +1,127 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+)
+
+// This file has what operators are shown of the images in a bucket.
+
+// Image is a tag in the bucket.
+type Image struct {
+	Ref       content.Ref
+	Digest    content.Digest
+	Bytes     int64    // what its platforms share counts once
+	Platforms []string // of an index: those that are there
+	Whole     bool     // no platform is missing
+}
+
+// Images returns the first n tags of a registry for which match returns true, sorted by name. It lists the tags of one repository after the
+// other until it has them.
+func (b *Bucket) Images(ctx context.Context, registry string, match func(tag content.Ref) bool, n int) ([]Image, error) {
+	repos, err := b.Repositories(ctx, registry, "", -1)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(repos, func(x, y string) int { return cmp.Compare(x+":", y+":") })
+	var images []Image
+	for some := range slices.Chunk(repos, requestsAtOnce) {
+		if len(images) >= n {
+			break
+		}
+		found := make([][]Image, len(some))
+		err := each(ctx, len(some), func(ctx context.Context, i int) error {
+			repo := content.Ref{Registry: registry, Repo: some[i]}
+			prefix := b.repo(repo).tags()
+			return b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+				if tag := tagIn(repo, strings.TrimPrefix(o.Key, prefix)); o.Size > 0 && match(tag) {
+					found[i] = append(found[i], Image{Ref: tag})
+				}
+				return len(found[i]) < n
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+		images = append(images, slices.Concat(found...)...)
+	}
+	images = images[:min(n, len(images))]
+	err = each(ctx, len(images), func(ctx context.Context, i int) error { return unlessMissing(b.describe(ctx, &images[i])) })
+	return slices.DeleteFunc(images, func(i Image) bool { return i.Bytes == 0 }), err // it was deleted in the meantime
+}
+
+// describe completes an image that has only its tag.
+func (b *Bucket) describe(ctx context.Context, i *Image) error {
+	a, err := b.Resolve(ctx, i.Ref, content.Whole)
+	if err != nil {
+		return err
+	}
+	doc, err := b.knownManifest(ctx, i.Ref.At(a.Digest))
+	if err != nil {
+		return err
+	}
+	i.Digest, i.Whole = a.Digest, true
+	sizes, platforms := map[content.Digest]int64{}, doc.Platforms()
+	for docs := []*manifest.Document{doc}; len(docs) > 0; docs = docs[1:] {
+		sizes[docs[0].Digest] = docs[0].Size
+		for _, k := range docs[0].Children {
+			if _, counted := sizes[k.Digest]; counted || k.Elsewhere {
+				continue
+			}
+			sizes[k.Digest] = k.Size
+			if k.Kind != content.KindManifest {
+				continue
+			}
+			child, err := b.knownManifest(ctx, i.Ref.At(k.Digest))
+			switch {
+			case err == nil:
+				docs = append(docs, child)
+			case unlessMissing(err) != nil:
+				return err
+			default:
+				i.Whole, sizes[k.Digest] = false, 0
+				delete(platforms, k.Digest.String())
+			}
+		}
+	}
+	for _, n := range sizes {
+		i.Bytes += n
+	}
+	i.Platforms = slices.Sorted(maps.Values(platforms))
+	return nil
+}
+
+// Version is an image that a tag stands for, or did.
+type Version struct {
+	Digest content.Digest
+	Since  time.Time
+}
+
+// History returns the images of a tag that are still in the bucket: its own, and then the earlier ones from the newest on.
+func (b *Bucket) History(ctx context.Context, name content.Ref) ([]Version, error) {
+	t := b.tag(name, nil)
+	if err := t.read(ctx, shortPatience); err != nil || t.etag == "" {
+		return nil, err
+	}
+	var all []Version
+	prefix := string(b.repo(name)) + "uses/"
+	err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+		image, use, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
+		if d, err := digestOf(image); err == nil && use == name.Tag && d != t.Digest {
+			all = append(all, Version{d, o.Since})
+		}
+		return true
+	})
+	slices.SortFunc(all, func(x, y Version) int { return y.Since.Compare(x.Since) })
+	if !t.Digest.IsZero() {
+		all = slices.Insert(all, 0, Version{t.Digest, t.At})
+	}
+	return all, err
+}
