@@ -46,7 +46,9 @@ func block(t *testing.T, language, with string) string {
 func TestGuideValues(t *testing.T) {
 	n := 0
 	for _, b := range shown(t, "yaml") {
-		if !strings.HasPrefix(b, "#cloud-config") {
+		if regexp.MustCompile(`^(#cloud-config|apiVersion:|registryHosts:|mirrors:)`).MatchString(b) { // the nodes' own configuration
+			values(t, b)
+		} else {
 			n++
 			rendered(t, b)
 		}

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"regexp"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
 // The schema's forms accept what the program reads, and refuse what is something else.
@@ -14,7 +16,11 @@ func TestForms(t *testing.T) {
 		is, isNo []string
 	}{
 		{new(Size), []string{"512MiB", "512 MB", "1.5GiB", "200g", "1,000,000", "1000000", "0"}, []string{"", "many", "12x", "2,5 GB", "-1GB", "80%"}},
-		{new(Budget), []string{"80%", "50% of free", "50% of free, at most 40GiB", "2TB"}, []string{"80% of it", "%", "all"}},
+		{new(Budget), []string{"80%", "50% of free", "50% of free, at most 40GiB", "2TB"}, []string{"80% of it", "%", "all", "0%", "96%"}},
+		{new(Clock), []string{"22:00", "6:30", "24:00"}, []string{"25:00", "22", "10:60"}},
+		{new(Cron), []string{"30 2 * * *", "*/15 0-6,22 1 JAN-mar mon-fri", "05 02 * * 7", "@daily", "@every 2h", "CRON_TZ=UTC 0 0 * * 0"},
+			[]string{"61 2 * * *", "0 24 * * *", "0 0 32 * *", "0 0 * 13 *", "0 0 * * 8", "30 2 * *", "daily"}},
+		{new(access.Who), []string{"anyone", "user:ann", "network:10.0.0.0/8"}, []string{"anybody", "ann", "user:", "users:ann"}},
 		{new(Rate), []string{"off", "Off", "8MiB/s", "8 MiB/s", "100Mbit/s", "100Mbps", "1.5GB/s", "8M/s"}, []string{"20Mb/s", "20MB", "fast", "8MiB/m"}},
 		{new(Pace), []string{"100/m", "10/s", "5000/h", "off"}, []string{"100", "100/d", "m"}},
 		{new(Share), []string{"10%", "0%", "90 %"}, []string{"10", "100%"}},

@@ -4,6 +4,8 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+
+	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
 // Schema returns the JSON Schema (draft 2020-12) of the file, for editors.
@@ -54,6 +56,8 @@ func textSchema(v reflect.Value) map[string]any {
 		s["minLength"] = 1
 	}
 	switch v.Interface().(type) {
+	case access.Who:
+		s["pattern"] = `^(` + whoForm + `)$`
 	case Price:
 		s["type"], s["minimum"] = []string{"string", "number"}, 0
 	case Duration, Bound, Term, Freshness:

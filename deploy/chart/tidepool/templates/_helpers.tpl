@@ -156,19 +156,9 @@ that cannot be a host's. */ -}}
 {{ toYaml $left }}
 {{- end -}}
 
-{{- /* A schema cannot say that one value must be the name of another. Names in variables are unknown here. */ -}}
-{{- define "tidepool.checkDefaultUpstream" -}}
-{{- $default := default "docker.io" .Values.config.default_upstream -}}
-{{- $names := include "tidepool.upstreams" . | splitList "\n" -}}
-{{- range .Values.extraEnv }}{{ if hasPrefix "TIDEPOOL_" .name }}{{ $names = append $names $default }}{{ end }}{{ end -}}
-{{- if not (has $default $names) -}}
-{{- fail (printf "config.default_upstream: %q is not configured: list it under config.upstreams, or name another one" $default) -}}
-{{- end -}}
-{{- end -}}
-
 {{- /* tidepool's own file. What the chart sets stands over config. */ -}}
 {{- define "tidepool.config" -}}
-{{- include "tidepool.checkDefaultUpstream" . -}}
+{{- include "tidepool.check" . -}}
 {{- $own := dict
   "listen" ":5000"
   "admin" (ternary ":5001" "127.0.0.1:5001" .Values.admin.expose)
@@ -208,5 +198,5 @@ that cannot be a host's. */ -}}
 {{- if and $hidden (not (hasKey .Values.config "connections_per_client")) -}}
 {{- $_ := set $own "connections_per_client" 0 -}}
 {{- end -}}
-{{ mustMergeOverwrite (deepCopy .Values.config) $own | toYaml }}
+{{ mustMergeOverwrite (include "tidepool.given" . | fromYaml) $own | toYaml }}
 {{- end -}}

@@ -1,0 +1,37 @@
+{{- /* What a schema cannot say of the configuration: the pods would not start with it. Variables in extraEnv may add upstreams and logins. */ -}}
+{{- define "tidepool.check" -}}
+{{- $config := include "tidepool.given" . | fromYaml -}}
+{{- $env := "" -}}
+{{- range .Values.extraEnv }}{{ $env = printf "%s %s" $env .name }}{{ end -}}
+{{- $known := include "tidepool.upstreams" . | splitList "\n" -}}
+{{- $needed := dict "default_upstream" (default "docker.io" $config.default_upstream) -}}
+{{- range $host, $name := $config.hosts }}{{ $_ := set $needed (printf "hosts.%s" $host) $name }}{{ end -}}
+{{- range $name, $upstream := $config.upstreams }}{{ $upstream = default dict $upstream -}}
+{{- range $i, $member := include "tidepool.list" $upstream.of | fromYamlArray }}{{ $_ := set $needed (printf "upstreams.%s.of[%d]" $name $i) $member }}{{ end -}}
+{{- $variable := regexReplaceAll "[^A-Z0-9]" (upper $name) "_" | printf "TIDEPOOL_PASSWORD_%s" -}}
+{{- range include "tidepool.list" $upstream.credentials | fromYamlArray -}}
+{{- if not (or .password_file (hasKey . "aws") (hasKey . "google") (hasKey . "azure") (contains $variable $env)) -}}
+{{- fail (printf "config.upstreams.%s.credentials: a login needs a password_file, or the variable %s in extraEnv" $name $variable) -}}
+{{- end }}{{ end }}{{ end -}}
+{{- if not $config.any_upstream -}}
+{{- range $i, $alias := $config.aliases }}{{ $_ := set $needed (printf "aliases[%d].to" $i) (regexFind "^[^/]*" (toString $alias.to)) }}{{ end -}}
+{{- end -}}
+{{- range $key, $name := $needed }}{{ if not (or (has $name $known) (regexMatch "TIDEPOOL_(UPSTREAM|HOSTED|ANY_UPSTREAM|DEFAULT_UPSTREAM|WELL_KNOWN)" $env)) -}}
+{{- fail (printf "config.%s: %q is not configured: list it under config.upstreams, or name another one" $key $name) -}}
+{{- end }}{{ end -}}
+{{- $hold := toString $config.hold | lower | nospace -}}
+{{- if or (regexMatch "forever|[1-9][0-9]*[wd]" $hold) (gt (toDate "2006" "1970" | dateModify $hold | unixEpoch | int64) (toDate "2006" "1970" | dateModify "20s" | unixEpoch | int64)) -}}
+{{- fail (printf "config.hold: clients do not wait %s for an answer: write 20s or less" $hold) -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* A value that is a list, or a single one in its place, as a list. */ -}}
+{{- define "tidepool.list" -}}
+{{ kindIs "slice" . | ternary . (compact (list .)) | toYaml }}
+{{- end -}}
+
+{{- /* config as it was meant: Helm reads the key on as true, and the value off as false. */ -}}
+{{- define "tidepool.given" -}}
+{{- $text := regexReplaceAll "(?m)^([ -]*)\"true\":" (toYaml .Values.config) "${1}\"on\":" -}}
+{{ regexReplaceAll "(?m)^([ -]*(?:limit|requests|scrub|audit)): false$" $text "${1}: \"off\"" }}
+{{- end -}}
