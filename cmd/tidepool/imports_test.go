@@ -115,7 +115,8 @@ var importRules = []importRule{
 		"golang.org/x/",
 	},
 		"it reads and checks, and starts nothing"},
-	{"cmd/tidepool/setup", []string{"deploy", "cache/textfile", "cache/system"}, []string{"go.yaml.in/yaml/v4", "github.com/BurntSushi/toml"},
+	{"cmd/tidepool/setup", []string{"deploy", "cache/textfile", "cache/system"}, []string{"go.yaml.in/yaml/v4", "github.com/BurntSushi/toml",
+		"golang.org/x/net/http/httpproxy"},
 		"it knows the clients' files, and of the server only its address"},
 	{"cmd/tidepool/doctor", []string{
 		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/server", "cmd/tidepool/setup",

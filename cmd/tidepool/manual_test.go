@@ -54,6 +54,7 @@ var layout = regexp.MustCompile(`(?m)(^|\s)#.*$|\s`)
 
 // TestManualClientFiles compares the clients' files in the manual with those that the program writes.
 func TestManualClientFiles(t *testing.T) {
+	t.Setenv("TIDEPOOL_ADMIN", "off") // or setup would ask a server of this machine for its imports
 	shown := map[string]string{}
 	for _, e := range examples(t, "json", "toml", "yaml") {
 		if e.page == "docs/clients.md" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/doctor"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
@@ -32,9 +33,10 @@ hosts.toml that somebody else wrote for one of these registries is replaced. The
 in FILE.before-tidepool. A file that cannot be changed safely is left alone, and the output says what to do by hand. A
 second run changes nothing, and a run for other registries removes the ones before. --undo restores each file, and keeps
 changes that others have made since. --root is for tests, and for images that are being built. For an ordinary user, the
-files of podman and nerdctl are in the home directory.
+files of podman, nerdctl and rootless docker are in the home directory.
 
---check reports whether the client uses what --write installed; if not, it says why, and the exit code is 1. With --write,
+--check reports whether the client pulls through tidepool, by what --write installed or else by files that others wrote. If not,
+it says why, and the exit code is 1. So is that of --write if the client will not use the files. With --write,
 --until-stopped keeps the files until SIGTERM, and then restores them, unless another process has begun to keep them: that
 is how the nodes of Kubernetes are configured.`,
 		ValidArgs: deploy.Clients(),
@@ -58,7 +60,7 @@ is how the nodes of Kubernetes are configured.`,
 	var a setupAction
 	f.BoolVar(&a.write, "write", false, "install it into the client's files")
 	f.BoolVar(&a.undo, "undo", false, "remove what --write installed")
-	f.BoolVar(&a.check, "check", false, "report whether the client pulls through the server by what --write installed")
+	f.BoolVar(&a.check, "check", false, "report whether the client pulls through tidepool")
 	f.BoolVar(&a.keep, "until-stopped", false, "with --write: go on running, and remove it upon SIGTERM; with --undo: go on running")
 	f.StringVar(&a.root, "root", "/", "`DIR` below which --write, --undo and --check find the client's files")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -111,6 +113,9 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 	if err != nil {
 		return err
 	}
+	if err := setup.CanUse(a.root, t.client, to); err != nil {
+		return usageError{fmt.Errorf("--address: %w", err)}
+	}
 	warn(cmd, warnings)
 	switch {
 	case a.keep:
@@ -157,6 +162,9 @@ func unwritable(err error) error {
 // checkClient returns why a client does not use what is installed for it.
 func checkClient(cmd *cobra.Command, root, name string) error {
 	problems, err := setup.Check(root, name)
+	if errors.Is(err, setup.ErrNotInstalled) {
+		return checkOthers(cmd, root, name, err)
+	}
 	if err != nil {
 		return unwritable(err)
 	}
@@ -165,6 +173,26 @@ func checkClient(cmd *cobra.Command, root, name string) error {
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s uses what is installed for it\n", name)
 	return err
+}
+
+// checkOthers is checkClient for files that a person or the server's script has written. Only the servers in them can tell whether they
+// are tidepools.
+func checkOthers(cmd *cobra.Command, root, name string, nothing error) error {
+	leads, found := doctor.Examination{Root: root}.Client(cmd.Context(), name)
+	var problems []string
+	for _, f := range found {
+		problems = append(problems, printable(f.Problem))
+	}
+	if len(problems) > 0 {
+		return errors.New(strings.Join(slices.Compact(problems), "\n"))
+	}
+	if len(leads) == 0 {
+		return nothing
+	}
+	for _, m := range slices.CompactFunc(leads, func(a, b setup.Mirror) bool { return a.File == b.File && a.URL == b.URL }) {
+		fmt.Fprintln(cmd.OutOrStdout(), printable(m.File+" leads to tidepool at "+m.URL))
+	}
+	return nil
 }
 
 // tell prints the result for each file, and on stderr what to do next.

@@ -137,6 +137,7 @@ func (p *tidepool) setupOf(t *testing.T, client string, args ...string) string {
 	root := t.TempDir()
 	args = append([]string{"setup", client, "--write", "--root", root, "--address", p.addr}, args...)
 	cmd := exec.Command(p.bin, args...)
+	cmd.Env = append(cmd.Environ(), "TIDEPOOL_ADMIN=off") // or it would ask a server of this machine for its imports
 	if msg, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, msg)
 	}

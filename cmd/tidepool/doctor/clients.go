@@ -3,9 +3,15 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
+	"path"
+	"strings"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
 
@@ -23,6 +29,23 @@ func (e Examination) clients(ctx context.Context) (found []Finding) {
 	return found
 }
 
+// Client looks at the files of one client, and returns those that lead to a tidepool with what keeps the client from pulling there.
+func (e Examination) Client(ctx context.Context, name string) (leads []setup.Mirror, problems []Finding) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	a := asker{e, ctx, map[string]answer{}}
+	for _, m := range setup.MirrorsOf(e.Root, name) {
+		for _, f := range a.mirror(m) {
+			if f.Problem == "" {
+				leads = append(leads, m)
+			} else {
+				problems = append(problems, f)
+			}
+		}
+	}
+	return leads, problems
+}
+
 // asker asks each server once.
 type asker struct {
 	e     Examination
@@ -35,18 +58,18 @@ type answer struct {
 	err                error // nobody answers
 }
 
-func (a asker) ask(url string) answer {
-	got, ok := a.known[url]
+func (a asker) ask(at string) answer {
+	got, ok := a.known[at]
 	if ok {
 		return got
 	}
-	res, err := a.e.get(a.ctx, url+"/v2/", anyCertificate())
+	res, err := a.e.get(a.ctx, at+"/v2/", anyCertificate())
 	if got.err = err; err == nil {
 		_ = res.Body.Close()
 		got.tidepool = res.Header.Get("X-Request-Id") != ""
 		got.registry = got.tidepool || res.StatusCode != http.StatusNotFound && res.StatusCode != http.StatusBadRequest
 	}
-	a.known[url] = got
+	a.known[at] = got
 	return got
 }
 
@@ -80,8 +103,10 @@ func (a asker) mirror(m setup.Mirror) []Finding {
 	case got.tidepool && !m.Alone && m.Client != "buildkit" && a.e.Config.HasAlone(m.Registry):
 		return []Finding{problem(part, fmt.Sprintf("run tidepool setup %s --write again", m.Client),
 			"by %s it also asks the host %s, and sends it logins, though only tidepool has these images", m.File, m.Registry)}
+	case got.tidepool && m.Fault != nil:
+		return []Finding{problem(part, again, "%s leads to %s, but %v", m.File, m.URL, m.Fault)}
 	case got.tidepool:
-		return []Finding{well(part)}
+		return []Finding{a.registry(part, again, m)}
 	case a.ask(other).tidepool:
 		return []Finding{problem(part, again, "%s leads to %s, but the tidepool there is at %s", m.File, m.URL, other)}
 	case !got.registry:
@@ -89,4 +114,27 @@ func (a asker) mirror(m setup.Mirror) []Finding {
 			m.File, m.URL, cmp.Or(m.Registry, "all registries"))}
 	}
 	return nil
+}
+
+// registry asks a tidepool whether the names that the client sends stand for a registry that it has.
+func (a asker) registry(part, again string, m setup.Mirror) Finding {
+	if m.Registry == "" || strings.Contains(m.Registry, "*") {
+		return well(part)
+	}
+	res, err := a.e.get(a.ctx, m.URL+server.AboutPath+"?name="+url.QueryEscape(path.Join(m.Prefix, "any/image")), anyCertificate())
+	if err != nil {
+		return well(part)
+	}
+	defer res.Body.Close()
+	var doc server.About
+	_ = json.NewDecoder(io.LimitReader(res.Body, 1<<20)).Decode(&doc) // an older one says nothing
+	switch {
+	case doc.NameError != "":
+		return problem(part, "add the registry to that server, or take it out of the file", "%s leads %s to %s, which says: %s",
+			m.File, m.Registry, m.URL, doc.NameError)
+	case m.Prefix == "" && m.Registry != "docker.io" && strings.HasPrefix(doc.Name, "docker.io/"):
+		return problem(part, again, "%s leads %s to %s without /%[2]s behind it, so that images of docker.io are pulled in their place",
+			m.File, m.Registry, m.URL)
+	}
+	return well(part)
 }

@@ -450,7 +450,7 @@ func (p *patient) fullDisk() {
 // install configures a client as tidepool setup does, which names a server without TLS by host and port.
 func (p *patient) install(client, address string) {
 	p.t.Helper()
-	if _, err := setup.Write(filepath.Join(p.dir, "root"), client, deploy.Server{Address: address, Registries: []string{"docker.io"}}); err != nil {
+	if _, err := setup.Write(filepath.Join(p.dir, "root"), client, deploy.Server{Address: address, Registries: []string{"corp.test"}}); err != nil {
 		p.t.Fatal(err)
 	}
 }

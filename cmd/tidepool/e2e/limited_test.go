@@ -135,8 +135,8 @@ func TestNoWayRound(t *testing.T) {
 	must(t, err)
 	root, open := t.TempDir(), t.TempDir()
 	for _, client := range []string{"docker", "containerd", "podman"} {
-		run(t, nil, bin, "setup", client, "--write", "--root", root, "--address", pool.addr)
-		run(t, nil, bin, "setup", client, "--write", "--fallback", "--root", open, "--address", pool.addr)
+		run(t, []string{noAdmin}, bin, "setup", client, "--write", "--root", root, "--address", pool.addr)
+		run(t, []string{noAdmin}, bin, "setup", client, "--write", "--fallback", "--root", open, "--address", pool.addr)
 	}
 	none := func(t *testing.T, pull func(string) error) {
 		t.Helper()

@@ -8,6 +8,12 @@ import (
 	"testing"
 )
 
+// noAdmin keeps setup from asking a server of this machine for its imports.
+const noAdmin = "TIDEPOOL_ADMIN=off"
+
+// readsHosts is a configuration with which containerd reads hosts.toml files.
+const readsHosts = "version = 2\n[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = '/etc/containerd/certs.d'\n"
+
 // freshMachine returns the root of a machine with this one's files in /etc, and a function that runs a command there.
 func freshMachine(t *testing.T) (root string, in func(args ...string) (string, error)) {
 	t.Helper()
@@ -17,8 +23,11 @@ func freshMachine(t *testing.T) (root string, in func(args ...string) (string, e
 		must(t, os.RemoveAll(filepath.Join(root, "etc", dir)))
 		must(t, os.MkdirAll(filepath.Join(root, "etc", dir), 0o755))
 	}
+	mustWrite(t, filepath.Join(root, "etc/containerd/config.toml"), readsHosts)
+	env := []string{"TMPDIR=" + root, "HOME=" + filepath.Join(root, "home"), "XDG_RUNTIME_DIR=" + root, noAdmin,
+		"DOCKER_HOST=unix://" + root + "/none.sock"}
 	return root, func(args ...string) (string, error) {
-		return try([]string{"TMPDIR=" + root}, "unshare", append([]string{"--mount", "sh", "-c", `mount --bind "$0/etc" /etc && exec "$@"`, root}, args...)...)
+		return try(env, "unshare", append([]string{"--mount", "sh", "-c", `mount --bind "$0/etc" /etc && exec "$@"`, root}, args...)...)
 	}
 }
 
@@ -38,7 +47,7 @@ func TestSetupLine(t *testing.T) {
 	serve(t, "--config", config, "--upstream", "docker.io=http://"+registry, "--listen", at)
 
 	lineFor := func(client string) string {
-		said, err := try(nil, "sh", "-c", `exec "$@" 2>&1`, "sh", bin, "setup", client, "--config", config)
+		said, err := try([]string{noAdmin}, "sh", "-c", `exec "$@" 2>&1`, "sh", bin, "setup", client, "--config", config)
 		must(t, err)
 		return strings.Replace(regexp.MustCompile(`curl .*`).FindString(said), "| sudo sh", "| sh", 1)
 	}

@@ -34,7 +34,7 @@ func setUp(t *testing.T, root, client string, args ...string) string {
 	t.Helper()
 	bin, err := program()
 	must(t, err)
-	out, err := try([]string{"HOME=" + root, "XDG_CONFIG_HOME=" + root}, bin, append([]string{"setup", client, "--root", root}, args...)...)
+	out, err := try([]string{"HOME=" + root, "XDG_CONFIG_HOME=" + root, noAdmin}, bin, append([]string{"setup", client, "--root", root}, args...)...)
 	if err != nil {
 		t.Error(err)
 	}
@@ -206,7 +206,7 @@ func TestSetupOfOrdinaryUser(t *testing.T) {
 		{bin, "setup", "podman", "--undo"},
 	} {
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Dir, cmd.Env = home, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "TMPDIR=" + home, "XDG_RUNTIME_DIR=" + home}
+		cmd.Dir, cmd.Env = home, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "TMPDIR=" + home, "XDG_RUNTIME_DIR=" + home, noAdmin}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", cmd, err, out)

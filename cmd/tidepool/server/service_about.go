@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -82,7 +83,7 @@ func (r *Server) withAbout(l *live, next http.Handler) http.Handler {
 		doc := About{Schema: Schema, IDs: []string{}}
 		if name := req.URL.Query().Get("name"); name == "" {
 			doc.IDs = r.aboutCluster(req.Context(), l).IDs
-		} else if registry, repo, err := importedName(l.cfg)(name); err != nil {
+		} else if registry, repo, err := r.imageName(req, l, name); err != nil {
 			doc.NameError = err.Error()
 		} else {
 			doc.Name = registry + "/" + repo
@@ -91,6 +92,20 @@ func (r *Server) withAbout(l *live, next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		_ = json.NewEncoder(w).Encode(doc) // an error means that the client left
 	})
+}
+
+// imageName returns what a name stands for in a client's request. A registry that is not configured counts if images of it were imported.
+func (r *Server) imageName(req *http.Request, l *live, name string) (registry, repo string, err error) {
+	registry, repo, err = ImageName(l.cfg)(name)
+	host := strings.ToLower(req.Host)
+	if own := cmp.Or(l.cfg.Hosts[host], l.cfg.Hosts[(&url.URL{Host: host}).Hostname()]); own != "" {
+		return ImageName(l.cfg)(own + "/" + strings.TrimPrefix(name, own+"/"))
+	}
+	first, _, _ := strings.Cut(name, "/")
+	if err != nil && slices.Contains(r.aboutCluster(req.Context(), l).Imported, first) {
+		return importedName(l.cfg)(name)
+	}
+	return registry, repo, err
 }
 
 // idFile is the file in the data directory that tells this server from others. Members' names do not: they repeat from site to site.

@@ -47,7 +47,7 @@ func SetupLine(cfg config.Config, client string) (string, error) {
 	}
 	key := sha256.Sum256(chain[0].RawSubjectPublicKeyInfo)
 	pin := base64.StdEncoding.EncodeToString(key[:])
-	return fmt.Sprintf("curl -sSfk --pinnedpubkey 'sha256//%s' %s%s%s | sudo sh", pin, address, setupPath, client), nil
+	return fmt.Sprintf("curl -sSfk --noproxy '*' --pinnedpubkey 'sha256//%s' %s%s%s | sudo sh", pin, address, setupPath, client), nil
 }
 
 // SetupLines is the document GET /api/v1/setup.

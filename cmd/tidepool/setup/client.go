@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -18,10 +20,11 @@ import (
 
 // client is a program that pulls images and has files on this machine that say from where.
 type client struct {
-	name string
-	root string
-	home bool   // its files are an ordinary user's, below .config instead of /etc
-	next string // what makes it read them
+	name    string
+	root    string
+	home    bool   // its files are an ordinary user's, below .config instead of /etc
+	desktop bool   // it is Docker Desktop, whose files are below .docker
+	next    string // what makes it read them
 
 	containerd release // which one reads them; 0: nobody knows
 }
@@ -67,20 +70,50 @@ func find(root, name string) (client, error) {
 	if (name == "containerd" || name == "nerdctl") && filepath.Clean(root) == "/" {
 		c.containerd = installedContainerd()
 	}
-	if filepath.Clean(root) != "/" || os.Geteuid() == 0 || name != "podman" && name != "nerdctl" {
+	if filepath.Clean(root) != "/" {
 		return c, nil
 	}
+	return c.ofUser(runtime.GOOS, os.Geteuid())
+}
+
+// ofUser is the client that a user of this machine has.
+func (c client) ofUser(system string, uid int) (client, error) {
 	home, err := os.UserHomeDir()
+	hasMachine := system == "darwin" || system == "windows" // containers run in a virtual machine
+	switch {
+	case hasMachine && c.name == "docker":
+		c.desktop, c.next = true, "Docker Desktop reads it after a restart"
+	case hasMachine && c.name == "podman":
+		return c, NoFileError{"podman pulls in a virtual machine here, which reads no file of this one: tidepool setup podman --address HOST:PORT | " +
+			"podman machine ssh sudo tee /etc/containers/registries.conf.d/tidepool.conf"}
+	case hasMachine:
+		return c, NoFileError{fmt.Sprintf("%s runs in a virtual machine here: put what `tidepool setup %[1]s` prints into its files there", c.name)}
+	case uid != 0 && c.name == "docker" && isRootless(home, uid):
+		c.next = "rootless docker reads it after: systemctl --user restart docker"
+	case uid == 0 || c.name != "podman" && c.name != "nerdctl":
+		return c, nil
+	}
 	if err != nil {
-		return c, fmt.Errorf("%s has an ordinary user's file in the home directory: %w", name, err)
+		return c, fmt.Errorf("%s has an ordinary user's file in the home directory: %w", c.name, err)
 	}
 	c.root, c.home = home, true
 	return c, nil
 }
 
+// isRootless reports whether a user has a docker daemon of their own.
+func isRootless(home string, uid int) bool {
+	return exists(filepath.Join(home, ".config/systemd/user/docker.service")) ||
+		exists(filepath.Join(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), fmt.Sprint("/run/user/", uid)), "docker.sock"))
+}
+
+// isHere reports whether the client is one of this machine, and not of files below a directory.
+func (c client) isHere() bool { return c.home || filepath.Clean(c.root) == "/" }
+
 // locate is where a file is that has this path where the client is root's.
 func (c client) locate(name string) (string, error) {
-	if c.home {
+	if c.desktop {
+		name = "/.docker" + strings.TrimPrefix(name, "/etc/docker")
+	} else if c.home {
 		name = "/.config" + strings.TrimPrefix(name, "/etc")
 	}
 	return locate(c.root, name)

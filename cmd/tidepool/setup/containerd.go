@@ -6,6 +6,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+
+	"github.com/BurntSushi/toml"
 
 	"github.com/tidepool-oci/tidepool/deploy"
 )
@@ -18,7 +21,7 @@ func (c client) unread() string {
 	if err != nil {
 		return err.Error()
 	}
-	r := cmp.Or(c.containerd, likelyRelease(main.Version))
+	r := cmp.Or(c.containerd, main.likelyRelease())
 	images, err := c.imageSettings(containerdConfig, r)
 	if err != nil {
 		return err.Error()
@@ -28,6 +31,9 @@ func (c client) unread() string {
 	said, _ := registry["config_path"].(string)
 	dirs := filepath.SplitList(said)
 	switch {
+	case slices.ContainsFunc(main.Disabled, func(name string) bool { return name == criPlugin1 || name == criPlugin2 || name == imagesPlugin }):
+		return fmt.Sprintf("containerd does not read this: take cri out of disabled_plugins in %s, and restart containerd; "+
+			"for docker or nerdctl, run tidepool setup with their name", config)
 	case len(dirs) == 0 && len(at(registry, []string{"mirrors"})) > 0:
 		return fmt.Sprintf("%s decides for all registries, by mirrors of its own: write config_path = %q in their place, and restart containerd", config,
 			dir)
@@ -45,6 +51,25 @@ func (c client) unread() string {
 		}
 	}
 	return fmt.Sprintf("containerd does not read this, but %s: make config_path %q in %s, and restart containerd", said, dir, config)
+}
+
+// sociConfig is the file of the snapshotter SOCI. It is not among those that a pod of the chart sees.
+const sociConfig = "/etc/soci-snapshotter-grpc/config.toml"
+
+// bypass says why containerd gets layers from the registry although it reads the files; "" if it does not.
+func (c client) bypass(to deploy.Server) string {
+	main, _ := c.readContainerdFile(containerdConfig) // unread reports errors
+	images, _ := c.imageSettings(containerdConfig, cmp.Or(c.containerd, main.likelyRelease()))
+	if images["snapshotter"] != "soci" && at(images, []string{"containerd"})["snapshotter"] != "soci" {
+		return ""
+	}
+	var soci map[string]any
+	_, err := toml.DecodeFile(c.find(sociConfig), &soci)
+	if (err == nil || c.isHere()) && at(soci, []string{"pull_modes", "parallel_pull_unpack"})["enable"] != true {
+		return ""
+	}
+	return fmt.Sprintf("layers do not come through tidepool, because SOCI's parallel mode fetches them from the registry itself: "+
+		"turn that off (on EKS the feature gate FastImagePull), or write %s/ before the images' names", to.HostPort())
 }
 
 // placeOfPath is the table of containerd's main file in which config_path takes effect.

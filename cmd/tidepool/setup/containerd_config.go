@@ -69,12 +69,12 @@ func (c client) knowsReferrers() bool {
 	return r >= containerd22 && (err != nil || c.containerd == 0)
 }
 
-// likelyRelease is one that a file of some version was written for. Later ones read it too, some of them in another way.
-func likelyRelease(version int) release {
+// likelyRelease is one that the file was written for. Later ones read it too, some of them in another way.
+func (f containerdFile) likelyRelease() release {
 	switch {
-	case version <= 2:
+	case f.Version <= 2 && f.Plugins[imagesPlugin] == nil: // AKS has version 2 with the tables of containerd 2
 		return containerd17
-	case version == 3:
+	case f.Version <= 3:
 		return containerd22
 	}
 	return containerd24
@@ -82,9 +82,10 @@ func likelyRelease(version int) release {
 
 // containerdFile is a file of containerd's configuration.
 type containerdFile struct {
-	Version int
-	Imports []string
-	Plugins map[string]any
+	Version  int
+	Imports  []string
+	Disabled []string `toml:"disabled_plugins"`
+	Plugins  map[string]any
 }
 
 func (c client) readContainerdFile(name string) (f containerdFile, err error) {
@@ -179,7 +180,7 @@ func migrate(plugins map[string]any) {
 	}
 	move(old, "registry", "max_concurrent_downloads", "image_pull_with_sync_fs")
 	if inner := at(old, []string{"containerd"}); inner["runtimes"] != nil { // it looks no further without them
-		move(inner, "disable_snapshot_annotations", "discard_unpacked_layers")
+		move(inner, "snapshotter", "disable_snapshot_annotations", "discard_unpacked_layers")
 	}
 	plugins[imagesPlugin] = images
 }

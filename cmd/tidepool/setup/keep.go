@@ -3,6 +3,7 @@ package setup
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -12,6 +13,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
+
+// ErrNotInstalled means that Write has changed none of a client's files.
+var ErrNotInstalled = errors.New("nothing of tidepool's is installed")
 
 // Check returns what keeps the client of that name from pulling through the server that Write has led it to; none: nothing does.
 func Check(root, name string) (problems []string, err error) {
@@ -36,12 +40,15 @@ func Check(root, name string) (problems []string, err error) {
 		case !f.untouched() && !leadsTo(f.text, f.record.Address):
 			problems = append(problems, fmt.Sprintf("%s was changed, and does not lead to %s any more", f.path, f.record.Address))
 		}
+		if c.failsOnIPv6(f.text) {
+			problems = append(problems, f.path+" has an IPv6 address, with which containerd 1 cannot read it: use a host name")
+		}
 		if f.record != nil {
 			to.Address = f.record.Address
 		}
 	}
 	if to.Address == "" && len(problems) == 0 {
-		return []string{"nothing of tidepool's is installed for " + name}, nil
+		return nil, fmt.Errorf("%w for %s", ErrNotInstalled, name)
 	}
 	to.AnyUpstream = slices.Contains(files, c.forAll())
 	return append(problems, c.others(to)...), nil

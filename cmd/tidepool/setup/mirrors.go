@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,40 +23,77 @@ type Mirror struct {
 	URL          string // as the client asks it; its path is left out
 	Alone        bool   // the client does not ask the registry itself after an error
 	Err          error  // the client cannot use this file, or this part of it
+
+	// Only these two need the server to be a tidepool.
+	Prefix string // what the server takes for the beginning of the images' names: a registry, or nothing
+	Fault  error  // why the client does not get images there all the same
 }
 
 // Mirrors reads the files of the clients below root as the clients do. Files with nothing about mirrors are left out.
 func Mirrors(root string) (all []Mirror) {
 	for _, name := range clientsHere(root) {
-		c, err := find(root, name)
-		if err != nil {
+		all = append(all, MirrorsOf(root, name)...)
+	}
+	return all
+}
+
+// MirrorsOf is Mirrors for one client.
+func MirrorsOf(root, name string) (all []Mirror) {
+	c, err := find(root, name)
+	if err != nil {
+		return nil
+	}
+	switch name {
+	case "docker":
+		all = append(c.dockerMirrors(), c.hostsMirrors()...)
+	case "containerd", "nerdctl":
+		all = c.hostsMirrors()
+	case "podman", "crio":
+		all = c.tableMirrors()
+	case "k3s":
+		all = c.k3sMirrors()
+	case "buildkit":
+		all = c.buildkitMirrors()
+	}
+	for i, m := range all {
+		if m.Err != nil || m.Fault != nil {
 			continue
 		}
-		switch name {
-		case "docker":
-			all = append(all, c.dockerMirrors()...)
-			all = append(all, c.hostsMirrors()...)
-		case "containerd", "nerdctl":
-			all = append(all, c.hostsMirrors()...)
-		case "podman", "crio":
-			all = append(all, c.tableMirrors()...)
-		case "k3s":
-			all = append(all, c.k3sMirrors()...)
-		case "buildkit":
-			all = append(all, c.buildkitMirrors()...)
+		for _, o := range c.obstacles(deploy.Server{Address: strings.TrimPrefix(m.URL, "http://")}) {
+			if !o.partly {
+				all[i].Fault = errors.New(o.why)
+			}
 		}
 	}
 	return all
 }
 
-// mirror is one by the URL, or by the host and port, that stands in a file. Without a scheme the client uses the other one.
+// mirror is one by the URL, or by the host and port, that stands in a file. Without a scheme the client uses the other one. Its Prefix is
+// the path.
 func (c client) mirror(file, registry, at, scheme string) Mirror {
 	if !strings.Contains(at, "://") {
 		at = scheme + "://" + at
 	}
 	scheme, rest, _ := strings.Cut(at, "://")
-	host, _, _ := strings.Cut(rest, "/")
-	return Mirror{Client: c.name, File: file, Registry: registry, URL: scheme + "://" + host}
+	host, path, _ := strings.Cut(rest, "/")
+	return Mirror{Client: c.name, File: file, Registry: registry, URL: scheme + "://" + host, Prefix: strings.Trim(path, "/")}
+}
+
+// ofContainerd returns m as containerd asks it: it adds /v2 to the path unless that is exact, and names the registry in the query.
+func (m Mirror) ofContainerd(exact bool) Mirror {
+	parts := strings.FieldsFunc(m.Prefix, func(r rune) bool { return r == '/' })
+	if !exact && !strings.HasSuffix("/"+m.Prefix, "/v2") {
+		parts = append(parts, "v2")
+	}
+	switch at := slices.Index(parts, "v2"); {
+	case at < 0:
+		m.Fault = errors.New("the path has no /v2: write /v2/REGISTRY, or take override_path out")
+	case slices.Contains(parts[at+1:], "v2"):
+		m.Fault = errors.New("it adds /v2 to the path once more: write override_path = true")
+	default:
+		m.Prefix = cmp.Or(strings.Join(slices.Delete(parts, at, at+1), "/"), m.Registry)
+	}
+	return m
 }
 
 // unusable says of a file that its client cannot use it. That this user may not read it says nothing about the client.
@@ -84,6 +120,9 @@ func (c client) dockerMirrors() (all []Mirror) {
 		if !strings.HasPrefix(at, "http://") && !strings.HasPrefix(at, "https://") {
 			m.Err = fmt.Errorf("docker does not start with the mirror %q: write http://%[1]s, or https:// if the server has TLS", at)
 		}
+		if m.Prefix != "" && (m.Prefix != "docker.io" || c.isHere() && runningDocker() == nil) {
+			m.Fault = fmt.Errorf("the mirror has the path /%s: docker does not start with it, or adds /v2 behind it; write only %s", m.Prefix, m.URL)
+		}
 		all = append(all, m)
 	}
 	return all
@@ -96,7 +135,15 @@ type hostsFile struct {
 	Host map[string]hostOptions
 }
 
-type hostOptions struct{ Capabilities []string }
+type hostOptions struct {
+	Capabilities []string
+	OverridePath bool `toml:"override_path"`
+}
+
+// pulls reports whether containerd gets content from the host.
+func (o hostOptions) pulls() bool {
+	return len(o.Capabilities) == 0 || slices.ContainsFunc(o.Capabilities, func(c string) bool { return strings.EqualFold(c, "pull") })
+}
 
 // hostsMirrors reads the hosts.toml files. What containerd does not understand it passes over, and asks the registry itself.
 func (c client) hostsMirrors() (all []Mirror) {
@@ -112,18 +159,28 @@ func (c client) hostsMirrors() (all []Mirror) {
 		if err == nil {
 			err = c.passesOver(said, meta)
 		}
+		if err == nil && c.name != "docker" && c.failsOnIPv6(read(file)) {
+			err = errors.New("containerd 1 takes no IPv6 address in the name of a table: use a host name")
+		}
 		if err != nil {
 			all = append(all, c.unusable(file, fmt.Errorf("%s passes over it, and asks the registry itself: %w", c.name, err))...)
 			continue
 		}
-		itself := said.Server == "" || slices.Contains([]string{registry, "registry-1.docker.io"}, path.Base(strings.TrimSuffix(said.Server, "/v2")))
+		_, last, _ := strings.Cut(c.mirror(file, registry, said.Server, "https").URL, "://")
+		itself := slices.Contains([]string{"", registry, "registry-1.docker.io"}, last)
 		hosts := slices.Sorted(maps.Keys(said.Host))
 		if !itself {
 			hosts = append(hosts, said.Server)
 		}
 		for _, at := range hosts {
-			m := c.mirror(file, registry, at, "https")
-			m.Alone = !itself
+			options, isHost := said.Host[at]
+			if !isHost {
+				options = said.hostOptions
+			}
+			m := c.mirror(file, registry, at, "https").ofContainerd(options.OverridePath)
+			if m.Alone = !itself; !options.pulls() {
+				m.Fault = fmt.Errorf(`it pulls nothing there with the capabilities %q: write ["pull", "resolve"]`, options.Capabilities)
+			}
 			all = append(all, m)
 		}
 	}
@@ -154,68 +211,6 @@ func registryOfDir(name string) string {
 	return strings.TrimPrefix(name, "_default")
 }
 
-// registriesConf is what podman reads of a registries.conf.
-type registriesConf struct {
-	Registry []struct {
-		Prefix string
-		endpoint
-		Mirror []endpoint
-	}
-}
-
-type endpoint struct {
-	Location string
-	Insecure bool
-}
-
-// registriesConfs are the files that podman reads, in this order. Those of an ordinary user add to the machine's.
-func (c client) registriesConfs() []string {
-	const main = "/etc/containers/registries.conf"
-	files := []string{c.find(main)}
-	dirs := []client{c}
-	if c.home {
-		machine := client{name: c.name, root: "/"}
-		files[0] = cmp.Or(files[0], machine.find(main))
-		dirs = []client{machine, c}
-	}
-	for _, of := range dirs {
-		if dir, err := of.locate(main + ".d"); err == nil {
-			more, _ := filepath.Glob(filepath.Join(dir, "*.conf"))
-			files = append(files, more...)
-		}
-	}
-	return slices.DeleteFunc(files, func(name string) bool { return name == "" })
-}
-
-// tableMirrors reads registries.conf and the files beside it.
-func (c client) tableMirrors() (all []Mirror) {
-	for _, file := range c.registriesConfs() {
-		var said registriesConf
-		if _, err := toml.DecodeFile(file, &said); err != nil {
-			all = append(all, c.unusable(file, fmt.Errorf("%s pulls nothing while it cannot read this: %w", c.name, err))...)
-			continue
-		}
-		for _, r := range said.Registry {
-			registry, _, _ := strings.Cut(cmp.Or(r.Prefix, r.Location), "/")
-			itself := r.Location == "" || strings.HasPrefix(r.Location+"/", registry+"/")
-			asked := r.Mirror
-			if !itself && !slices.ContainsFunc(asked, func(m endpoint) bool { return m.Location == r.Location }) {
-				asked = append(asked, r.endpoint)
-			}
-			for _, e := range asked {
-				m := c.mirror(file, registry, e.Location, scheme(e.Insecure))
-				m.Alone = !itself
-				if strings.Contains(e.Location, "://") {
-					m.Err = fmt.Errorf("%s pulls nothing while location is %q: write it without the scheme, and insecure = true if the server has no TLS", c.name,
-						e.Location)
-				}
-				all = append(all, m)
-			}
-		}
-	}
-	return all
-}
-
 // scheme is the one of a server that has TLS or not.
 func scheme(plain bool) string {
 	if plain {
@@ -240,7 +235,7 @@ func (c client) k3sMirrors() (all []Mirror) {
 		for _, u := range urls {
 			m := c.mirror(f.path, strings.TrimPrefix(name, "*"), fmt.Sprint(u), "https")
 			m.Alone = alone
-			all = append(all, m)
+			all = append(all, m.ofContainerd(m.Prefix != ""))
 		}
 	}
 	return all
@@ -265,7 +260,9 @@ func (c client) buildkitMirrors() (all []Mirror) {
 			host, _, _ := strings.Cut(at, "/")
 			plain := said.Registry[host].HTTP
 			here := strings.HasPrefix(host, "127.") || strings.HasPrefix(host, "localhost:")
-			all = append(all, c.mirror(f.path, name, at, scheme(plain != nil && *plain || plain == nil && here)))
+			m := c.mirror(f.path, name, at, scheme(plain != nil && *plain || plain == nil && here))
+			m.Prefix = cmp.Or(m.Prefix, name) // it names the registry in the query
+			all = append(all, m)
 		}
 	}
 	return all

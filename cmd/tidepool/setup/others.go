@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -10,27 +9,40 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/BurntSushi/toml"
-
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
-// others says of other files that the client heeds them instead of those that tidepool writes, and for what. What cannot
+// obstacle is a reason why a client does not pull through the server although a file leads it there.
+type obstacle struct {
+	why    string
+	partly bool // it is about some images of a registry, about other registries, or about some versions of the client
+}
+
+// obstacles says of other files that the client heeds them instead of those that tidepool writes, and for what. What cannot
 // be read is passed over: the files are none of ours.
-func (c client) others(to deploy.Server) []string {
+func (c client) obstacles(to deploy.Server) (all []obstacle) {
 	switch c.name {
 	case "containerd", "nerdctl":
-		return c.hostsOfOthers(to)
+		all = c.hostsOfOthers(to)
 	case "docker":
-		if file := c.find("/etc/docker/certs.d/docker.io/hosts.toml", "/etc/docker/certs.d/_default/hosts.toml"); file != "" && !to.NoFallback {
-			return []string{file + " decides for docker.io where docker has the containerd image store"}
+		if file := c.find("/etc/docker/certs.d/docker.io/hosts.toml", "/etc/docker/certs.d/_default/hosts.toml"); file != "" &&
+			!to.NoFallback && !leadsTo(read(file), to.Address) {
+			all = []obstacle{{file + " decides for docker.io where docker has the containerd image store", true}}
 		}
 	case "k3s":
-		return c.mirrorsOfOthers(to)
+		all = c.mirrorsOfOthers(to)
 	case "podman", "crio":
-		return c.tablesOfOthers(to)
+		all = c.tablesOfOthers(to)
 	}
-	return nil
+	return slices.DeleteFunc(append(all, obstacle{why: c.viaProxy(to)}), func(o obstacle) bool { return o.why == "" })
+}
+
+// others are the reasons of all obstacles.
+func (c client) others(to deploy.Server) (all []string) {
+	for _, o := range c.obstacles(to) {
+		all = append(all, o.why)
+	}
+	return all
 }
 
 // find is the first of these files that is there; "": none is.
@@ -51,11 +63,10 @@ func read(name string) string {
 
 // hostsOfOthers says why containerd does not read its directory with our files, and names files there that stand before the one
 // for all registries.
-func (c client) hostsOfOthers(to deploy.Server) (all []string) {
+func (c client) hostsOfOthers(to deploy.Server) (all []obstacle) {
 	if c.name == "containerd" {
-		if why := c.unread(); why != "" {
-			all = append(all, why)
-		}
+		// A directory without a configuration is for a machine that may get one later, as a node of kind does.
+		all = []obstacle{{c.unread(), !c.isHere() && c.find(containerdConfig) == ""}, {why: c.bypass(to)}}
 	}
 	if !to.AnyUpstream {
 		return all
@@ -67,7 +78,7 @@ func (c client) hostsOfOthers(to deploy.Server) (all []string) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*", "hosts.toml"))
 	for _, name := range files {
 		if f, err := open(name); err == nil && f.record == nil && !leadsTo(f.text, to.Address) {
-			all = append(all, name+" decides for "+filepath.Base(filepath.Dir(name)))
+			all = append(all, obstacle{name + " decides for " + filepath.Base(filepath.Dir(name)), true})
 		}
 	}
 	return all
@@ -75,7 +86,7 @@ func (c client) hostsOfOthers(to deploy.Server) (all []string) {
 
 // mirrorsOfOthers are the rewrites of k3s, which it applies to the names that tidepool is asked for too, and registries
 // with mirrors of their own, for which those for all do not count.
-func (c client) mirrorsOfOthers(to deploy.Server) (all []string) {
+func (c client) mirrorsOfOthers(to deploy.Server) (all []obstacle) {
 	f, err := c.open("/etc/rancher/k3s/registries.yaml")
 	if err != nil {
 		return nil
@@ -90,35 +101,29 @@ func (c client) mirrorsOfOthers(to deploy.Server) (all []string) {
 		ours := leadsTo(fmt.Sprintf("%q", mirror["endpoint"]), to.Address)
 		switch {
 		case ours && mirror["rewrite"] != nil:
-			all = append(all, "the rewrite there changes the names under which tidepool is asked for images of "+name)
+			all = append(all, obstacle{"the rewrite there changes the names under which tidepool is asked for images of " + name, true})
 		case !ours && to.AnyUpstream:
-			all = append(all, "the mirrors there decide for "+name)
+			all = append(all, obstacle{"the mirrors there decide for " + name, true})
 		}
 	}
 	return all
 }
 
-// tablesOfOthers are those in files that podman reads behind ours, and those for a part of a registry in any file.
-func (c client) tablesOfOthers(to deploy.Server) (all []string) {
-	ours, err := c.locate("/etc/containers/registries.conf.d/tidepool.conf")
-	if err != nil {
+// tablesOfOthers says that podman does not read our file, or which tables it heeds instead of ours, also for a part of a registry.
+func (c client) tablesOfOthers(to deploy.Server) (all []obstacle) {
+	ours, files := c.find(registriesDir+"/tidepool.conf"), c.registriesConfs()
+	if ours == "" {
 		return nil
 	}
-	files, _ := filepath.Glob(filepath.Join(filepath.Dir(ours), "*.conf"))
-	for _, name := range append([]string{filepath.Join(filepath.Dir(filepath.Dir(ours)), "registries.conf")}, files...) {
-		var said struct {
-			Registry []struct {
-				Prefix, Location string
-				Mirror           []struct{ Location string }
-			}
-		}
-		_, _ = toml.DecodeFile(name, &said) // what podman cannot read either decides nothing
-		for _, r := range said.Registry {
-			prefix := cmp.Or(r.Prefix, r.Location)
-			registry, _, part := strings.Cut(prefix, "/")
-			if !leadsTo(fmt.Sprintf("%q", r), to.Address) && slices.Contains(to.Names(), registry) && (part || slices.Contains(files, name) && name >= ours) {
-				all = append(all, name+" decides for "+prefix)
-			}
+	if !slices.Contains(files, ours) {
+		return []obstacle{{why: fmt.Sprintf("%s reads %s instead: move that to %s, or remove it", c.name, files[0], filepath.Dir(ours))}}
+	}
+	led := tablesIn([]string{ours})
+	for _, t := range tablesIn(files) {
+		registry, _, part := strings.Cut(t.Prefix, "/")
+		isLed := func(o registryTable) bool { return o.Prefix == registry || o.Prefix == t.Prefix }
+		if t.file != ours && slices.ContainsFunc(led, isLed) && !leadsTo(fmt.Sprintf("%q %q", t.Location, t.locations()), to.Address) {
+			all = append(all, obstacle{t.file + " decides for " + t.Prefix, part})
 		}
 	}
 	return all
@@ -127,19 +132,10 @@ func (c client) tablesOfOthers(to deploy.Server) (all []string) {
 // flags refuses to write what dockerd is told by flags already: it does not start where both say it.
 func (c client) flags(to deploy.Server) error {
 	_, text := deploy.Client("docker", to)
-	units := []string{"/etc/default/docker", "/etc/sysconfig/docker", "/etc/systemd/system/docker.service",
-		"/usr/lib/systemd/system/docker.service", "/lib/systemd/system/docker.service"}
-	if dir, err := c.locate("/etc/systemd/system/docker.service.d"); err == nil {
-		files, _ := filepath.Glob(filepath.Join(dir, "*.conf"))
-		for _, name := range files {
-			units = append(units, "/etc/systemd/system/docker.service.d/"+filepath.Base(name))
-		}
-	}
-	for _, name := range units {
-		at := c.find(name)
+	for _, at := range c.serviceFiles() {
 		for _, both := range [][2]string{{"--registry-mirror", mirrorsKey}, {"--insecure-registry", insecureKey}} {
 			flag, key := both[0], both[1]
-			if at != "" && strings.Contains(text, key) && strings.Contains(read(at), flag) {
+			if strings.Contains(text, key) && strings.Contains(read(at), flag) {
 				return fmt.Errorf("docker would not start: %s gives it %s, and daemon.json must not say that too: move it there, as %s, and do this again", at,
 					flag, key)
 			}

@@ -7,7 +7,6 @@ package setup
 
 import (
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,7 +20,7 @@ type Done struct {
 	Backup  string   // has what was in File before; empty: there is none
 	Next    string   // what makes the client notice; empty: nothing changed
 	Others  []string // which files of others the client heeds instead, and for what
-	Unread  bool     // the client reads none of these files; Others says why
+	Unread  bool     // the client does not pull by these files, or not from each registry; Others says why
 	Besides []Done   // the client's other files
 }
 
@@ -66,6 +65,9 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
+	if err := c.canUse(to); err != nil {
+		return Done{}, err
+	}
 	to.Referrers = c.knowsReferrers()
 	ca, err := c.authority(&to)
 	if err != nil {
@@ -105,14 +107,14 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 		}
 		all = append(all, d)
 	}
-	all[0].Others = c.others(to)
+	for _, o := range c.obstacles(to) {
+		all[0].Others, all[0].Unread = append(all[0].Others, o.why), all[0].Unread || !o.partly
+	}
 	switch {
+	case all[0].Unread, name == "containerd" && c.unread() != "": // Others says what comes next
+		c.next = ""
 	case name == "docker" && to.NoFallback:
 		c.next = nextHosts
-	case name == "containerd" && c.unread() != "": // it needs a restart, as Others says
-		c.next = ""
-		// A directory without a configuration is for a machine that may get one later, as a node of kind does.
-		all[0].Unread = filepath.Clean(root) == "/" || c.find(containerdConfig) != ""
 	}
 	return c.report(all), nil
 }
