@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,54 +70,73 @@ func hasManifests(doc *document) bool {
 	return slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return x.Kind == KindManifest })
 }
 
-// oldEnough returns the newest digest of a tag that has been known for long enough. a is what its registry names.
+// oldEnough returns the digest of a tag that its rule chooses. a is what its registry names, or what another member has chosen.
 func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a answer) (answer, error) {
-	h := c.openAdmissions()
+	h, isOwner := c.admissions.history, c.isOwner(req.Ref)
 	if req.Urgency() == Interactive {
 		c.MarkPulled(req.Ref) // also for the clients of other members
 	}
-	answers, next := h.Answers(req.Ref, rule.Rule, c.o.Now())
-	if c.o.Owns != nil && !c.o.Owns(req.Ref) { // another member has chosen it, and may know more
-		if v, _ := h.Judge(req.Ref.At(a.Digest), rule.Rule, c.o.Now()); v == admission.Allowed {
-			return a, nil
-		}
+	if isOwner && !req.HeldOnly {
+		c.listTags(ctx, req, rule)
 	}
-	held := HeldTag{Ref: req.Ref, Newest: a.Digest, From: next, Rule: rule.Name, DryRun: rule.DryRun}
-	recalled := c.recalls.Current.Load()
-	for _, d := range answers {
-		if d == a.Digest {
+	choice := h.Choose(req.Ref, rule.Rule, c.o.Now())
+	if !isOwner && slices.Index(choice.Digests, a.Digest) <= 0 { // the owner may know more, unless this one knows a better digest
+		if v, _ := h.Judge(req.Ref.At(a.Digest), rule.Rule, c.o.Now()); v == admission.Allowed {
 			c.notHeld(req.Ref)
 			return a, nil
 		}
-		if c.judgeDigest(recalled, req.Ref, d) != nil {
+	}
+	held := HeldTag{Ref: req.Ref, Newest: cmp.Or(choice.Newest, a.Digest), From: choice.From, Rule: rule.Name, DryRun: rule.DryRun}
+	given, skipped, err := c.firstServable(ctx, req, choice.Digests, a)
+	if err != nil {
+		return a, err
+	}
+	if !given.exists() && (!choice.Refuse || c.judgeDigest(c.recalls.Current.Load(), req.Ref, a.Digest) != nil || // the caller refuses that
+		isForClient(req) && c.isAdmittedElsewhere(ctx, req.Ref.At(a.Digest))) {
+		given = a
+	}
+	if skipped && given.exists() {
+		c.recordGiven(req.Ref.At(given.Digest), rule)
+	}
+	held.Served = given.Digest
+	if held.Served == held.Newest {
+		c.notHeld(req.Ref)
+	} else {
+		c.reportHeld(held)
+	}
+	switch {
+	case rule.DryRun, !given.exists() && !isForClient(req):
+		return a, nil
+	case given.exists():
+		return given, nil
+	}
+	return a, c.unlessDryRun(rule, heldError(req.Ref, choice.From))
+}
+
+// firstServable returns a with the first of some digests of its tag that is neither recalled nor deleted at its registry; zero: none.
+// skipped reports whether one is.
+func (c *Cache) firstServable(ctx context.Context, req Request, digests []Digest, a answer) (first answer, skipped bool, err error) {
+	for i, d := range digests {
+		if d == a.Digest {
+			return a, i > 0, nil
+		}
+		if c.judgeDigest(c.recalls.Current.Load(), req.Ref, d) != nil {
 			continue
 		}
 		old, err := c.document(ctx, req.At(d))
-		if errors.Is(err, ErrNotFound) {
-			continue // its registry has deleted it
+		if !errors.Is(err, ErrNotFound) {
+			return a.with(old), i > 0, err
 		}
-		if err != nil {
-			return a, err
-		}
-		held.Served = d
-		if c.reportHeld(held); !rule.DryRun {
-			return a.with(old), nil
-		}
-		return a, nil
 	}
-	forClient := isForClient(req)
-	isRecalled := c.judgeDigest(recalled, req.Ref, a.Digest) != nil // the caller refuses it for that reason
-	if !rule.Refuse || isRecalled || forClient && c.isAdmittedElsewhere(ctx, req.Ref.At(a.Digest)) {
-		if len(answers) > 0 && forClient && !isRecalled { // clients ask for it by its digest next
-			c.AddAdmissions(admission.Given(req.Ref.At(a.Digest), c.o.Now()))
-		}
-		c.notHeld(req.Ref)
-		return a, nil
+	return answer{}, len(digests) > 0, nil
+}
+
+// recordGiven has clients get a digest that a tag gives in place of those that cannot be served: they ask for it by itself next.
+func (c *Cache) recordGiven(ref Ref, rule *AdmitRule) {
+	v, _ := c.admissions.history.Judge(ref, rule.Rule, c.o.Now())
+	if v != admission.Allowed && c.judgeDigest(c.recalls.Current.Load(), ref, ref.Digest) == nil {
+		c.AddAdmissions(admission.Given(ref, c.o.Now()))
 	}
-	if c.reportHeld(held); rule.DryRun || !forClient {
-		return a, nil
-	}
-	return a, c.unlessDryRun(rule, heldError(req.Ref, next))
 }
 
 func heldError(ref Ref, from time.Time) error {
@@ -179,7 +199,7 @@ func (c *Cache) judgeNew(ref Ref, rule *AdmitRule) (v admission.Verdict, from ti
 	if c.hosted.IsFromHere(ref) {
 		return admission.Allowed, from
 	}
-	h := c.openAdmissions()
+	h := c.admissions.history
 	if ref.Kind == KindManifest && h.Knows(ref) {
 		return h.Judge(ref, rule.Rule, c.o.Now())
 	}
@@ -202,7 +222,7 @@ func (c *Cache) judgeNew(ref Ref, rule *AdmitRule) (v admission.Verdict, from ti
 // recordAsked records that a client asks for a manifest by a digest that no tag has given. The error says that its registry has no such
 // manifest, or cannot be asked.
 func (c *Cache) recordAsked(ctx context.Context, req Request) error {
-	h, ref := c.openAdmissions(), req.Ref
+	h, ref := c.admissions.history, req.Ref
 	if ref.Kind != KindManifest || h.Knows(ref) || c.hosted.IsFromHere(ref) || len(c.knownParents(h, ref)) > 0 {
 		return nil
 	}
@@ -210,7 +230,6 @@ func (c *Cache) recordAsked(ctx context.Context, req Request) error {
 		return err
 	}
 	h.Name(ref, ref.Digest, c.o.Now())
-	c.saveAdmissions()
 	return nil
 }
 
@@ -288,7 +307,7 @@ func (c *Cache) Admits(ref Ref) bool {
 	if len(rule.SignedBy) > 0 && !isSigned(ref.Digest) && !slices.ContainsFunc(parents, isSigned) {
 		return false
 	}
-	h := c.openAdmissions()
+	h := c.admissions.history
 	if !(ref.Kind == KindManifest && h.Knows(ref)) && len(c.knownParents(h, ref)) == 0 {
 		return rule.Age == 0 && len(rule.SignedBy) > 0
 	}
@@ -325,8 +344,10 @@ func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error)
 	}
 	x.Rule = rule.Name
 	if x.Served != x.Newest && rule.Age > 0 {
-		if _, x.From = c.openAdmissions().Answers(ref, rule.Rule, c.o.Now()); ref.Tag == "" {
+		if ref.Tag == "" {
 			_, x.From = c.judgeNew(ref, rule)
+		} else {
+			x.From = c.admissions.history.Choose(ref, rule.Rule, c.o.Now()).From
 		}
 	}
 	return x, nil

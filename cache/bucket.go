@@ -77,22 +77,22 @@ func (c *Cache) deleteInBucket(ctx context.Context, ref Ref) error {
 	if err != nil {
 		return err
 	}
-	c.forgetDeleted(ref)
-	if c.o.Unpushed != nil {
-		c.o.Unpushed(Pin{Ref: ref, Owner: PushOwner, At: c.o.Now()})
+	for _, name := range append(c.forgetDeleted(ref), ref) {
+		if c.o.Unpushed != nil {
+			c.o.Unpushed(Pin{Ref: name, Owner: PushOwner, At: c.o.Now()})
+		}
 	}
 	return nil
 }
 
-// forgetDeleted makes the next request for what was deleted ask the bucket.
-func (c *Cache) forgetDeleted(ref Ref) {
+// forgetDeleted makes the next request for what was deleted ask the bucket. It returns the known tags that went with a digest.
+func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 	if ref.Tag != "" {
 		c.setTag(Request{Ref: ref}, nil)
-		return
+		return nil
 	}
 	c.o.Bucket.Forget(ref)
 	c.metadata.Put(accessRecordKey(Request{Ref: ref}), nil)
-	var tags []Ref
 	c.eachTag(tagKey(Request{Ref: ref.Repository()}), func(tag Ref, n tagRecord) {
 		if n.Digest == ref.Digest && ref.Kind == KindManifest {
 			tags = append(tags, tag)
@@ -101,6 +101,7 @@ func (c *Cache) forgetDeleted(ref Ref) {
 	for _, tag := range tags {
 		c.setTag(Request{Ref: tag}, nil)
 	}
+	return tags
 }
 
 // cacheForBucket is the cache as the bucket needs it.

@@ -183,7 +183,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 		metadata: metadata.Open(d.In("facts.db"), o.Log),
 	}
 	c.recalls = c.openRecalls()
-	c.admissions, c.cleared = newAdmissions(d.In("admissions.jsonl")), newLRU[Ref, clearance](maxCleared)
+	c.admissions, c.cleared = c.openAdmissions(), newLRU[Ref, clearance](maxCleared)
 	c.downloads = download.New(cacheForDownloads{c}, download.Options{
 		Source: cacheForDownloads{c}, Disk: d, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges,
 	})
@@ -193,8 +193,9 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	c.background.Go(func() { c.maintain(ctx) })
 	c.background.Go(func() { c.metadata.Run(ctx) })
 	c.background.Go(func() { c.hosted.CleanUp(ctx) })
+	c.background.Go(func() { c.saveAdmissions(ctx) })
 	if o.Admit != nil {
-		c.background.Go(func() { c.keepAdmissions(ctx) })
+		c.background.Go(func() { c.followTags(ctx) })
 	}
 	if o.Bucket != nil {
 		c.background.Go(func() { c.moveToBucket(ctx) })
@@ -220,6 +221,7 @@ func (c *Cache) Close() error {
 		return nil
 	}
 	c.downloads.Stop()
+	c.admissions.listings.Close()
 	c.tagLookups.Close()
 	c.documents.Close()
 	c.headRequests.Close()

@@ -223,7 +223,7 @@ const (
 
 // changes returns a number that is greater after each change of a tag, a permission, a pin or an invalidation.
 func (c *Cache) changes() uint64 {
-	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.recalls.Changes() + c.admissions.history.Change()
+	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.recalls.Change() + c.admissions.history.Change()
 }
 
 // openManifest opens a manifest by its tag or digest.

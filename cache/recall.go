@@ -22,7 +22,7 @@ type Recall = recall.Record
 
 // openRecalls reads the list of recalled images.
 func (c *Cache) openRecalls() *recall.List {
-	list, err := recall.Open(c.disk.In("recalls.jsonl"), c.o.Now)
+	list, err := recall.Open(c.disk.In("recalls.jsonl"), c.o.Now, c.reportRecalledTags)
 	if err != nil {
 		c.log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
 	}
@@ -32,31 +32,44 @@ func (c *Cache) openRecalls() *recall.List {
 // Recalls returns all records of recalled images, the newest first.
 func (c *Cache) Recalls() []Recall { return c.recalls.Records() }
 
+// RecallList returns the list of recalled images, for other members and for the bucket.
+func (c *Cache) RecallList() *KeyedList[Recall] { return c.recalls.List }
+
 // AddRecalls merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
 // whether anything is new.
 func (c *Cache) AddRecalls(records ...Recall) (changed bool, err error) {
-	before := map[Digest]bool{}
-	for _, r := range c.recalls.Records() {
-		if d, err := content.ParseDigest(r.Digest); err == nil && !r.Undone {
-			before[d] = true
+	for _, r := range records {
+		if err := r.Check(); err != nil {
+			return false, fmt.Errorf("%q cannot be recalled: %w", content.OneLine(r.Digest), err)
 		}
 	}
-	changed, err = c.recalls.Add(records...)
-	for _, r := range records {
-		if d, e := content.ParseDigest(r.Digest); e == nil && r.Undone && before[d] {
-			c.restoreTags(d)
-		}
+	if changed, err = c.recalls.Add(records...); err != nil {
+		err = fmt.Errorf("the list of recalled images is not saved, so a restart would forget the change: %w", err)
 	}
 	return changed, err
 }
 
-// restoreTags tells the other members which tags stand for a digest that is not recalled any more: they have stored an earlier one.
-func (c *Cache) restoreTags(d Digest) {
-	c.eachHistory(func(tag Ref, _ []TagVersion) {
-		if c.lookupTag(Request{Ref: tag}).Digest == d {
-			c.notifyTagChanged(Request{Ref: tag}, Digest{}, d, c.o.Now())
+// reportRecalledTags tells which tags give another digest, because an image was recalled or is not any more.
+func (c *Cache) reportRecalledTags(before, after *recall.Set) {
+	c.eachHistory(func(tag Ref, history []TagVersion) {
+		was, now := c.givenBy(before, tag, history), c.givenBy(after, tag, history)
+		if _, isPushed := c.hosted.Tag(tag); was != now && !now.IsZero() && (isPushed || c.lookupTag(Request{Ref: tag}).exists()) {
+			c.notifyTagChanged(Request{Ref: tag}, was, now, c.o.Now())
 		}
 	})
+}
+
+// givenBy returns the digest that a tag gives by a list of recalled images, without a request; zero: none.
+func (c *Cache) givenBy(set *recall.Set, tag Ref, history []TagVersion) Digest {
+	if x := c.waiting(tag, set); x.Newest != x.Served && !x.DryRun {
+		return x.Served
+	}
+	for i, was := range slices.Backward(history) {
+		if (i == len(history)-1 || c.Holds(was.Digest)) && c.judgeDigest(set, tag, was.Digest) == nil {
+			return was.Digest
+		}
+	}
+	return Digest{}
 }
 
 // judgement is whether a manifest was refused by a list of recalled images.
@@ -76,6 +89,9 @@ func (c *Cache) judge(set *recall.Set, doc *document) *Recall {
 		return last.by
 	}
 	by := refusedBy(set, doc)
+	if by != nil && hasOtherPlatforms(set, doc) {
+		by = nil
+	}
 	if by == nil && slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return set.Suspect(x.Digest) != nil }) {
 		c.recordChildren(doc) // so that these blobs are served
 	}
@@ -96,6 +112,22 @@ func refusedBy(set *recall.Set, doc *document) *Recall {
 		}
 	}
 	return nil
+}
+
+// hasOtherPlatforms reports whether an index is of use although something in it is recalled: only single platforms are, and not all.
+func hasOtherPlatforms(set *recall.Set, doc *document) bool {
+	if set.Refused(doc.Digest) != nil || set.Refused(Sum(doc.Data)) != nil {
+		return false
+	}
+	platforms, others := doc.Platforms(), false
+	for _, child := range doc.Children {
+		by := set.Refused(child.Digest)
+		if by != nil && len(by.Manifests) > 0 { // it belongs to a recalled index, or is one
+			return false
+		}
+		others = others || by == nil && platforms[child.Digest.String()] != ""
+	}
+	return others
 }
 
 // judgeDigest is judge for a manifest that may be stored.
@@ -123,6 +155,14 @@ func (c *Cache) checkRecalled(ctx context.Context, set *recall.Set, req Request)
 		by = suspect
 	}
 	return recalled(req.Ref, by)
+}
+
+// Recalled returns an error if the list names the digest of a Ref, as an image or as a platform of one. It needs no content.
+func (c *Cache) Recalled(ref Ref) error {
+	if set := c.recalls.Current.Load(); set != nil {
+		return recalled(ref, set.Refused(ref.Digest))
+	}
+	return nil
 }
 
 // checkDocument returns an error if a manifest that was found for a client is recalled.

@@ -237,7 +237,7 @@ push:
 
 # Which images of other registries clients get (docs/new-images.md); the first match applies, and a rule that checks nothing is an exception.
 # - age: how long an image must have been known here; a tag gives the last one before it. forever: only what tidepool admit has admitted
-# - if_none: what a tag gives that has no such image: serve what its registry names, or refuse
+# - if_none: whether a tag without such an image gives one (serve) or not (refuse); unset: only new tags are refused
 # - signed_by: one of whom must have signed the image: a public key, or a workflow or an account that an issuer knows
 # - sigstore_root_file: whom to trust for issuers, as for cosign verify --trusted-root
 # - dry_run: only tell what would be different

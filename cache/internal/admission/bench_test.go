@@ -12,7 +12,7 @@ import (
 func BenchmarkTags(b *testing.B) {
 	for _, tags := range []int{10, 10_000} {
 		b.Run(fmt.Sprint(tags), func(b *testing.B) {
-			h, now := NewHistory(), time.Now()
+			h, now := newHistory(), time.Now()
 			tag := content.Ref{Registry: "docker.io", Repo: "library/app", Kind: content.KindManifest}
 			for i := range tags {
 				tag.Tag = fmt.Sprint(i)
@@ -20,7 +20,7 @@ func BenchmarkTags(b *testing.B) {
 			}
 			rule, at := Rule{Age: 72 * time.Hour}, tag.At(content.Sum([]byte(tag.Tag)))
 			for b.Loop() {
-				h.Answers(tag, rule, now)
+				h.Choose(tag, rule, now)
 				h.Judge(at, rule, now)
 				h.Name(tag, at.Digest, now)
 				h.Since(h.Change())

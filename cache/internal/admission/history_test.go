@@ -18,6 +18,11 @@ var (
 	rule  = Rule{Age: 72 * time.Hour}
 )
 
+func newHistory() *History {
+	h, _ := Open("")
+	return h
+}
+
 func digest(n int) content.Digest { return content.Sum(fmt.Append(nil, n)) }
 
 // TestAnswers checks which digests a tag may give after its registry named these ones, one each day.
@@ -32,13 +37,13 @@ func TestAnswers(t *testing.T) {
 		{"taken back", []int{1, 2, 1, 1, 1, 1, 1}, []int{1}},
 		{"taken back, and named again", []int{1, 2, 1, 1, 1, 1, 2, 2}, []int{1}},
 	} {
-		h, now := NewHistory(), start
+		h, now := newHistory(), start
 		for _, n := range one.named {
 			h.Name(tag, digest(n), now)
 			h.Name(tag, digest(n), now.Add(Settled))
 			now = now.Add(24 * time.Hour)
 		}
-		got, _ := h.Answers(tag, rule, now.Add(-time.Minute))
+		got := h.Choose(tag, Rule{Age: rule.Age, Refuse: true}, now.Add(-time.Minute)).Digests
 		var want []content.Digest
 		for _, n := range one.want {
 			want = append(want, digest(n))
@@ -53,7 +58,7 @@ func TestAnswers(t *testing.T) {
 func TestMergedHistories(t *testing.T) {
 	var all []Record
 	for i := range 40 {
-		h := NewHistory()
+		h := newHistory()
 		h.Name(tag, digest(i/8), start.Add(time.Duration(i)*time.Hour))
 		h.Name(tag, digest(i/8), start.Add(time.Duration(i)*time.Hour+30*time.Minute))
 		records, _ := h.Since(0)
@@ -63,8 +68,8 @@ func TestMergedHistories(t *testing.T) {
 	var first []Record
 	for seed := range uint64(20) {
 		rand.New(rand.NewPCG(seed, 1)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		h := NewHistory()
-		h.Merge(all...)
+		h := newHistory()
+		_, _ = h.Merge(all...)
 		known, _ := h.Since(0)
 		slices.SortFunc(known, func(a, b Record) int { return strings.Compare(a.Tag, b.Tag) })
 		if first == nil {
@@ -73,7 +78,7 @@ func TestMergedHistories(t *testing.T) {
 		if !reflect.DeepEqual(known, first) {
 			t.Fatalf("%+v\n%+v", known, first)
 		}
-		if h.Merge(all...) || h.Merge(first...) {
+		if isNew, _ := h.Merge(append(first, all...)...); isNew {
 			t.Error("what is known is new")
 		}
 	}
@@ -81,21 +86,21 @@ func TestMergedHistories(t *testing.T) {
 
 // TestLongHistory checks that a tag that moves very often keeps the digests that it had for long.
 func TestLongHistory(t *testing.T) {
-	h, now := NewHistory(), start
+	h, now := newHistory(), start
 	h.Name(tag, digest(0), now)
 	h.Name(tag, digest(0), now.Add(Settled))
 	for n := range 10 * maxVisits {
 		now = now.Add(time.Hour)
 		h.Name(tag, digest(1+n), now.Add(Settled))
 	}
-	if got, _ := h.Answers(tag, rule, now); !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Visits) != maxVisits {
+	if got := h.Choose(tag, rule, now).Digests; !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Visits) != maxVisits {
 		t.Errorf("%v of %d", got, len(h.Of(tag).Visits))
 	}
 }
 
 // TestJudge checks that clients get what a tag has given, also later, and nothing else that is new.
 func TestJudge(t *testing.T) {
-	h, now := NewHistory(), start
+	h, now := newHistory(), start
 	h.Name(tag, digest(1), now)
 	h.Name(tag, digest(1), now.Add(Settled))
 	other := tag
@@ -110,4 +115,49 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%d: %v, want %v", n, got, want)
 		}
 	}
+}
+
+// TestOldVisitsKeepTheirOrder checks that members who each saw a part of the time before there was a rule agree on its last digest.
+func TestOldVisitsKeepTheirOrder(t *testing.T) {
+	hour := func(n, h int) Visit { return Visit{Digest: digest(n), Last: start.Add(time.Duration(h) * time.Hour)} }
+	parts := [][]Visit{{hour(1, 1)}, {hour(1, 0), hour(2, 2), hour(3, 5)}, {hour(2, 3)}, {hour(1, 1), hour(3, 4)}}
+	for seed := range uint64(10) {
+		rand.New(rand.NewPCG(seed, 1)).Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
+		h := newHistory()
+		for _, visits := range parts {
+			h.Old(tag, visits...)
+		}
+		if got := h.Choose(tag, rule, start).Digests; !slices.Equal(got, []content.Digest{digest(3), digest(2), digest(1)}) {
+			t.Errorf("%v", h.Of(tag).Visits)
+		}
+	}
+}
+
+// FuzzRecords checks that any file gives a history that can be asked, and that members stop sending each other its records.
+func FuzzRecords(f *testing.F) {
+	h := newHistory()
+	h.Old(tag, Visit{Digest: digest(0), Last: start})
+	h.Name(tag, digest(1), start)
+	h.Name(tag, digest(0), start.Add(Settled))
+	_, _ = h.Merge(Given(tag.At(digest(1)), start), Listed(tag, []string{"2", "0"}, start))
+	f.Add(h.Encode(h.All()))
+	f.Add([]byte(`{"registry":"r","repo":"a"}` + "\n" + `{"registry":"r","repo":"a","tag":"1","named":[{}],"admitted":{}}` + "\nnull"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		h := newHistory()
+		records, _ := h.Decode(text)
+		_, _ = h.Merge(records...)
+		for _, r := range h.All() {
+			c := h.Choose(r.Ref(), Rule{Age: time.Hour, RefuseNewTags: true}, start)
+			h.Judge(r.Ref().At(c.Newest), rule, start)
+			if merged := r.Merge(r); merged.Check() != nil {
+				t.Errorf("%+v becomes %+v", r, merged)
+			}
+		}
+		for round, isNew := 0, true; isNew; round++ {
+			if isNew, _ = h.Merge(h.All()...); round > 3 {
+				t.Fatalf("it goes on changing: %+v", h.All())
+			}
+		}
+		h.ForgetOld(func(content.Ref, time.Time) bool { return true })
+	})
 }

@@ -1,68 +1,20 @@
 package admission
 
 import (
-	"container/list"
-	"maps"
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// Visit says that a registry named a digest for a tag, from First to Last. A zero First means: before there was a rule.
-type Visit struct {
-	Digest content.Digest `json:"digest"`
-	First  time.Time      `json:"first,omitzero"`
-	Last   time.Time      `json:"last"`
-}
-
-func (v Visit) settled() bool { return v.First.IsZero() || v.Last.Sub(v.First) >= Settled }
-
-// Exception says that an operator has admitted a digest.
-type Exception struct {
-	At      time.Time `json:"at"`
-	Because string    `json:"because"`
-	By      string    `json:"by,omitempty"`
-}
-
-// name is what is known of a tag, or of a digest that clients asked for by itself. The latter has one visit at most.
+// name is what is known of a tag, or of a digest that clients asked for by itself.
 type name struct {
-	ref      content.Ref
-	visits   []Visit // the oldest first; neighbours have different digests
-	admitted *Exception
-	given    bool   // see Record.Given
-	change   uint64 // see History.Since
-	at       *list.Element
+	Record
+	named time.Time // when its registry last named it to this process; the record has that less exactly
 }
 
-// maxVisits is enough for three months of a tag that moves each day.
-const maxVisits = 100
-
-// add merges a visit into those of n. Members of a cluster see the same one at slightly different times.
-func (n *name) add(v Visit) {
-	i, _ := slices.BinarySearchFunc(n.visits, v, func(a, b Visit) int { return a.First.Compare(b.First) })
-	n.visits = slices.Insert(n.visits, i, v)
-	kept := n.visits[:1]
-	for _, next := range n.visits[1:] {
-		if last := &kept[len(kept)-1]; last.Digest != next.Digest {
-			kept = append(kept, next)
-		} else if next.Last.After(last.Last) {
-			last.Last = next.Last
-		}
-	}
-	for len(kept) > maxVisits {
-		i := max(0, slices.IndexFunc(kept[:len(kept)-1], func(v Visit) bool { return !v.settled() }))
-		kept = slices.Delete(kept, i, i+1)
-	}
-	n.visits = kept
-}
-
-// tookBack reports whether the registry returned from a visit to an earlier digest.
-func (n *name) tookBack(i int) bool {
-	return slices.ContainsFunc(n.visits[i+1:], func(later Visit) bool {
-		return later.Digest != n.visits[i].Digest && slices.ContainsFunc(n.visits[:i], func(v Visit) bool { return v.Digest == later.Digest })
-	})
-}
+func (n *name) lastNamed() time.Time { return latest(n.named, n.newest().Last) }
 
 // repository has the names of a repository: its tags, and digests by themselves. What is asked for at each pull does not depend on how
 // many there are.
@@ -70,43 +22,57 @@ type repository struct {
 	names    map[content.Ref]*name
 	byDigest map[content.Digest][]*name // which had a digest, or still have it
 	first    time.Time                  // of all visits
+	listed   *Listing                   // nil: its tags are not known
 }
 
-// index records that a name has a visit.
-func (r *repository) index(n *name, v Visit) {
-	if len(r.byDigest) == 0 || v.First.Before(r.first) {
-		r.first = v.First
-	}
-	if !slices.Contains(r.byDigest[v.Digest], n) {
-		r.byDigest[v.Digest] = append(r.byDigest[v.Digest], n)
-	}
-}
-
-// forget removes the names for which gone returns true.
-func (r *repository) forget(gone func(*name) bool) {
-	before := len(r.names)
-	maps.DeleteFunc(r.names, func(_ content.Ref, n *name) bool { return gone(n) })
-	if len(r.names) == before {
+// set takes a record that has changed.
+func (r *repository) set(x Record) {
+	if x.Listed != nil {
+		r.listed = x.Listed
 		return
 	}
-	r.byDigest = map[content.Digest][]*name{}
-	for _, n := range r.names {
-		for _, v := range n.visits {
-			r.index(n, v)
+	n := r.names[x.Ref()]
+	if n == nil {
+		n = &name{}
+		r.names[x.Ref()] = n
+	}
+	n.Record = x
+	r.index(n)
+}
+
+// index records which visits a name has.
+func (r *repository) index(n *name) {
+	for _, v := range n.Visits {
+		if len(r.byDigest) == 0 || v.First.Before(r.first) {
+			r.first = v.First
+		}
+		if !slices.Contains(r.byDigest[v.Digest], n) {
+			r.byDigest[v.Digest] = append(r.byDigest[v.Digest], n)
 		}
 	}
 }
 
-// add merges a visit into those of a name.
-func (r *repository) add(n *name, v Visit) {
-	n.add(v)
-	r.index(n, v)
+// forget removes the names for which gone returns true, and returns their keys.
+func (r *repository) forget(gone func(*name) bool) (keys []string) {
+	for ref, n := range r.names {
+		if gone(n) {
+			keys = append(keys, n.Key())
+			delete(r.names, ref)
+		}
+	}
+	if len(keys) > 0 {
+		clear(r.byDigest)
+		for _, n := range r.names {
+			r.index(n)
+		}
+	}
+	return keys
 }
 
 // since returns since when a digest has been known.
 func (r *repository) since(d content.Digest) (first time.Time, known bool) {
 	for _, n := range r.byDigest[d] {
-		for i, v := range n.visits {
+		for i, v := range n.Visits {
 			if v.Digest == d && (!known || v.First.Before(first)) && !n.tookBack(i) {
 				first, known = v.First, true
 			}
@@ -117,56 +83,118 @@ func (r *repository) since(d content.Digest) (first time.Time, known bool) {
 
 func (r *repository) isAdmitted(repo content.Ref, d content.Digest) bool {
 	n := r.names[repo.At(d)]
-	return n != nil && n.admitted != nil
+	return n != nil && n.Admitted != nil
 }
 
-// answers returns the digests that a tag may give, the newest first, and when the newest one of all will be one of them; zero: never.
-func (r *repository) answers(tag content.Ref, rule Rule, now time.Time) (all []content.Digest, next time.Time) {
-	n := r.names[tag]
-	if n == nil {
-		return nil, next
-	}
-	for i, v := range slices.Backward(n.visits) {
-		if n.tookBack(i) || slices.Contains(all, v.Digest) {
-			continue
-		}
-		if !r.isAdmitted(tag, v.Digest) {
-			if rule.Age == Forever {
-				continue
-			}
-			at := v.First.Add(max(rule.Age, Settled))
-			if now.Before(at) { // another tag may have had it before
-				first, _ := r.since(v.Digest)
-				at = latest(first.Add(rule.Age), v.First.Add(Settled))
-			}
-			if i == len(n.visits)-1 {
-				next = at
-			}
-			if now.Before(at) || !v.settled() {
-				continue
-			}
-		}
-		all = append(all, v.Digest)
-	}
-	return all, next
+// Choice says what a tag gives by a rule.
+type Choice struct {
+	Newest  content.Digest   // as its registry named it last; zero: that is not known
+	Digests []content.Digest // it gives the first one of these that can be served
+	Refuse  bool             // if there is none; otherwise it then gives what its registry names
+	From    time.Time        // when it gives the newest one, if it does not yet; zero: never by itself
 }
 
-// gave reports whether one of the tags has given a digest, because none of its earlier ones was old enough when the registry named it,
-// or could be served. Clients ask for it again by itself, as those do that start an image on another node.
-func (r *repository) gave(at content.Ref, rule Rule) bool {
-	if n := r.names[at]; n != nil && n.given {
+// choose prefers the newest digest that is old enough. If there is none it takes the one known longest, and not the newest: the tag would
+// go back from that when an earlier one gets old enough.
+func (r *repository) choose(tag content.Ref, rule Rule, now time.Time) Choice {
+	n := cmp.Or(r.names[tag], &name{})
+	c := Choice{Newest: n.newest().Digest, Refuse: rule.Refuse}
+	var young []content.Digest
+	for i, v := range slices.Backward(n.Visits) {
+		switch {
+		case n.tookBack(i) || slices.Contains(c.Digests, v.Digest):
+		case r.isAdmitted(tag, v.Digest), v.settled() && r.isOld(v, rule, now):
+			c.Digests = append(c.Digests, v.Digest)
+		case v.settled():
+			young = slices.Insert(young, 0, v.Digest)
+		}
+	}
+	if rule.Age != Forever {
+		c.From = r.oldFrom(cmp.Or(n.newest(), Visit{First: now}), rule)
+	}
+	if until := r.newUntil(tag, rule, now); !c.Refuse && now.Before(until) {
+		c.Refuse, c.From = true, until
+		if v, from := r.judge(tag.At(c.Newest), rule, now); v == Allowed { // clients get it under another name
+			c.Digests = slices.Insert(c.Digests, 0, c.Newest)
+		} else if from.Before(until) {
+			c.From = from
+		}
+	}
+	if !c.Refuse {
+		c.Digests = append(c.Digests, young...)
+	}
+	return c
+}
+
+func (r *repository) isOld(v Visit, rule Rule, now time.Time) bool {
+	return rule.Age != Forever && (!now.Before(v.First.Add(max(rule.Age, Settled))) || !now.Before(r.oldFrom(v, rule)))
+}
+
+// oldFrom returns when the digest of a visit is old enough. Another tag may have had it before.
+func (r *repository) oldFrom(v Visit, rule Rule) time.Time {
+	first, known := r.since(v.Digest)
+	if !known {
+		first = v.First
+	}
+	return latest(first.Add(rule.Age), v.First.Add(Settled))
+}
+
+// newUntil returns until when a tag is refused because its repository did not have it at first; zero: it had, or nobody knows.
+func (r *repository) newUntil(tag content.Ref, rule Rule, now time.Time) time.Time {
+	if !rule.RefuseNewTags || r.listed == nil {
+		return time.Time{}
+	}
+	first := now
+	if n := r.names[tag]; n != nil && len(n.Visits) > 0 {
+		first = n.Visits[0].First
+	}
+	if _, listed := slices.BinarySearch(r.listed.Tags, tag.Tag); listed || first.Before(r.listed.At) {
+		return time.Time{}
+	}
+	return first.Add(rule.Age)
+}
+
+// judge is History.Judge.
+func (r *repository) judge(ref content.Ref, rule Rule, now time.Time) (v Verdict, from time.Time) {
+	if r.isAdmitted(ref, ref.Digest) {
+		return Allowed, from
+	}
+	first, known := r.since(ref.Digest)
+	if !known {
+		first = now
+	}
+	if rule.Age != Forever {
+		from = first.Add(rule.Age)
+	}
+	hasTag := slices.ContainsFunc(r.byDigest[ref.Digest], func(n *name) bool { return n.Tag != "" })
+	switch {
+	case known && rule.Age != Forever && !now.Before(from), !rule.Refuse && r.gave(ref, rule, now):
+		return Allowed, from
+	case !rule.Refuse && !hasTag && r.isNew(rule, now):
+		return Unknown, from
+	}
+	return Refused, from
+}
+
+// gave reports whether one of the tags has given a digest, because it had none before for long, or none that could be served. Clients ask
+// for it again by itself, as those do that start an image on another node.
+func (r *repository) gave(at content.Ref, rule Rule, now time.Time) bool {
+	if n := r.names[at]; n != nil && n.Given {
 		return true
 	}
 	for _, n := range r.byDigest[at.Digest] {
-		if n.ref.Tag == "" {
+		if n.Tag == "" || now.Before(r.newUntil(n.Ref(), rule, now)) {
 			continue
 		}
-		for i, v := range n.visits {
-			wasOld := func(before Visit) bool {
-				return before.settled() && !v.First.Before(before.First.Add(max(rule.Age, Settled)))
+		for i, v := range n.Visits {
+			if n.tookBack(i) {
+				continue
 			}
-			if v.Digest == at.Digest && !n.tookBack(i) && !slices.ContainsFunc(n.visits[:i], wasOld) {
+			if v.Digest == at.Digest {
 				return true
+			}
+			if v.settled() {
+				break
 			}
 		}
 	}
@@ -176,11 +204,4 @@ func (r *repository) gave(at content.Ref, rule Rule) bool {
 // isNew reports whether no digest of the repository is old enough.
 func (r *repository) isNew(rule Rule, now time.Time) bool {
 	return rule.Age == Forever || len(r.byDigest) == 0 || now.Before(r.first.Add(rule.Age))
-}
-
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

@@ -1,5 +1,5 @@
 // Package admission decides which images of other registries clients get, by how long each has been known here. It has no clock, and
-// reads and writes nothing: the cache says what registries name, and when.
+// makes no request: the cache says what registries name, and when.
 package admission
 
 import (
@@ -18,6 +18,8 @@ const Settled = 12 * time.Hour
 type Rule struct {
 	Name   string        // as in the configuration
 	Age    time.Duration // how long a digest must have been known; 0: any is served
-	Refuse bool          // refuse a tag that had no digest for so long; otherwise it gives what its registry names
+	Refuse bool          // refuse a tag that had no digest for so long; otherwise it gives the one that it has had for longest
 	DryRun bool          // only tell what would be different
+
+	RefuseNewTags bool // do so only for tags that the repository did not have when it was first seen here
 }

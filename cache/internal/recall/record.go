@@ -1,5 +1,4 @@
-// Package recall has the list of images that operators have recalled, because they are known to be harmful. The list is durable,
-// and those of several members of a cluster can be merged in any order.
+// Package recall has the list of images that operators have recalled, because they are known to be harmful.
 package recall
 
 import (
@@ -47,8 +46,11 @@ func (r Record) Platforms() (digests []string) {
 	return digests
 }
 
-// merged returns the record that counts of two for the same digest. Members may know different parts of one image.
-func (r Record) merged(other Record) Record {
+// Key returns the digest.
+func (r Record) Key() string { return r.Digest }
+
+// Merge returns the record that counts of two for the same digest. Members may know different parts of one image.
+func (r Record) Merge(other Record) Record {
 	switch {
 	case other.At.After(r.At):
 		return other
@@ -57,11 +59,6 @@ func (r Record) merged(other Record) Record {
 	}
 	r.Undone = r.Undone || other.Undone
 	return r.With(other.Manifests, other.Shared, other.Blobs)
-}
-
-func (r Record) equal(other Record) bool {
-	return r.At.Equal(other.At) && r.Undone == other.Undone && slices.Equal(r.Manifests, other.Manifests) &&
-		slices.Equal(r.Shared, other.Shared) && slices.Equal(r.Blobs, other.Blobs)
 }
 
 func union(a, b []string) []string {

@@ -27,7 +27,7 @@ type Admit struct {
 type AdmitRule struct {
 	On     []Glob   `yaml:"on" doc:"repositories, with their registry: docker.io/**"`
 	Age    Duration `yaml:"age" doc:"how long an image must have been known here: 3d; forever: only what tidepool admit has admitted"`
-	IfNone IfNone   `yaml:"if_none" doc:"what a tag gives that has no image of that age: what its registry names (serve), or nothing (refuse)"`
+	IfNone IfNone   `yaml:"if_none" doc:"whether a tag without an image of that age gives one (serve) or not (refuse); unset: only new tags are refused"`
 	Signed []Signer `yaml:"signed_by" doc:"who must have signed an image; one of them is enough"`
 	DryRun bool     `yaml:"dry_run" doc:"only tell what would be different"`
 }
@@ -138,6 +138,7 @@ func (c Config) AdmitRules() (func(repo content.Ref) *cache.AdmitRule, error) {
 		}
 		all[i].rule = &cache.AdmitRule{SignedBy: signers}
 		all[i].rule.Name, all[i].rule.Age, all[i].rule.Refuse, all[i].rule.DryRun = name, time.Duration(r.Age), r.IfNone == Refuse, r.DryRun
+		all[i].rule.RefuseNewTags = r.IfNone == ""
 	}
 	var mu sync.RWMutex
 	known := map[[2]string]*cache.AdmitRule{} // by registry and repository

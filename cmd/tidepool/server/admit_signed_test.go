@@ -158,7 +158,7 @@ func TestSignaturesAreServed(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		key := newSigner(t, "a.pub")
-		w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d, signed_by: [{key_file: " + key.file + "}]}]}"})
+		w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d, if_none: serve, signed_by: [{key_file: " + key.file + "}]}]}"})
 		image := o.PutImage(repo, "1", origintest.Spec{})
 		d := image.Top.Digest
 		key.tag(o, d, d)

@@ -74,9 +74,10 @@ func TestPublicImagesWait(t *testing.T) {
 		}
 		o.Delete(repo, old.Top.Digest) // as registries do with what has no tag
 		first := o.PutImage(repo, "first", origintest.Spec{Platforms: []string{"linux/amd64"}, Seed: 4})
-		w.pulls("first", first)
+		w.isRefused(t, "new here", manifestPath("first"))
 		w.pulls("1", old)
 		time.Sleep(3 * day)
+		w.pulls("first", first)
 		w.pulls("1", next)
 		if waits := docOf[Status](t, w, "/api/v1/status").Waiting; len(waits) > 0 {
 			t.Errorf("%+v", waits)
@@ -135,13 +136,13 @@ func TestAdmitInCluster(t *testing.T) {
 	t.Parallel()
 	o := origintest.New()
 	old := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
-	all := membersOf(t, o, 3, "tags: [{match: '**', fresh: 0s}]\nadmit: {rules: [{on: 'docker.io/**', age: 3d}]}")
+	all := membersOf(t, o, 3, "tags: [{match: '**', fresh: 0s}]\nadmit: {rules: [{on: 'docker.io/**', age: 3d, if_none: serve}]}")
 	tag := content.Ref{Registry: "docker.io", Repo: repo, Kind: content.KindManifest, Tag: "1"}
 	all[0].store.AddAdmissions(cache.AdmissionRecord{Registry: tag.Registry, Repo: repo, Tag: "1",
 		Visits: []cache.AdmissionVisit{{Digest: old.Top.Digest, First: time.Now().Add(-30 * day), Last: time.Now()}}})
 	for _, w := range all {
 		for len(w.store.AdmissionOf(tag).Visits) == 0 {
-			time.Sleep(20 * time.Millisecond) // the others ask every two seconds
+			time.Sleep(20 * time.Millisecond)
 		}
 	}
 	for _, w := range all {

@@ -87,3 +87,14 @@ func (a *auditFile) warn(what string, err error) {
 }
 
 func (a *auditFile) close() { _ = a.file.Load().Close() } // nothing is buffered
+
+// auditFile returns the file of the audit log, and since when it is written at the latest. The error says why there is none.
+func (r *Server) auditFile() (path string, since time.Time, err error) {
+	switch {
+	case r.audit == nil:
+		return "", since, errors.New("the audit log is off (access.audit)")
+	case r.audit.file == nil:
+		return "", since, errors.New("the audit events are in the program's log: search it for the digests")
+	}
+	return r.audit.file.path, r.began.at, nil
+}

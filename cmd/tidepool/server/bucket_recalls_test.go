@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -88,6 +89,18 @@ func (o *objects) List(_ context.Context, prefix, after string, _ int) (list []b
 
 func (o *objects) DropUnfinished(context.Context, string, time.Time) error { return nil }
 
+// shareWith has the server keep its lists in a bucket, as if it had started with it.
+func (w *pool) shareWith(storage *objects) {
+	w.Server.lists.Close()
+	w.Server.lists, w.bucket = shared.NewLists(w.t.Context(), shared.Nobody, w.log), bucket.New(bucket.Options{Objects: storage})
+	w.features = w.openFeatures()
+	w.awaitLists()
+	w.bucket = nil
+	if _, err := w.Reload(w.cfg); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
 // TestRecallsInBucket checks that tidepools with the same bucket refuse the same images, and that a recall is not lost if the bucket
 // cannot be used for a time.
 func TestRecallsInBucket(t *testing.T) {
@@ -97,15 +110,14 @@ func TestRecallsInBucket(t *testing.T) {
 		storage := &objects{all: map[string][]byte{}}
 		a, b := inBubble(t, o), inBubble(t, o)
 		for _, w := range []*pool{a, b} {
-			w.bucket = bucket.New(bucket.Options{Objects: storage})
-			w.followBucketRecalls()
+			w.shareWith(storage)
 			w.pulls("1", one)
 			w.pulls("2", two)
 		}
 		if doc := a.recall("app", one.Top.Digest.String(), ""); len(doc.Silent) > 0 {
 			t.Errorf("%+v", doc)
 		}
-		time.Sleep(bucketRecallsEvery + time.Second)
+		time.Sleep(time.Minute + time.Second)
 		b.isRecalled(t, digestPath(one.Top.Digest), blobPath(one.Blobs[0].Digest))
 
 		storage.set(true)
@@ -114,25 +126,23 @@ func TestRecallsInBucket(t *testing.T) {
 		}
 		b.isRecalled(t, digestPath(two.Top.Digest))
 		storage.set(false)
-		time.Sleep(2*bucketRecallsEvery + time.Second)
+		time.Sleep(2*time.Minute + time.Second)
 		a.isRecalled(t, digestPath(two.Top.Digest))
 
 		a.recall("app", one.Top.Digest.String(), `,"undo":true`)
-		time.Sleep(bucketRecallsEvery + time.Second)
+		time.Sleep(time.Minute + time.Second)
 		b.pulls("1", one)
 
 		fresh := inBubble(t, o)
-		fresh.bucket = bucket.New(bucket.Options{Objects: storage})
-		fresh.followBucketRecalls()
+		fresh.shareWith(storage)
 		fresh.isRecalled(t, digestPath(two.Top.Digest))
 		fresh.pulls("1", one)
 
 		storage.set(true)
 		late := inBubble(t, o)
-		late.bucket = bucket.New(bucket.Options{Objects: storage})
-		late.followBucketRecalls()
+		late.shareWith(storage)
 		storage.set(false)
-		time.Sleep(2 * bucketRecallsAgain)
+		time.Sleep(10 * time.Second)
 		late.isRecalled(t, digestPath(two.Top.Digest))
 	})
 }
@@ -145,9 +155,7 @@ func TestAdmissionsInBucket(t *testing.T) {
 		storage := &objects{all: map[string][]byte{}}
 		start := func() *pool {
 			w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d}]}"})
-			w.bucket = bucket.New(bucket.Options{Objects: storage})
-			w.readBucketAdmissions()
-			w.written.Go(func() { w.followAdmissions(w.ends) })
+			w.shareWith(storage)
 			return w
 		}
 		a, b := start(), start()

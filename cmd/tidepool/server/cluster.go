@@ -39,7 +39,6 @@ type clusterNode struct {
 	line          net.Listener // other members fetch content here
 	server        *http.Server
 	eventHandling *eventHandler // handles events of other members
-	recalls       *recallExchange
 	secrets       [][]byte
 	log           *zap.Logger
 	end           context.CancelFunc // stops the background work
@@ -53,7 +52,7 @@ const nameFile = "member"
 // member has.
 func join(ctx context.Context, cfg config.Config, next content.Source, w Environment, log *zap.Logger) (*clusterNode, error) {
 	log = log.Named("cluster")
-	c := &clusterNode{log: log, eventHandling: newEventHandler(), recalls: newRecallExchange(len(cfg.Cluster.Join) > 0)}
+	c := &clusterNode{log: log, eventHandling: newEventHandler()}
 	name, err := memberName(cfg)
 	if err != nil {
 		return nil, err
@@ -147,10 +146,9 @@ func (r *Server) serveMembers(ctx context.Context) {
 	c.running.Go(func() { _ = c.compare.Run(ctx) })
 	c.running.Go(func() { _ = c.copies.Run(ctx) })
 	c.running.Go(func() { c.follow(ctx) })
-	c.running.Go(func() { c.exchangeRecalls(ctx) })
 	c.handleEvents(ctx, r.registries)
 	c.running.Go(func() {
-		c.whenScanned(ctx, r.store, r.learnAdmissions)
+		c.whenScanned(ctx, r.store, r.learnLists)
 		follow := []func([][]byte) error{c.members.Follow}
 		if files, given := r.cfg.Cluster.TLSFiles(); given {
 			c.running.Go(func() { c.who.FollowTLSFiles(ctx, files, c.complain) })

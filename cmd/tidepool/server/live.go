@@ -89,7 +89,6 @@ func (r *Server) activate(l *live) {
 	l.images = r.newImageService(l)
 	if l.admitRule != nil {
 		r.store.BeginRules(l.cfg.AdmitNames(), l.admitRule)
-		l.running.Go(func() { r.followAdmissions(ctx) })
 	}
 	l.running.Go(func() { l.images.Keep(ctx, l.cfg.Rules()) })
 	l.running.Go(func() { l.hooks.Run(ctx) })
@@ -140,16 +139,15 @@ func isOfCommand(r *http.Request) bool {
 // operations returns the handler of the admin API.
 func (r *Server) operations(l *live) admin.Handler {
 	imported := &warm.Warmer{Name: importedName(l.cfg), Places: l.cfg.Candidates()} // also finds images of registries that are not configured
-	return admin.Handler{
+	return r.features.answerOperators(admin.Handler{
 		Ready: r.ready, Health: r.health, Offline: l.registries, Saved: func() any { return r.saved.Report() },
 		Status: func(ctx context.Context) any { return r.status(ctx) }, Warmer: l.images,
-		Ring:  func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
-		Admit: r.admitBy(l.images), Recall: r.recallBy(imported.Find), Recalls: r.recalls, Pulls: r.recallPulls,
+		Ring:    func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
 		History: r.history(l.images), Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
 		About: func() any { return r.about(l) }, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
 		Days: r.days, Downloads: r.downloads, Chart: r.chart, OwnName: isOwnName(l.guard, l.cfg.Door.URL),
 		Metrics: r.numbers.Handler(), Build: r.environment.Build, LogLevel: r.environment.LogLevel,
-	}
+	}, l.images.Find, imported.Find)
 }
 
 // loginMapper returns what maps clients to upstream logins; nil: there is nothing to map.

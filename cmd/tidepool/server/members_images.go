@@ -91,11 +91,7 @@ func (r *Server) forMembers() http.Handler {
 		_ = json.NewEncoder(w).Encode(r.partsOf(q))
 	})
 	mux.Handle(shared.Route, r.lists)
-	mux.HandleFunc("POST "+memberRecallsPath, answerMember(r.takeRecalls))
-	mux.HandleFunc("POST "+memberUserPath, answerMember(r.userOf))
-	mux.HandleFunc("POST "+memberAdmissionsPath, answerMember(r.ownAdmissions))
-	mux.HandleFunc("POST "+memberAdmitsPath, answerMember(r.admits))
-	mux.HandleFunc("POST "+memberPullsPath, answerMember(r.ownPulls))
+	r.features.answerMembers(mux)
 	return mux
 }
 

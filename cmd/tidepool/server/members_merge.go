@@ -36,7 +36,7 @@ func (r *Server) ofCluster(own http.Handler) http.Handler {
 	mux.Handle("GET /api/v1/inventory", r.inventoryOfCluster(own))
 	mux.Handle("GET /api/v1/about", merged(c, own, !here, mergeAbout))
 	mux.Handle("GET /api/v1/pins", merged(c, own, here, c.mergePins))
-	mux.Handle("GET /api/v1/history", merged(c, own, !here, mergeHistory))
+	mux.Handle("GET /api/v1/history", merged(c, own, !here, c.mergeHistory))
 	offline := merged(c, own, !here, mergeOffline)
 	mux.Handle("GET /api/v1/offline", offline)
 	mux.Handle("PUT /api/v1/offline", offline)
@@ -80,18 +80,19 @@ func (c *clusterNode) mergePins(doc *Pins, others map[string]Pins, silent []stri
 }
 
 // mergeHistory uses the history of the member that has asked the registry last: it owns the tag. Others may know what was before.
-func mergeHistory(doc *History, others map[string]History, silent []string) {
+func (c *clusterNode) mergeHistory(doc *History, others map[string]History, silent []string) {
 	doc.Silent = append(doc.Silent, silent...)
 	latest := -1
 	for i := range doc.Places {
 		one := &doc.Places[i]
 		held, known := map[string]bool{}, slices.Clone(one.Was)
+		owners := c.router.Order(tagOf(one.Image))
 		for _, name := range slices.Sorted(maps.Keys(others)) {
 			other := others[name]
 			if len(other.Places) != len(doc.Places) || other.Places[i].Image != one.Image {
 				continue // its configuration differs
 			}
-			if place := other.Places[i]; place.Seen.After(one.Seen) {
+			if place := other.Places[i]; place.Seen.After(one.Seen) || place.Seen.Equal(one.Seen) && slices.Index(owners, name) == 0 {
 				*one = place
 			}
 			known = append(known, other.Places[i].Was...)

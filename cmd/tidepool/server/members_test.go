@@ -18,7 +18,7 @@ import (
 
 // Members of these tests share a machine that may be busy, and disks that may be slow. Only a member that hangs is waited for so
 // long, and there is none.
-func init() { memberTimeout, imagesTimeout, recallsWait = time.Minute, time.Minute, time.Minute }
+func init() { memberTimeout, imagesTimeout, listsWait = time.Minute, time.Minute, time.Minute }
 
 // membersOf starts n servers on loopback that are members of one cluster. file is their configuration.
 func membersOf(t *testing.T, o *origintest.Origin, n int, file string) (all []*pool) {

@@ -106,7 +106,7 @@ func TestRecallOfTheOnlyDigest(t *testing.T) {
 	})
 }
 
-// TestRecallOfUnknownImage checks that the platforms of an image that nobody has pulled are refused, and an index with one.
+// TestRecallOfUnknownImage checks that the platforms of an image that nobody has pulled are refused.
 func TestRecallOfUnknownImage(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
@@ -116,15 +116,15 @@ func TestRecallOfUnknownImage(t *testing.T) {
 		w.recall("app", one.Top.Digest.String(), "")
 		w.isRecalled(t, digestPath(one.Variants[0].Manifest.Digest), digestPath(one.Top.Digest))
 		w.recall("app", two.Variants[0].Manifest.Digest.String(), "")
-		w.get(digestPath(two.Top.Digest)).refuses(t, http.StatusForbidden, "UNSUPPORTED")
-		w.get(manifestPath("2")).refuses(t, http.StatusForbidden, "UNSUPPORTED")
+		w.get(manifestPath("2")).brings(t, two.Top.Content)
+		w.isRecalled(t, digestPath(two.Variants[0].Manifest.Digest))
 		w.get(digestPath(two.Variants[1].Manifest.Digest)).is(t, http.StatusOK)
 		w.order("POST", "/api/v1/recall", `{"images":["app:2"],"because":"x"}`).is(t, http.StatusOK)
 	})
 }
 
-// TestTagMovesToRecalled checks that a tag gives the image before, by HEAD and by GET, if its registry moves it to an index with a recalled
-// platform that nobody has pulled.
+// TestTagMovesToRecalled checks that a tag gives the image before, by HEAD and by GET, if its registry moves it to an index that nobody has
+// pulled, and whose platforms are recalled.
 func TestTagMovesToRecalled(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
@@ -132,7 +132,9 @@ func TestTagMovesToRecalled(t *testing.T) {
 		w := inBubble(t, o)
 		w.pulls("1", good)
 		next := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}, Seed: 1})
-		w.recall("app", next.Variants[0].Manifest.Digest.String(), "")
+		for _, v := range next.Variants {
+			w.recall("app", v.Manifest.Digest.String(), "")
+		}
 		time.Sleep(time.Hour)
 		w.head(manifestPath("1")).has(t, "Docker-Content-Digest", good.Top.Digest.String())
 		w.pulls("1", good)
@@ -187,6 +189,65 @@ func TestRecallOfPushedImage(t *testing.T) {
 		w.has("app/blobs/"+content.Sum(base).String(), base)
 		w.get("/v2/app/blobs/"+content.Sum(harmful).String()).refuses(t, http.StatusForbidden, "UNSUPPORTED")
 	})
+}
+
+// TestRecallOfOnePlatform checks that an index is served while it has a platform that is not recalled, unless it has what a recalled index has.
+func TestRecallOfOnePlatform(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o, two := origintest.New(), []string{"linux/amd64", "linux/arm64"}
+		w := inBubble(t, o, plan{file: `tags: [{match: "**", fresh: 0s}]`})
+		good := o.PutImage(repo, "1", origintest.Spec{Platforms: two})
+		w.pulls("1", good)
+		image := o.PutImage(repo, "1", origintest.Spec{Platforms: two, Seed: 1})
+		w.pulls("1", image)
+		amd, arm := image.Variants[0], image.Variants[1]
+		if doc := w.recall("app", arm.Manifest.Digest.String(), ""); len(doc.Tags) > 0 {
+			t.Errorf("%+v", doc.Tags)
+		}
+		w.get(manifestPath("1")).brings(t, image.Top.Content)
+		for _, path := range []string{digestPath(image.Top.Digest), digestPath(amd.Manifest.Digest), blobPath(amd.Layers[0].Digest)} {
+			w.get(path).is(t, http.StatusOK)
+		}
+		w.isRecalled(t, digestPath(arm.Manifest.Digest), blobPath(arm.Layers[0].Digest))
+
+		w.recall("app", amd.Manifest.Digest.String(), "")
+		w.isRecalled(t, digestPath(image.Top.Digest))
+		w.pulls("1", good)
+
+		bad, other := o.PutImage(repo, "2", origintest.Spec{Platforms: two, Seed: 2}), good.Variants[1].Manifest
+		w.recall("app", bad.Top.Digest.String(), "")
+		entry := func(m *origintest.Content, architecture string) desc {
+			d := descOf(imageType, m.Bytes())
+			d["platform"] = desc{"os": "linux", "architecture": architecture}
+			return d
+		}
+		o.PutManifest(repo, "3", indexType, origintest.Bytes(indexOf(nil, entry(bad.Variants[0].Manifest.Content, "amd64"), entry(other.Content, "arm64"))))
+		w.isRecalled(t, manifestPath("3"))
+	})
+}
+
+// TestStoppedMemberIsNamed checks that the list of who has pulled an image names a member that was stopped, also at one that has restarted since.
+func TestStoppedMemberIsNamed(t *testing.T) {
+	t.Parallel()
+	all := membersOf(t, origintest.New(), 3, "")
+	unknown := func(w *pool) (why string) {
+		members := w.pullsOf("")
+		if len(members) != 3 || members[2].Member != "m2" {
+			t.Fatalf("%+v", members)
+		}
+		return members[2].Unknown
+	}
+	all[2].close()
+	unknown(all[0])
+	all[1].close()
+	all[1].open()
+	if why := unknown(all[1]); !strings.Contains(why, "it has left the cluster") && why != "it does not answer" {
+		t.Error(why)
+	}
+	all[2].open()
+	for !strings.Contains(unknown(all[0]), "the audit log is off") { // its own answer
+		time.Sleep(20 * time.Millisecond)
+	}
 }
 
 // TestRecallInCluster checks that all members refuse a recalled image: those that are there, one that was away, and a new one. One that

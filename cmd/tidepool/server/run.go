@@ -40,10 +40,8 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 		r.audit.close()
 		return nil, errors.Join(err, open.close())
 	}
-	r.cluster.awaitRecalls()
-	r.followBucketRecalls()
+	r.awaitLists()
 	r.uploadStored()
-	r.readBucketAdmissions()
 	r.serveAll(open)
 	return r, nil
 }

@@ -76,8 +76,7 @@ type Server struct {
 	bucket      *bucket.Bucket // nil: what is pushed here is on the disk
 	cached      *bucket.Cached // nil: what registries have sent is not in the bucket
 	lists       *shared.Lists  // which all members have
-	recalled    bucketRecalls
-	admissions  admissionExchange
+	features    features
 	pushed      *proxy.RecentPushes
 	asked       *upstream.Counters
 	numbers     *metrics.Metrics

@@ -92,7 +92,8 @@ func (w *imageService) purgeDeleted(ctx context.Context, o admin.PurgeOrder) (Pu
 	o.Here = true
 	var mu sync.Mutex
 	answer.Silent = w.cluster.eachOtherWithin(ctx, purgeTimeout, func(ctx context.Context, m cluster.Member) error {
-		theirs, err := askRecalls[Purged](ctx, w.cluster, m, "/api/v1/purge", o)
+		var theirs Purged
+		err := w.cluster.otherMembers().Ask(ctx, m.Name, "/api/v1/purge", o, &theirs)
 		mu.Lock()
 		defer mu.Unlock()
 		for _, x := range theirs.Images {

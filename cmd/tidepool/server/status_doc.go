@@ -164,7 +164,7 @@ func (r *Server) status(ctx context.Context) Status {
 	if r.bucket != nil {
 		s.Bucket = r.bucketStatus()
 	}
-	s.Waiting = r.waiting()
+	s.Waiting = r.features.newImages.Waiting()
 	unused := r.store.UnusedBytes()
 	s.Disk.Replaced, s.Disk.Deleted = unused[cache.Replaced], unused[cache.Deleted]
 	s.Saved.Start = metrics.Sum{Pulls: s.Saved.Ever.Pulls - r.began.saved.Pulls, Bytes: s.Saved.Ever.Bytes - r.began.saved.Bytes}

@@ -11,6 +11,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
@@ -18,7 +20,7 @@ import (
 func (r *Server) openStore(ctx context.Context) (err error) {
 	var source content.Source = upstreams{r}
 	options := r.storeOptions()
-	options.Replaced = r.tagMoved
+	options.Replaced, options.Unpushed = r.tagMoved, r.unpushed
 	if r.cfg.Cluster.On() {
 		if r.cluster, err = join(ctx, r.cfg, upstreams{r}, r.environment, r.log); err != nil {
 			return err
@@ -26,11 +28,8 @@ func (r *Server) openStore(ctx context.Context) (err error) {
 		source, options.Keep, options.Owns = r.cluster.router, r.cluster.router.Keep, r.cluster.router.Owns
 		options.Lied, options.PulledElsewhere = r.cluster.router.Lied, r.cluster.pulled
 		options.Landed, options.Named = r.cluster.copies.Landed, r.cluster.copies.Named
-		options.Unpushed = func(p cache.Pin) { // tell the other members that pushed content was deleted
-			r.cluster.tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
-		}
-		options.Moved, options.UserElsewhere = r.cluster.moved, r.cluster.userOf
-		options.AdmittedElsewhere = r.cluster.admits
+		options.Moved, options.UserElsewhere = r.cluster.moved, recalls.UserAt(r.cluster.otherMembers())
+		options.AdmittedElsewhere = newimages.AdmittedAt(r.cluster.otherMembers())
 	}
 	if r.bucket != nil {
 		options.Bucket, options.InBucket = r.bucket, r.inBucket
@@ -47,10 +46,19 @@ func (r *Server) openStore(ctx context.Context) (err error) {
 		return errors.Join(fmt.Errorf("the store in %s (--data): %w", r.cfg.Data, err), r.cluster.abandon())
 	}
 	r.lists = shared.NewLists(ctx, r.cluster.otherMembers(), r.log.Named("lists"))
+	r.features = r.openFeatures()
 	if r.cluster != nil {
 		r.serveMembers(ctx)
 	}
 	return nil
+}
+
+// unpushed tells webhooks and the other members that pushed content was deleted.
+func (r *Server) unpushed(p cache.Pin) {
+	if p.Owner == cache.PushOwner && p.Ref.Tag != "" {
+		r.tagMoved(p.Ref, content.Digest{})
+	}
+	r.cluster.tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
 }
 
 func (r *Server) storeOptions() cache.Options {

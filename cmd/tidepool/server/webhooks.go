@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/webhook"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
@@ -43,6 +45,13 @@ func (r *Server) tagMoved(ref content.Ref, d content.Digest) {
 			data["digest"] = d.String()
 		}
 		l.event("tag.moved", ref.String(), data)
+	}
+}
+
+// imageHeld sends that a tag does not give what its registry names.
+func (r *Server) imageHeld(x cache.HeldTag) {
+	if l := r.live.Load(); l.hooks != nil {
+		l.event("image.held", x.Ref.String(), newimages.HeldEvent(x))
 	}
 }
 

@@ -2,12 +2,15 @@ package server
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -71,5 +74,65 @@ func TestWebhooks(t *testing.T) {
 		if refused := got[kind+"pull.refused not.configured/app:1"]; refused["status"] != 403.0 {
 			t.Errorf("%v", got)
 		}
+	})
+}
+
+// TestTagMovedFollowsWhatClientsGet checks that a webhook hears once of each deleted tag, and of each that a recall moves.
+func TestTagMovedFollowsWhatClientsGet(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o, n, events := origintest.New(), new(origintest.Net), make(chan string, 100)
+		l, err := n.Listen("hooks.test:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		hooks := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			var e struct {
+				Subject string
+				Data    struct {
+					Digest  string
+					Deleted bool
+				}
+			}
+			_ = json.NewDecoder(r.Body).Decode(&e)
+			events <- fmt.Sprint(e.Subject, " ", e.Data.Digest, e.Data.Deleted)
+		})}
+		go func() { _ = hooks.Serve(l) }() // until it is closed
+		t.Cleanup(func() { _ = hooks.Close() })
+		heard := func(want ...string) {
+			t.Helper()
+			time.Sleep(time.Hour)
+			var got []string
+			for len(events) > 0 {
+				got = append(got, <-events)
+			}
+			if slices.Sort(got); !slices.Equal(got, want) {
+				t.Errorf("%q, want %q", got, want)
+			}
+		}
+		w := inBubble(t, o, plan{net: n, flags: map[string][]string{"hosted": {apps}},
+			file: "access: {open: true}\ntags: [{match: '**', fresh: 0s}]\nwebhooks: [{url: 'http://hooks.test/', events: [tag.moved]}]"})
+		good, tag := o.PutImage(repo, "1", origintest.Spec{}), "docker.io/"+repo+":1 "
+		w.pulls("1", good)
+		bad := o.PutImage(repo, "1", origintest.Spec{Seed: 1})
+		w.pulls("1", bad)
+		heard(tag + bad.Top.Digest.String() + "false")
+		w.recall("app", bad.Top.Digest.String(), `,"dry_run":true`)
+		heard()
+		w.recall("app", bad.Top.Digest.String(), "")
+		heard(tag + good.Top.Digest.String() + "false")
+		w.recall("app", bad.Top.Digest.String(), `,"undo":true`)
+		heard(tag + bad.Top.Digest.String() + "false")
+
+		first := w.image(apps+"/a", "1", "first")
+		w.manifest(apps+"/a", "2", first).is(t, http.StatusCreated)
+		w.manifest(apps+"/a", "3", first).is(t, http.StatusCreated)
+		second := content.Sum(w.image(apps+"/a", "1", "second")).String()
+		heard(apps + "/a:1 " + second + "false")
+		w.recall(apps+"/a", second, "")
+		heard(apps + "/a:1 " + content.Sum(first).String() + "false")
+		w.send(http.MethodDelete, at(apps+"/a", "1"), nil).is(t, http.StatusAccepted)
+		heard(apps + "/a:1 true")
+		w.send(http.MethodDelete, at(apps+"/a", content.Sum(first).String()), nil).is(t, http.StatusAccepted)
+		heard(apps+"/a:2 true", apps+"/a:3 true")
 	})
 }

@@ -25,6 +25,7 @@ type Objects interface {
 type inBucket[E cache.KeyedEntry[E]] struct {
 	list   *cache.KeyedList[E]
 	nameOf func(E) string
+	idle   func() bool
 	log    *zap.Logger
 	begun  chan struct{} // closed after the first comparison
 
@@ -49,7 +50,7 @@ func (b *inBucket[E]) follow(ctx context.Context) {
 	close(b.begun)
 	for {
 		pause := bucketEvery
-		if err != nil {
+		if err != nil || b.idle != nil && b.idle() {
 			pause = bucketAgain
 		}
 		if system.Sleep(ctx, pause) != nil {
@@ -63,6 +64,9 @@ func (b *inBucket[E]) compare(ctx context.Context) error { return b.compareWithi
 
 // compareWithin adds to the list what only the bucket has, and the reverse.
 func (b *inBucket[E]) compareWithin(ctx context.Context, limit time.Duration) error {
+	if b.idle != nil && b.idle() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	select {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,47 +36,52 @@ type Options[E any] struct {
 
 	Bucket Objects        // nil: it is in no bucket
 	Object func(E) string // the name of the object that has an entry; others may have the same
+	Idle   func() bool    // reports whether the bucket need not be asked for now, which costs money; optional
 }
 
 // Share exchanges a list with other members and the bucket, until lists is closed.
 func Share[E cache.KeyedEntry[E]](lists *Lists, own *cache.KeyedList[E], o Options[E]) *List[E] {
 	l := &List[E]{KeyedList: own, lists: lists, path: cmp.Or(o.Path, listsPath+o.Name), log: lists.log.With(zap.String("list", o.Name)),
 		rounds: newRounds(), known: map[string]position{}}
+	one := anyList{name: o.Name, answer: Answer(l.Answer), asked: l.rounds.asked}
+	if o.Bucket != nil {
+		l.bucket = &inBucket[E]{list: own, objects: o.Bucket, nameOf: o.Object, idle: o.Idle, log: l.log, begun: make(chan struct{}),
+			busy: make(chan struct{}, 1), pending: map[string]bool{}}
+		one.compared = l.bucket.begun
+		lists.Go(l.bucket.follow)
+	}
+	if lists.members != Nobody {
+		lists.Go(l.followMembers)
+	}
 	lists.mu.Lock()
 	defer lists.mu.Unlock()
-	lists.all = append(lists.all, anyList{o.Name, Answer(l.Answer), l.rounds.asked})
-	if lists.members != Nobody {
-		lists.running.Go(func() { l.followMembers(lists.ends) })
-	}
-	if o.Bucket != nil {
-		l.bucket = &inBucket[E]{list: own, objects: o.Bucket, nameOf: o.Object, log: l.log, begun: make(chan struct{}),
-			busy: make(chan struct{}, 1), pending: map[string]bool{}}
-		lists.running.Go(func() { l.bucket.follow(lists.ends) })
-	}
+	lists.all = append(lists.all, one)
 	return l
 }
 
+// TheBucket stands for the bucket among the names of members.
+const TheBucket = "the bucket"
+
+// ErrSilent is for a member that is not asked, because it did not answer a moment ago.
+var ErrSilent = errors.New("it did not answer")
+
 // Tell returns when all other members and the bucket have saved what this member has, or after a few seconds. It returns those that
-// have not; they get it later.
-func (l *List[E]) Tell(ctx context.Context) (silent []string) {
+// have not; they get it later. It does not wait for those that are known to be silent.
+func (l *List[E]) Tell(ctx context.Context, known ...string) (silent []string) {
 	silent = l.lists.members.Each(ctx, func(ctx context.Context, member string) error {
-		err := l.exchange(ctx, member)
+		err := ErrSilent
+		if !slices.Contains(known, member) {
+			err = l.exchange(ctx, member)
+		}
 		if err != nil {
 			l.rounds.add(member)
 		}
 		return err
 	})
-	if l.bucket != nil && l.bucket.compare(ctx) != nil {
-		silent = append(silent, "the bucket")
+	if l.bucket != nil && (slices.Contains(known, TheBucket) || l.bucket.compare(ctx) != nil) {
+		silent = append(silent, TheBucket)
 	}
 	return silent
-}
-
-// AwaitBucket waits until the bucket was asked for the list once, which takes a few seconds at most.
-func (l *List[E]) AwaitBucket() {
-	if l.bucket != nil {
-		<-l.bucket.begun
-	}
 }
 
 const (

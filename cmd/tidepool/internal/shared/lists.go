@@ -25,9 +25,10 @@ type Lists struct {
 
 // anyList is what Lists needs of a List.
 type anyList struct {
-	name   string
-	answer http.Handler
-	asked  <-chan struct{} // closed when another member has answered
+	name     string
+	answer   http.Handler
+	asked    <-chan struct{} // closed when another member has answered
+	compared <-chan struct{} // closed when the bucket was asked; nil: it is in none
 }
 
 // Route is the pattern of the requests that Lists answers.
@@ -74,6 +75,21 @@ func (s *Lists) Await(ctx context.Context) (unasked []string) {
 	}
 	return unasked
 }
+
+// AwaitBucket waits until the bucket was asked for each of its lists once, which takes a few seconds at most.
+func (s *Lists) AwaitBucket() {
+	for _, l := range s.each() {
+		if l.compared != nil {
+			<-l.compared
+		}
+	}
+}
+
+// Members returns those with whom the lists are shared.
+func (s *Lists) Members() Members { return s.members }
+
+// Go runs the background work of a feature that has a list, until Close.
+func (s *Lists) Go(work func(ctx context.Context)) { s.running.Go(func() { work(s.ends) }) }
 
 // Close ends the exchange of all lists.
 func (s *Lists) Close() {

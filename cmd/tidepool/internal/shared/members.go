@@ -8,10 +8,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync"
+	"time"
 )
 
 // Members are the other members of a cluster.
 type Members interface {
+	// Self returns the name of this member; "": it is in no cluster.
+	Self() string
 	// Others returns the names of those that are there now.
 	Others() []string
 	// Changed returns a channel that is closed when they change.
@@ -20,6 +24,8 @@ type Members interface {
 	Ask(ctx context.Context, member, path string, question, answer any) error
 	// Each calls ask for all of them at the same time, for a few seconds. It returns those for which that fails, and those that are away.
 	Each(ctx context.Context, ask func(ctx context.Context, member string) error) (silent []string)
+	// EachWithin is Each for answers that may take longer.
+	EachWithin(ctx context.Context, limit time.Duration, ask func(ctx context.Context, member string) error) (silent []string)
 }
 
 // ErrUnknownQuestion means that a member runs an earlier version, which does not know a question.
@@ -30,11 +36,33 @@ var Nobody Members = nobody{}
 
 type nobody struct{}
 
+func (nobody) Self() string                                        { return "" }
 func (nobody) Others() []string                                    { return nil }
 func (nobody) Changed() <-chan struct{}                            { return nil }
 func (nobody) Ask(context.Context, string, string, any, any) error { return errors.ErrUnsupported }
 
 func (nobody) Each(context.Context, func(context.Context, string) error) []string { return nil }
+
+func (nobody) EachWithin(context.Context, time.Duration, func(context.Context, string) error) []string {
+	return nil
+}
+
+// AskAny asks all members at the same time, and returns the first answer that is not zero.
+func AskAny[A comparable](ctx context.Context, members Members, path string, question any) (first A) {
+	ctx, found := context.WithCancel(ctx)
+	defer found()
+	var once sync.Once
+	members.Each(ctx, func(ctx context.Context, member string) error {
+		var a, zero A
+		err := members.Ask(ctx, member, path, question, &a)
+		if err == nil && a != zero {
+			once.Do(func() { first = a })
+			found()
+		}
+		return err
+	})
+	return first
+}
 
 // maxQuestion is enough for a list of a hundred thousand entries.
 const maxQuestion = 64 << 20

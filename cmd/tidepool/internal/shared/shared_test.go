@@ -68,6 +68,12 @@ type view struct {
 	self string
 }
 
+func (v view) Self() string { return v.self }
+
+func (v view) EachWithin(ctx context.Context, _ time.Duration, ask func(context.Context, string) error) []string {
+	return v.Each(ctx, ask)
+}
+
 func (v view) Others() []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -267,7 +273,7 @@ func TestServersWithOneBucketHaveOneList(t *testing.T) {
 			t.Cleanup(lists.Close)
 			s := OpenStatements(lists, t.TempDir(), time.Now, Options[Statement[string]]{Name: "notes",
 				Bucket: objects{&mu, bucket, map[string]string{}}, Object: func(Statement[string]) string { return "all" }})
-			s.AwaitBucket()
+			lists.AwaitBucket()
 			return member{Statements: s}
 		}
 		a, b := start(), start()
