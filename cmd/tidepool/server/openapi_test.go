@@ -150,6 +150,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		d.check(t, "GET", "/api/v1/clients", "", "X-Forwarded-For", "10.0.0.1")
 		d.check(t, "GET", "/api/v1/report?days=7", "")
 		d.check(t, "GET", "/api/v1/report?days=0", "")
+		d.check(t, "GET", "/api/v1/about", "")
 		d.check(t, "GET", "/api/v1/log", "")
 		d.check(t, "PUT", "/api/v1/log", `{"level": "warn"}`, "Content-Type", "application/json")
 		d.check(t, "PUT", "/api/v1/log", `{"level": "loud"}`, "Content-Type", "application/json")
