@@ -152,7 +152,7 @@ func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
 	}
 	b, err := c.openStored(ctx, content.RequestOf(ctx, from))
 	if err != nil && c.o.Owns != nil && c.isHosted(from.Registry) { // another member may have it
-		c.hosted.FetchPart(ctx, from)
+		_ = c.hosted.FetchPart(ctx, from) // then it is still not stored
 		b, err = c.openStored(ctx, content.RequestOf(ctx, from))
 	}
 	if err != nil {
@@ -193,11 +193,14 @@ func (c *Cache) Retag(ctx context.Context, tag Ref, d Digest) (Desc, error) {
 }
 
 // Release lets a tag that Retag has moved follow its registry again.
-func (c *Cache) Release(tag Ref) error {
+func (c *Cache) Release(tag Ref) error { return c.ReleaseContext(context.Background(), tag) }
+
+// ReleaseContext is Release with a limit for the time that other members of the cluster take.
+func (c *Cache) ReleaseContext(ctx context.Context, tag Ref) error {
 	if _, held := c.hosted.Held(tag); held {
 		c.setTag(Request{Ref: tag}, nil) // the next pull asks the registry
 	}
-	return c.hosted.Release(tag)
+	return c.hosted.Release(ctx, tag)
 }
 
 // maxHaving is how many repositories Having returns. A client that may read none of them uploads the blob.
@@ -276,7 +279,7 @@ const (
 func (c *Cache) openHosted() *hosted.Store {
 	o := hosted.Options{
 		Now: c.o.Now, Clustered: c.o.Owns != nil, Hosted: c.isHosted, TagRule: c.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
-		Pulled: c.pulledAnywhere,
+		Pulled: c.pulledAnywhere, Claims: c.o.Claims,
 	}
 	if c.o.Bucket != nil {
 		o.Uploaded = func(blob Ref, size int64) {
@@ -389,6 +392,12 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 	h.c.recordHistory(req, tagRecord{d, at})
 	h.c.notifyTagChanged(req, known.Digest, d.Digest, at)
 	return nil
+}
+
+func (h cacheForHosted) Changed(repo Ref) {
+	if !h.c.isHosted(repo.Registry) { // otherwise no source is asked
+		h.c.forgetMissing(repo.Repository())
+	}
 }
 
 func (h cacheForHosted) Delete(ctx context.Context, gone map[Ref][]Digest) {

@@ -16,6 +16,19 @@ import (
 // otherwise makes a HEAD request to the source. Size is -1 if it is not known. Errors are those of Source.
 func (c *Cache) Stat(ctx context.Context, ref Ref) (Found, error) {
 	req := content.RequestOf(ctx, ref)
+	confirmed, err := c.awaitClaim(ctx, req)
+	if err != nil {
+		return Found{}, err
+	}
+	found, err := c.stat(ctx, req)
+	if !confirmed {
+		found.Aged = Unconfirmed
+	}
+	return found, err
+}
+
+func (c *Cache) stat(ctx context.Context, req Request) (Found, error) {
+	ref := req.Ref
 	if err := c.checkHosted(req); err != nil {
 		return Found{}, err
 	}
@@ -112,6 +125,10 @@ func isNotStored(err error) bool { return errors.Is(err, ErrNotHeld) || errors.I
 func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 	req := content.RequestOf(ctx, ref)
 	req.HeldOnly = want.HeldOnly
+	confirmed, err := c.awaitClaim(ctx, req)
+	if err != nil {
+		return nil, err
+	}
 	if c.isHosted(ref.Registry) && !req.HeldOnly {
 		if err := c.checkHosted(req); err != nil {
 			return nil, err
@@ -125,6 +142,9 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 	b, err := c.openAny(ctx, req, want)
 	if err != nil {
 		return nil, err
+	}
+	if !confirmed {
+		b.Aged = Unconfirmed
 	}
 	c.stats.opened[b.From].Add(1)
 	if req.Keep {

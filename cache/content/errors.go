@@ -41,6 +41,10 @@ var (
 	// ErrUnavailable. A retry does not help.
 	ErrBarred = fmt.Errorf("not allowed by the configuration, and so %w", ErrUnavailable)
 
+	// ErrMembersMissing means that members of the cluster do not answer that may know more of pushed content. Nothing was changed. It is
+	// also an ErrUnavailable.
+	ErrMembersMissing = fmt.Errorf("%w", ErrUnavailable)
+
 	// ErrOffline means that upstream requests are turned off, by the configuration or by an operator. It is also an
 	// ErrUnavailable.
 	ErrOffline = fmt.Errorf("offline, and so %w", ErrUnavailable)
@@ -129,7 +133,7 @@ func (e *OutageError) Is(target error) bool { return target == ErrUnavailable }
 func IsFinal(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDenied) || errors.Is(err, ErrLimited) ||
 		errors.Is(err, ErrUnsupported) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotHeld) ||
-		errors.Is(err, ErrLooped) || errors.Is(err, ErrOffline) || errors.Is(err, ErrBarred) ||
+		errors.Is(err, ErrLooped) || errors.Is(err, ErrOffline) || errors.Is(err, ErrBarred) || errors.Is(err, ErrMembersMissing) ||
 		errors.Is(err, ErrRecalled) || errors.Is(err, ErrNew) || errors.Is(err, ErrUnsigned)
 }
 

@@ -2,7 +2,6 @@ package hosted
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -30,18 +29,15 @@ func (e *PushedError) Error() string {
 // DeletePushed deletes a tag, a manifest with all its tags, or a blob. What only they used is kept for a time, because a push
 // may be about to use it. The error is ErrNotFound if there is no such pushed content.
 func (s *Store) DeletePushed(ctx context.Context, ref content.Ref) error {
-	unlock, err := s.pushing.Lock(ctx, ref)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if ref.Tag != "" {
-		return s.deleteTag(ctx, ref)
-	}
-	return s.deleteDigest(ctx, ref)
+	return s.change(ctx, ref, func(c Change) error {
+		if ref.Tag != "" {
+			return s.deleteTag(ctx, c, ref)
+		}
+		return s.deleteDigest(ctx, c, ref)
+	})
 }
 
-func (s *Store) deleteTag(ctx context.Context, tag content.Ref) error {
+func (s *Store) deleteTag(ctx context.Context, c Change, tag content.Ref) error {
 	m, ok := s.Pushed(tag)
 	if !ok {
 		return fmt.Errorf("%s: no such tag was pushed: %w", tag, content.ErrNotFound)
@@ -49,14 +45,13 @@ func (s *Store) deleteTag(ctx context.Context, tag content.Ref) error {
 	if err := s.checkMutable(tag, content.Digest{}); err != nil {
 		return err
 	}
-	if err := s.keepOverwritten(ctx, tag, content.Digest{}, Deleted, time.Time{}); err != nil {
-		return err
-	}
-	return s.unpinPushed(m.Pin, s.Now())
+	removed := []Pin{m.Pin}
+	at := s.timeOf(c, removed...)
+	return s.remove(ctx, c, removed, Entries{Pins: s.overwritten(tag, content.Digest{}, Deleted, at), Removals: removalsOf(removed, at)})
 }
 
 // deleteDigest deletes a manifest with its tags and what belongs to it, or a blob.
-func (s *Store) deleteDigest(ctx context.Context, ref content.Ref) error {
+func (s *Store) deleteDigest(ctx context.Context, c Change, ref content.Ref) error {
 	about := slices.DeleteFunc(s.Holds(ref), func(p Pin) bool { return !p.IsPushed() && !p.IsUnused() })
 	if len(about) == 0 {
 		return fmt.Errorf("%s: nothing with this digest was pushed: %w", ref, content.ErrNotFound)
@@ -73,27 +68,18 @@ func (s *Store) deleteDigest(ctx context.Context, ref content.Ref) error {
 			}
 		}
 	}
-	at := s.Now().Add(-1) // the pin of the rest is newer, so other members take a copy of it
-	rest := contentsWithout(about, ref)
-	if len(rest) > 0 {
-		if err := s.keepUnused(ctx, Pin{Ref: ref.Repository().At(ref.Digest), Parts: rest, Unused: Deleted}); err != nil {
-			return err
-		}
+	name, at := ref.Repository().At(ref.Digest), s.timeOf(c, about...)
+	e := Entries{Removals: append(removalsOf(about, at), Removal{PushOwner, name, at})} // the last one is for pins at other members
+	if rest := contentsWithout(about, ref); len(rest) > 0 {
+		kept := Pin{Ref: name, Owner: UnusedOwner, At: at.Add(1), Parts: rest, Unused: Deleted}
+		kept.At = s.newTime(kept)
+		e.Pins = []Pin{kept}
+		about = slices.DeleteFunc(about, func(p Pin) bool { return p.IsUnused() && p.Ref == name }) // replaced by the rest
 	}
-	for _, p := range about {
-		if len(rest) > 0 && p.IsUnused() && p.Ref.Digest == ref.Digest {
-			continue // replaced by the rest
-		}
-		if err := s.unpinPushed(p, at); err != nil {
-			return err
-		}
-	}
-	if _, err := s.UnpinOlder(PushOwner, ref.Repository().At(ref.Digest), at); err != nil { // copies of what had it may be under way
+	if err := s.remove(ctx, c, about, e); err != nil || ref.Kind != content.KindManifest {
 		return err
 	}
-	if ref.Kind == content.KindManifest {
-		s.dropAttached(ref.Repository(), []content.Digest{ref.Digest})
-	}
+	s.dropAttached(ctx, c, ref.Repository(), []content.Digest{ref.Digest})
 	return nil
 }
 
@@ -111,16 +97,12 @@ func contentsWithout(pins []Pin, ref content.Ref) (rest []Part) {
 	return rest
 }
 
-// unpinPushed removes a pin durably, as of a time.
-func (s *Store) unpinPushed(p Pin, at time.Time) error {
-	if _, err := s.UnpinOlder(p.Owner, p.Ref, later(at, p.At)); err != nil {
-		return fmt.Errorf("%w: %w", content.ErrUnavailable, err)
-	}
-	s.Unpushed(p)
-	return nil
+// unpinPushed removes one pin durably.
+func (s *Store) unpinPushed(ctx context.Context, c Change, p Pin) error {
+	return s.remove(ctx, c, []Pin{p}, Entries{Removals: []Removal{{p.Owner, p.Ref, s.timeOf(c, p)}}})
 }
 
-// Several members of a cluster may store what was pushed. This file has what they tell each other about it.
+// The rest of this file is what members without claims tell each other about pushed content.
 
 // PushChange says that pushed content got a name, or that it was deleted.
 type PushChange struct {
@@ -170,18 +152,19 @@ func (s *Store) HearPushChange(x PushChange) (removed bool, err error) {
 			return removed, err
 		}
 	}
-	s.dropAttached(x.Ref.Repository(), []content.Digest{x.Ref.Digest})
+	s.dropAttached(context.Background(), Change{}, x.Ref.Repository(), []content.Digest{x.Ref.Digest})
 	return removed, nil
 }
 
 // keepReplaced keeps what a tag stands for here, because another member has moved the tag. That one may not have had the earlier image. If
 // that was deleted since, it is not kept.
 func (s *Store) keepReplaced(ctx context.Context, tag content.Ref, now content.Digest, at time.Time) error {
-	err := s.keepOverwritten(ctx, tag, now, Replaced, at)
-	if errors.Is(err, ErrRemoved) {
-		return nil
+	for _, p := range s.overwritten(tag, now, Replaced, at) {
+		if p.At = at; p.At.After(s.removedAt(p)) {
+			return s.merge(ctx, Entries{Pins: []Pin{p}})
+		}
 	}
-	return err
+	return nil
 }
 
 // dropCopies removes content that another member has deleted from the pins that were set up to a time. It reports whether any had it.

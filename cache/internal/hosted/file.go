@@ -294,9 +294,9 @@ func (s *Pins) build(known *savedPins, others []fs.DirEntry) {
 // Wait returns when all pins are in memory. Before that, nothing may be deleted.
 func (s *Pins) Wait() { <-s.loaded }
 
-// load adds p, unless a newer version exists. It deletes the file of the older version.
+// load adds p, unless a newer version exists, or the process was killed while it deleted p. It deletes the file of the older version.
 func (s *Pins) load(p *stored) {
-	if old, was := s.index.pins.Get(p); was && old.At.After(p.At) {
+	if old, was := s.index.pins.Get(p); was && old.At.After(p.At) || IsPushOwner(p.Owner) && !p.At.After(s.Removed(p.Owner, p.Ref)) {
 		s.eraseOld(p)
 		return
 	}

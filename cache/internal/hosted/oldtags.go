@@ -41,8 +41,11 @@ func OldTags(tags []PushedTag, ruleOf func(tag content.Ref) PushRule, now time.T
 
 // expireTags deletes the old tags that nobody has pulled lately.
 func (s *Store) expireTags(ctx context.Context) {
-	s.eachRepository(func(repo content.Ref, tags []PushedTag) {
+	s.eachRepository(nil, func(repo content.Ref, tags []PushedTag) {
 		old := OldTags(tags, s.TagRule, s.Now())
+		if len(old) > 0 && s.Claims != nil {
+			old = OldTags(s.claimedTags(ctx, repo), s.TagRule, s.Now())
+		}
 		if len(old) == 0 || ctx.Err() != nil {
 			return
 		}

@@ -93,18 +93,23 @@ func (s *Pins) newTime(p Pin) time.Time {
 // UnpinOlder removes a pin durably, unless it was set after at. It reports whether it existed. Copies of it that other members offer
 // later are refused.
 func (s *Pins) UnpinOlder(owner string, name content.Ref, at time.Time) (was bool, err error) {
+	if err := s.removals.add(Removal{owner, name, at}); err != nil {
+		return false, fmt.Errorf("%s stays pinned: %w", name, err)
+	}
+	return s.unpin(owner, name, at)
+}
+
+// unpin is UnpinOlder without the record.
+func (s *Pins) unpin(owner string, name content.Ref, at time.Time) (was bool, err error) {
 	s.Wait()
 	unlock, _ := s.changing.Lock(context.Background(), name) // fails only if the context ends
 	defer unlock()
-	var old Pin
-	if err = s.removals.add(Removal{owner, name, at}); err == nil {
-		if old, was = s.Find(owner, name); !was || old.At.After(at) {
-			return false, nil
-		}
-		err = s.erase(old)
+	old, was := s.Find(owner, name)
+	if !was || old.At.After(at) {
+		return false, nil
 	}
-	if err != nil {
-		return was, fmt.Errorf("%s stays pinned: %w", name, err)
+	if err := s.erase(old); err != nil {
+		return true, fmt.Errorf("%s stays pinned: %w", name, err)
 	}
 	s.forget(old)
 	return true, nil
@@ -359,16 +364,22 @@ func (s *Pins) Of(owner string) []Pin {
 }
 
 func (s *Pins) of(owner string) (list []*stored) {
+	s.eachOf(owner, func(p *stored) bool { list = append(list, p); return true })
+	return list
+}
+
+// anyOf reports whether an owner has pins.
+func (s *Pins) anyOf(owner string) (found bool) {
+	s.eachOf(owner, func(*stored) bool { found = true; return false })
+	return found
+}
+
+// eachOf calls fn with the pins of an owner, until fn returns false.
+func (s *Pins) eachOf(owner string, fn func(*stored) bool) {
 	s.lock()
 	defer s.mu.Unlock()
 	first := item{key: maphash.Comparable(s.index.seed, key{by: byOwner, text: owner})}
-	s.index.keys.AscendGreaterOrEqual(first, func(i item) bool {
-		if i.key == first.key && i.pin.Owner == owner {
-			list = append(list, i.pin)
-		}
-		return i.key == first.key
-	})
-	return list
+	s.index.keys.AscendGreaterOrEqual(first, func(i item) bool { return i.key == first.key && (i.pin.Owner != owner || fn(i.pin)) })
 }
 
 // Manifests returns all pushed manifests, sorted by name.
@@ -439,9 +450,9 @@ type PushedTag struct {
 	At time.Time
 }
 
-// eachRepository calls fn with the pushed tags of each repository, sorted by name.
-func (s *Pins) eachRepository(fn func(repo content.Ref, tags []PushedTag)) {
-	for rest := s.list(nil); len(rest) > 0; {
+// eachRepository calls fn with the pushed tags of a repository, or of each if it is nil, sorted by name.
+func (s *Pins) eachRepository(only *content.Ref, fn func(repo content.Ref, tags []PushedTag)) {
+	for rest := s.list(only); len(rest) > 0; {
 		repo, tags := rest[0].Ref.Repository(), []PushedTag(nil)
 		for ; len(rest) > 0 && sameRepo(rest[0].Ref, repo); rest = rest[1:] {
 			if p := rest[0]; p.IsPushed() && p.Ref.Tag != "" {

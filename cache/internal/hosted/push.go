@@ -1,7 +1,9 @@
 package hosted
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -23,8 +25,7 @@ type Push struct {
 	Gaps      bool // an index may name manifests that are not stored
 	Sparse    bool // an image may name blobs that are not stored
 
-	// Over is what Ref's tag must stand for, else the error is ErrChanged; zero: nothing; nil: whatever it is. A tag that is not here
-	// matches all, because other members of a cluster may have it.
+	// Over is what Ref's tag must stand for, else the error is ErrChanged; zero: nothing; nil: whatever it is.
 	Over *content.Digest
 
 	At time.Time // when it was pushed first, if it is moved from another store; zero: now
@@ -62,6 +63,12 @@ func (s *Store) checkMutable(tag content.Ref, now content.Digest) error {
 	return nil
 }
 
+// IsImmutable reports whether a rule forbids to move a tag.
+func (s *Store) IsImmutable(tag content.Ref) bool {
+	_, attached := content.AttachedTo(tag.Tag)
+	return !attached && s.TagRule(tag).Immutable
+}
+
 // Push stores a manifest. Everything that it needs must be in its repository already, else the error is a MissingError. When
 // Push has returned nil, neither a crash nor a power failure loses any of it. If the manifest is not valid, the error is
 // ErrUnsupported; if its digest is wrong, it is ErrCorrupt.
@@ -70,44 +77,72 @@ func (s *Store) Push(ctx context.Context, p Push) (Pushed, error) {
 	if err != nil {
 		return Pushed{}, err
 	}
-	s.fetchMissing(ctx, p, doc)
-	unlock, err := s.pushing.Lock(ctx, p.Ref)
-	if err != nil {
+	if err := s.fetchMissing(ctx, p, doc); err != nil {
 		return Pushed{}, err
 	}
-	defer unlock()
-	old, was := s.Pushed(p.Ref)
-	if now := old.Manifest(); p.Over != nil && was && now != *p.Over && now != doc.Digest {
-		return Pushed{}, fmt.Errorf("%s stands for %s: %w", p.Ref, now, content.ErrChanged)
+	if err := s.change(ctx, p.Ref, func(c Change) error { return s.push(ctx, c, p, doc) }); err != nil {
+		return Pushed{}, err
+	}
+	return Pushed{doc.Desc, doc.Subject()}, nil
+}
+
+func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Document) error {
+	if err := s.checkOver(c, p, doc.Digest); err != nil {
+		return err
 	}
 	names := p.Names(doc.Digest)
 	for _, name := range names {
 		if err := s.checkMutable(name, doc.Digest); err != nil {
-			return Pushed{}, err
+			return err
 		}
 	}
 	parts, err := s.findParts(p, doc)
 	if err != nil {
-		return Pushed{}, err
+		return err
 	}
 	digests := Pin{Parts: parts.found}.Digests()
 	s.disk.Pin(digests) // until the manifest's own pin is there
 	defer s.disk.Unpin(digests)
 	if parts, err = s.findParts(p, doc); err != nil { // a clean-up has just deleted some
-		return Pushed{}, err
+		return err
+	}
+	e := Entries{Manifests: map[content.Digest][]byte{doc.Digest: doc.Data}}
+	for _, name := range names {
+		m := newPushed(name, cmp.Or(p.At, s.timeOf(c)), parts.found, doc.Subject())
+		m.At = s.newTime(m.Pin)
+		if name.Tag != "" {
+			m.Parts = append([]Part{{Ref: name, Desc: doc.Desc, AsOf: m.At}}, m.Parts...)
+			e.Pins = append(e.Pins, s.overwritten(name, doc.Digest, Replaced, s.timeOf(c))...)
+		}
+		e.Pins = append(e.Pins, m.Pin)
 	}
 	if err := s.disk.StoreDurably(doc.Digest, doc.Data); err != nil {
-		return Pushed{}, fmt.Errorf("%s: %w", p.Ref, noRoom(err))
+		return fmt.Errorf("%s: %w", p.Ref, noRoom(err))
 	}
 	s.cache.Add(doc)
-	for _, name := range names {
-		m := newPushed(name, p.At, parts.found, doc.Subject())
-		m.At = s.newTime(m.Pin)
-		if err := s.setPushed(ctx, m, !parts.cached); err != nil {
-			return Pushed{}, fmt.Errorf("%s: %w", name, noRoom(err))
+	if err := c.copy(e); err != nil {
+		return err
+	}
+	for _, pin := range e.Pins {
+		if err := s.setPushed(ctx, pin, !parts.cached); err != nil {
+			return fmt.Errorf("%s: %w", pin.Ref, noRoom(err))
 		}
 	}
-	return Pushed{doc.Desc, doc.Subject()}, nil
+	return nil
+}
+
+// checkOver returns an error if a tag does not stand for what a conditional push asks for, nor for its manifest d.
+func (s *Store) checkOver(c Change, p Push, d content.Digest) error {
+	old, was := s.Pushed(p.Ref)
+	switch now := old.Manifest(); {
+	case p.Over == nil || now == *p.Over || now == d:
+		return nil
+	case was:
+		return fmt.Errorf("%s stands for %s: %w", p.Ref, now, content.ErrChanged)
+	case p.Ref.Tag == "" || !s.Hosted(p.Ref.Registry) || s.Clustered && c.Copy == nil: // its registry, or another member, may have it
+		return nil
+	}
+	return fmt.Errorf("%s does not exist: %w", p.Ref, content.ErrChanged)
 }
 
 // noRoom marks an error of the disk as ErrNoRoom: the client should not send the content again.
@@ -152,37 +187,36 @@ func (p Push) Names(d content.Digest) (names []content.Ref) {
 	return names
 }
 
-// setPushed stores the name of a pushed manifest. What a tag stood for before can still be pulled by its digest for a time.
-func (s *Store) setPushed(ctx context.Context, m PushedManifest, durable bool) error {
-	if m.Ref.Tag == "" {
-		return s.pin(ctx, m.Pin, durable)
+// setPushed stores the name of a pushed manifest, or keeps what it stood for before.
+func (s *Store) setPushed(ctx context.Context, p Pin, durable bool) error {
+	switch {
+	case p.IsUnused():
+		return s.merge(ctx, Entries{Pins: []Pin{p}})
+	case p.Ref.Tag == "":
+		return s.pin(ctx, p, durable)
 	}
-	if err := s.keepOverwritten(ctx, m.Ref, m.Manifest(), Replaced, time.Time{}); err != nil {
-		return err
-	}
-	desc := m.Parts[0].Desc
-	m.Parts = append([]Part{{Ref: m.Ref, Desc: desc, AsOf: m.At}}, m.Parts...)
-	return s.cache.SetTag(m.Ref, desc, m.At, func() error {
-		err := s.pin(ctx, m.Pin, durable)
-		if held, ok := s.Held(m.Ref); ok && err == nil {
+	return s.cache.SetTag(p.Ref, p.Parts[0].Desc, p.At, func() error {
+		err := s.pin(ctx, p, durable)
+		if held, ok := s.Held(p.Ref); ok && err == nil {
 			s.Drop(held)
 		}
 		return err
 	})
 }
 
-// keepOverwritten keeps what a pushed tag stands for, before it stands for something else. now is its new digest, and at is the time of the
-// change; zero: now.
-func (s *Store) keepOverwritten(ctx context.Context, tag content.Ref, now content.Digest, why Unused, at time.Time) error {
+// overwritten returns the pin, if one is needed, by which what a pushed tag stands for can still be pulled by its digest for a time. now
+// is the tag's new digest, and at is the time of the change.
+func (s *Store) overwritten(tag content.Ref, now content.Digest, why Unused, at time.Time) []Pin {
 	old, was := s.Pushed(tag)
 	if !was || old.Manifest() == now {
 		return nil
 	}
-	name := tag.At(old.Manifest())
-	if kept, ok := s.Unused(name); ok && kept.Unused == Replaced && why == Deleted {
+	p := Pin{Ref: tag.At(old.Manifest()), Owner: UnusedOwner, At: at, Subject: old.Subject, Parts: old.Contents(), Unused: why}
+	if kept, ok := s.Unused(p.Ref); ok && kept.Unused == Replaced && why == Deleted {
 		return nil // another tag stood for it too
 	}
-	return s.pin(ctx, Pin{Ref: name, Owner: UnusedOwner, At: at, Subject: old.Subject, Parts: old.Contents(), Unused: why}, true)
+	p.At = s.newTime(p)
+	return []Pin{p}
 }
 
 // dropNeedless removes pins whose content the pushed manifest m has now: those of uploaded blobs, and those of manifests that
@@ -244,27 +278,41 @@ func (s *Store) findParts(p Push, doc manifest.Document) (*parts, error) {
 
 // fetchMissing fetches what a manifest needs from the registry that it is named after. The client did not send it, because that
 // registry has it.
-func (s *Store) fetchMissing(ctx context.Context, p Push, doc manifest.Document) {
+// The error says that members of the cluster are missing.
+func (s *Store) fetchMissing(ctx context.Context, p Push, doc manifest.Document) error {
 	if s.Hosted(p.Ref.Registry) && !s.Clustered {
-		return // there is nobody to ask
+		return nil // there is nobody to ask
+	}
+	if s.Claims != nil {
+		if err := s.Claims.Await(ctx, p.Ref.Repository()); err != nil {
+			return err
+		}
 	}
 	for range 3 { // an index in an index, its images, and their layers
 		parts, _ := s.findParts(p, doc)
 		if len(parts.missing) == 0 {
-			return
+			break
 		}
 		for _, ref := range parts.missing {
-			s.FetchPart(ctx, ref)
+			if err := s.FetchPart(ctx, ref); errors.Is(err, content.ErrMembersMissing) {
+				return err
+			}
 		}
 	}
+	return nil
 }
 
-// FetchPart fetches a part of a manifest. If that fails, the part is still missing. If the registry is hosted, another member
-// has it: that one took the pushes to this repository before the members changed.
-func (s *Store) FetchPart(ctx context.Context, ref content.Ref) {
-	if desc, err := s.cache.Fetch(ctx, ref); err == nil && s.Hosted(ref.Registry) {
-		_ = s.PinUnused(ctx, ref, desc)
+// FetchPart fetches a part of a manifest. If the registry is hosted, another member has it: that one took the pushes to this repository
+// before the members changed.
+func (s *Store) FetchPart(ctx context.Context, ref content.Ref) error {
+	desc, err := s.cache.Fetch(ctx, ref)
+	switch {
+	case err != nil || !s.Hosted(ref.Registry):
+		return err
+	case s.Has(ref): // its pin came before it
+		return errors.Join(s.disk.MakeDurable(ctx, ref.Digest), s.disk.SyncNames([]content.Digest{ref.Digest}))
 	}
+	return s.PinUnused(ctx, ref, desc)
 }
 
 func (w *parts) add(doc *manifest.Document) {
@@ -324,21 +372,30 @@ func (s *Store) Hold(ctx context.Context, tag content.Ref, p Push) (content.Desc
 	if err != nil {
 		return content.Desc{}, err
 	}
-	s.fetchMissing(ctx, p, doc)
-	parts, err := s.findParts(p, doc)
-	if err != nil {
+	if err := s.fetchMissing(ctx, p, doc); err != nil {
 		return content.Desc{}, err
 	}
-	held := Pin{Ref: tag, Owner: HeldOwner, Parts: parts.found}
-	held.At = s.newTime(held)
-	return doc.Desc, s.cache.SetTag(tag, doc.Desc, held.At, func() error { return s.Pin(ctx, held) })
+	return doc.Desc, s.change(ctx, tag, func(c Change) error {
+		parts, err := s.findParts(p, doc)
+		if err != nil {
+			return err
+		}
+		held := Pin{Ref: tag, Owner: HeldOwner, At: s.timeOf(c), Parts: parts.found}
+		held.At = s.newTime(held)
+		if err := c.copy(Entries{Pins: []Pin{held}}); err != nil {
+			return err
+		}
+		return s.cache.SetTag(tag, doc.Desc, held.At, func() error { return s.Pin(ctx, held) })
+	})
 }
 
 // Release lets a tag follow its registry again.
-func (s *Store) Release(tag content.Ref) error {
-	p, held := s.Held(tag)
-	if !held {
-		return fmt.Errorf("%s follows its registry: there is nothing to release: %w", tag, content.ErrNotFound)
-	}
-	return s.unpinPushed(p, s.Now())
+func (s *Store) Release(ctx context.Context, tag content.Ref) error {
+	return s.change(ctx, tag, func(c Change) error {
+		p, held := s.Held(tag)
+		if !held {
+			return fmt.Errorf("%s follows its registry: there is nothing to release: %w", tag, content.ErrNotFound)
+		}
+		return s.unpinPushed(ctx, c, p)
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,8 +29,8 @@ type removals struct {
 	size  int64         // of its whole lines
 	lines int
 
-	mu  sync.Mutex            // guards all; locked only briefly
-	all map[Removal]time.Time // without At
+	mu  sync.Mutex                            // guards all; locked only briefly
+	all map[content.Ref]map[Removal]time.Time // by repository, and without At
 }
 
 // Removal says that the pin of an owner and a name was removed, if it was set up to a time. If the name is the digest of a pushed
@@ -50,7 +51,7 @@ const (
 
 // loadRemovals reads the record. Each line of the file has a time, an owner, a registry, a repository, and a tag or a digest.
 func loadRemovals(d *disk.Store, now func() time.Time) *removals {
-	r := &removals{disk: d, now: now, file: make(chan struct{}, 1), all: map[Removal]time.Time{}}
+	r := &removals{disk: d, now: now, file: make(chan struct{}, 1), all: map[content.Ref]map[Removal]time.Time{}}
 	b, err := d.ReadFile(r.path(), maxRemovals)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		d.Log.Warn("deleted images may come back from other members, because the record of deletions cannot be read", zap.Error(err))
@@ -93,39 +94,53 @@ func parseRemoval(line string) (x Removal, ok bool) {
 func (r *removals) note(x Removal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	key := Removal{Owner: x.Owner, Ref: x.Ref}
-	r.all[key] = later(r.all[key], x.At)
+	repo, key := x.Ref.Repository(), Removal{Owner: x.Owner, Ref: x.Ref}
+	if r.all[repo] == nil {
+		r.all[repo] = map[Removal]time.Time{}
+	}
+	r.all[repo][key] = later(r.all[repo][key], x.At)
 }
 
-// add records a removal durably.
-func (r *removals) add(x Removal) error {
-	if !x.At.After(r.Removed(x.Owner, x.Ref)) {
+// add records removals durably.
+func (r *removals) add(list ...Removal) error {
+	list = slices.DeleteFunc(slices.Clone(list), func(x Removal) bool { return !x.At.After(r.Removed(x.Owner, x.Ref)) })
+	if len(list) == 0 {
 		return nil
 	}
 	r.file <- struct{}{}
 	defer func() { <-r.file }()
-	line := x.line()
+	lines := linesOf(list)
 	err := r.disk.Retry(func() error {
 		f, err := r.disk.FS.OpenFile(r.path(), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			return err
 		}
-		_, err = f.WriteAt([]byte(line), r.size)
+		_, err = f.WriteAt(lines, r.size)
 		return errors.Join(err, f.Sync(), f.Close())
 	})
-	if err == nil {
-		r.note(x)
-		r.size += int64(len(line))
-		r.lines++
+	if err != nil {
+		return err
 	}
-	return err
+	for _, x := range list {
+		r.note(x)
+	}
+	r.size += int64(len(lines))
+	r.lines += len(list)
+	return nil
+}
+
+func linesOf(list []Removal) (b []byte) {
+	for _, x := range list {
+		b = append(b, x.line()...)
+	}
+	return b
 }
 
 // Removed returns when the pin of an owner and a name was removed last, or zero.
 func (r *removals) Removed(owner string, ref content.Ref) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.all[Removal{Owner: owner, Ref: ref}]
+	return r.all[ref.Repository()][Removal{Owner: owner, Ref: ref}]
 }
 
 // removedAt returns when p, or content without which it cannot be, was removed last, or zero.
@@ -142,12 +157,49 @@ func (r *removals) removedAt(p Pin) time.Time {
 func (r *removals) RemovedSince(t time.Time) (list []Removal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, at := range r.all {
-		if at.After(t) {
+	for _, removed := range r.all {
+		for key, at := range removed {
+			if at.After(t) {
+				list = append(list, Removal{key.Owner, key.Ref, at})
+			}
+		}
+	}
+	return list
+}
+
+// in returns the removals of a repository's pushed content.
+func (r *removals) in(repo content.Ref) (list []Removal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, at := range r.all[repo.Repository()] {
+		if IsPushOwner(key.Owner) {
 			list = append(list, Removal{key.Owner, key.Ref, at})
 		}
 	}
 	return list
+}
+
+// repositories returns those from which pushed content was removed.
+func (r *removals) repositories() map[content.Ref]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	repos := map[content.Ref]bool{}
+	for repo, removed := range r.all {
+		for key := range removed {
+			if IsPushOwner(key.Owner) {
+				repos[repo] = true
+				break
+			}
+		}
+	}
+	return repos
+}
+
+// forget forgets the removals of a repository's pushed content. The file has them until it is written anew.
+func (r *removals) forget(repo content.Ref) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.all[repo.Repository()], func(x Removal, _ time.Time) bool { return IsPushOwner(x.Owner) })
 }
 
 // Compact forgets what is so old that no member has a copy, and writes the file anew if half of it does not count any more.
@@ -155,16 +207,16 @@ func (r *removals) Compact() {
 	r.file <- struct{}{}
 	defer func() { <-r.file }()
 	r.mu.Lock()
-	maps.DeleteFunc(r.all, func(_ Removal, at time.Time) bool { return r.now().Sub(at) >= removalTTL })
+	maps.DeleteFunc(r.all, func(_ content.Ref, removed map[Removal]time.Time) bool {
+		maps.DeleteFunc(removed, func(_ Removal, at time.Time) bool { return r.now().Sub(at) >= removalTTL })
+		return len(removed) == 0
+	})
 	r.mu.Unlock()
 	all := r.RemovedSince(time.Time{})
 	if r.lines <= 2*len(all) {
 		return
 	}
-	var b []byte
-	for _, x := range all {
-		b = append(b, x.line()...)
-	}
+	b := linesOf(all)
 	if err := r.disk.ReplaceFile(r.path(), b); err != nil {
 		r.disk.Log.Warn("the record of deletions cannot be written anew", zap.Error(err))
 		return

@@ -33,7 +33,7 @@ func (s *Store) dropOldest(why Unused, n int64) (freed int64) {
 		}
 		s.Drop(p)
 		freed += s.disk.RemoveNow(p.Digests()) // first, because the deletion of what belongs to it is recorded
-		for _, x := range s.dropAttached(p.Ref.Repository(), manifestsOf(p)) {
+		for _, x := range s.dropAttachedTo(p) {
 			freed += s.disk.RemoveNow(x.Digests())
 		}
 	}

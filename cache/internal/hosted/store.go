@@ -19,6 +19,7 @@ type Store struct {
 	cache   Cache
 	uploads *uploads
 	pushing Locks // one manifest of a repository at a time is pushed or deleted
+	orphans orphans
 }
 
 // Cache is what pushed content needs of the cache that it is a part of.
@@ -35,6 +36,8 @@ type Cache interface {
 	Add(doc manifest.Document)
 	// SetTag calls set, which makes a tag stand for d, and then tells everybody who has to know of it.
 	SetTag(tag content.Ref, d content.Desc, at time.Time, set func() error) error
+	// Changed is called when a repository has got entries from another member.
+	Changed(repo content.Ref)
 	// Delete deletes content that nothing else needs, by its repository.
 	Delete(ctx context.Context, gone map[content.Ref][]content.Digest)
 }
@@ -43,6 +46,7 @@ type Cache interface {
 type Options struct {
 	Now       func() time.Time
 	Clustered bool                       // other members may have what was pushed to a hosted registry
+	Claims    Claims                     // nil: this member decides by what it has
 	Hosted    func(registry string) bool // whether a registry is tidepool's own
 	TagRule   func(tag content.Ref) PushRule
 	// Pulled returns when clients have last pulled some tags, at any member of the cluster; zero: never.
@@ -78,6 +82,7 @@ func (s *Store) CleanUp(ctx context.Context) {
 		s.expireUploads(ctx)
 		s.expireTags(ctx)
 		s.expireUnused(ctx)
+		s.dropOrphans(ctx)
 		s.Compact()
 		s.Save(false)
 		if !s.Empty() {

@@ -151,3 +151,5 @@ type errReader struct{}
 func (errReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 func blobPath(s *site, d content.Digest) string { return s.disk.Path(disk.Key{Digest: d}) }
+
+func (*site) Changed(content.Ref) {}

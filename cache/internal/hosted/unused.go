@@ -97,7 +97,7 @@ func (s *Store) expireUnused(ctx context.Context) {
 // DropUnused deletes a pin of unused content, and what belongs to that. It returns all deleted pins.
 func (s *Store) DropUnused(p Pin) []Pin {
 	s.Drop(p)
-	return append(s.dropAttached(p.Ref.Repository(), manifestsOf(p)), p)
+	return append(s.dropAttachedTo(p), p)
 }
 
 // manifestsOf returns the manifests in a pin.
@@ -108,33 +108,4 @@ func manifestsOf(p Pin) (all []content.Digest) {
 		}
 	}
 	return all
-}
-
-// dropAttached deletes the signatures, attestations and SBOMs of images that are gone, and what belongs to those in turn. It returns
-// their pins.
-func (s *Store) dropAttached(repo content.Ref, images []content.Digest) (dropped []Pin) {
-	for len(images) > 0 {
-		image := repo.At(images[0])
-		images = images[1:]
-		if s.Has(image) {
-			continue
-		}
-		attached := slices.DeleteFunc(s.Referrers(image), func(p Pin) bool { return !p.IsPushed() || p.Ref.Tag != "" })
-		for _, tag := range content.AttachedTags(image.Digest) {
-			name := repo
-			name.Tag = tag
-			if m, ok := s.Pushed(name); ok {
-				attached = append(attached, m.Pin)
-			}
-		}
-		for _, p := range attached {
-			if err := s.unpinPushed(p, s.Now()); err != nil {
-				s.log.Warn("cannot delete what belongs to a deleted image", zap.Stringer("image", image), zap.Stringer("name", p.Ref), zap.Error(err))
-				continue
-			}
-			dropped = append(dropped, p)
-			images = append(images, manifestsOf(p)...)
-		}
-	}
-	return dropped
 }

@@ -1,0 +1,91 @@
+package hosted
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Signatures, attestations and SBOMs are deleted with their image.
+
+// attachedTo returns the pins of what belongs to an image, if that is gone.
+func (s *Store) attachedTo(image content.Ref) []Pin {
+	if s.Has(image) {
+		return nil
+	}
+	attached := slices.DeleteFunc(s.Referrers(image), func(p Pin) bool { return !p.IsPushed() || p.Ref.Tag != "" })
+	for _, tag := range content.AttachedTags(image.Digest) {
+		name := image.Repository()
+		name.Tag = tag
+		if m, ok := s.Pushed(name); ok {
+			attached = append(attached, m.Pin)
+		}
+	}
+	return attached
+}
+
+// dropAttached deletes what belongs to images that are gone, and what belongs to that in turn. It returns the deleted pins.
+func (s *Store) dropAttached(ctx context.Context, c Change, repo content.Ref, images []content.Digest) (dropped []Pin) {
+	for ; len(images) > 0; images = images[1:] {
+		for _, p := range s.attachedTo(repo.At(images[0])) {
+			if err := s.unpinPushed(ctx, c, p); err != nil {
+				s.log.Warn("cannot delete what belongs to a deleted image", zap.Stringer("image", repo.At(images[0])), zap.Stringer("name", p.Ref),
+					zap.Error(err))
+				continue
+			}
+			dropped = append(dropped, p)
+			images = append(images, manifestsOf(p)...)
+		}
+	}
+	return dropped
+}
+
+// dropAttachedTo is dropAttached for the images of a pin that has expired here. Another member of a cluster may have pushed them again, so
+// there the next clean-up claims the repository and decides.
+func (s *Store) dropAttachedTo(p Pin) []Pin {
+	if s.Claims == nil {
+		return s.dropAttached(context.Background(), Change{}, p.Ref.Repository(), manifestsOf(p))
+	}
+	for _, d := range manifestsOf(p) {
+		if image := p.Ref.Repository().At(d); len(s.attachedTo(image)) > 0 {
+			s.orphans.add(image)
+		}
+	}
+	return nil
+}
+
+// orphans has the images that have expired here, while something still belongs to them.
+type orphans struct {
+	mu     sync.Mutex
+	images []content.Ref
+}
+
+func (o *orphans) add(image content.Ref) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.images = append(o.images, image)
+}
+
+func (o *orphans) take() (images []content.Ref) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	images, o.images = o.images, nil
+	return images
+}
+
+// dropOrphans deletes what belongs to the images that have expired at all members.
+func (s *Store) dropOrphans(ctx context.Context) {
+	for _, image := range s.orphans.take() {
+		err := s.change(ctx, image, func(c Change) error {
+			s.dropAttached(ctx, c, image.Repository(), []content.Digest{image.Digest})
+			return nil
+		})
+		if err != nil {
+			s.orphans.add(image)
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package hosted
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Claims let one member of a cluster at a time decide about a repository. Before it does, it learns all that the others have of it.
+type Claims interface {
+	// Await returns when this member may answer for a repository. The error is content.ErrMembersMissing if it may not.
+	Await(ctx context.Context, repo content.Ref) error
+	// Learn is Await for a repository that its registry has too. It returns at once if another member owns the repository, or nothing
+	// can have been pushed to it.
+	Learn(ctx context.Context, repo content.Ref)
+	// Owns reports whether this member is the one that should answer for a repository.
+	Owns(repo content.Ref) bool
+	// Change calls decide while no other member changes the repository. If Change.Copy fails, it may call decide again.
+	Change(ctx context.Context, repo content.Ref, decide func(Change) error) error
+}
+
+// Change is what a push or a deletion has to know of the other members. It is zero without claims.
+type Change struct {
+	// After is later than all entries of the repository, whichever member's clock they have.
+	After time.Time
+	// Copy stores entries at the members that keep the repository's other copies. Only then may they be stored here, so that a
+	// member that is cut off keeps nothing of what it refuses.
+	Copy func(Entries) error
+}
+
+func (c Change) copy(e Entries) error {
+	if c.Copy == nil {
+		return nil
+	}
+	return c.Copy(e)
+}
+
+// change calls decide while nobody else pushes a manifest to a repository or deletes one.
+func (s *Store) change(ctx context.Context, repo content.Ref, decide func(Change) error) error {
+	locked := func(c Change) error {
+		unlock, err := s.pushing.Lock(ctx, repo)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		return decide(c)
+	}
+	if s.Claims == nil {
+		return locked(Change{})
+	}
+	return s.Claims.Change(ctx, repo.Repository(), locked)
+}
+
+// timeOf returns the time of a change that removes some pins.
+func (s *Store) timeOf(c Change, removed ...Pin) time.Time {
+	at := later(s.Now(), c.After)
+	for _, p := range removed {
+		at = later(at, p.At)
+	}
+	return at
+}
+
+// remove stores a deletion, at the other members first.
+func (s *Store) remove(ctx context.Context, c Change, removed []Pin, e Entries) error {
+	if err := c.copy(e); err != nil {
+		return err
+	}
+	if err := s.merge(ctx, e); err != nil {
+		return err
+	}
+	for _, p := range removed {
+		s.Unpushed(p)
+	}
+	return nil
+}
+
+// removalsOf returns the entries that remove some pins.
+func removalsOf(pins []Pin, at time.Time) (list []Removal) {
+	for _, p := range pins {
+		list = append(list, Removal{p.Owner, p.Ref, at})
+	}
+	return list
+}
+
+// claimedTags returns the tags that the cluster has in a repository, if this member answers for it. Other members may have older ones.
+func (s *Store) claimedTags(ctx context.Context, repo content.Ref) (tags []PushedTag) {
+	if s.Claims.Owns(repo) && s.Claims.Await(ctx, repo) == nil {
+		s.eachRepository(&repo, func(_ content.Ref, now []PushedTag) { tags = now })
+	}
+	return tags
+}

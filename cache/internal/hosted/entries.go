@@ -1,0 +1,90 @@
+package hosted
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Entries are what is known of the pushed content of one repository, or a part of that. Of two entries with the same owner and name the
+// later one counts, so members can merge theirs in any order.
+type Entries struct {
+	Pins      []Pin
+	Removals  []Removal
+	Manifests map[content.Digest][]byte // of the pins; those that are not here are fetched like layers
+}
+
+// Version names an entry without its parts. Members compare versions to find the entries that they lack.
+type Version struct {
+	Owner   string         `json:"owner"`
+	Tag     string         `json:"tag,omitempty"`
+	Digest  content.Digest `json:"digest,omitzero"` // the name, or what the tag stands for
+	At      time.Time      `json:"at"`
+	Removed bool           `json:"removed,omitempty"`
+}
+
+// Name returns the name of the entry in its repository.
+func (v Version) Name(repo content.Ref) content.Ref {
+	name := repo.Repository()
+	if name.Tag = v.Tag; v.Tag == "" {
+		name.Digest = v.Digest
+	}
+	return name
+}
+
+// merge stores the entries that are later than those here. It needs none of their layers. The pins come first, because they keep what
+// is left of removed ones.
+func (s *Store) merge(ctx context.Context, e Entries) error {
+	for _, p := range e.Pins {
+		if old, was := s.Find(p.Owner, p.Ref); was && !old.At.Before(p.At) || s.isReleased(p) {
+			continue
+		}
+		if err := s.pin(ctx, p, true); err != nil && !errors.Is(err, ErrRemoved) {
+			return noRoom(err)
+		}
+		if held, ok := s.Held(p.Ref); ok && s.isReleased(held) {
+			s.Drop(held)
+		}
+	}
+	if err := s.removals.add(e.Removals...); err != nil {
+		return fmt.Errorf("the deletion cannot be recorded: %w: %w", err, content.ErrUnavailable)
+	}
+	for _, x := range e.Removals {
+		if err := s.dropRemoved(x); err != nil {
+			return fmt.Errorf("%w: %w", content.ErrUnavailable, err)
+		}
+	}
+	return nil
+}
+
+// isReleased reports whether p holds a tag that was pushed since.
+func (s *Store) isReleased(p Pin) bool {
+	if p.Owner != HeldOwner {
+		return false
+	}
+	m, pushed := s.Pushed(p.Ref)
+	return pushed && m.At.After(p.At)
+}
+
+// dropRemoved removes the pins that a recorded removal is about: that of its name, and those that cannot be without its digest.
+func (s *Store) dropRemoved(x Removal) error {
+	var pins []Pin
+	if p, ok := s.Find(x.Owner, x.Ref); ok {
+		pins = append(pins, p)
+	}
+	if x.Owner == PushOwner && x.Ref.Tag == "" {
+		pins = slices.Concat(pins, s.Holds(x.Ref), s.Holds(x.Ref.Blob(x.Ref.Digest)))
+	}
+	for _, p := range pins {
+		if IsPushOwner(p.Owner) && !p.At.After(s.removedAt(p)) {
+			if _, err := s.unpin(p.Owner, p.Ref, p.At); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
