@@ -1,0 +1,314 @@
+// Package roster has the members of a cluster that may have pushed images, whether they run or not. Gossip forgets a member seconds after
+// its death; the roster keeps it until it has left in good order or is lost. It says whether those that answer may go on without the
+// others. It sends nothing itself.
+package roster
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// ID names a member with one data directory. With an empty directory it is another member, which has nothing of the first one.
+type ID struct {
+	Name string `json:"name"`
+	Disk string `json:"disk"`
+}
+
+// Record is what a member says of itself. Only Lost and Apart are set by others.
+type Record struct {
+	ID
+	Version uint64 `json:"version"` // the greater one counts
+	Addr    string `json:"addr"`
+	// Copies is the least number of members that have any one of its entries. If as many members are missing, the others may know
+	// nothing of it.
+	Copies int `json:"copies"`
+	// Votes means that it has met all members since it joined. Until then it does not count towards a majority: new members on both sides
+	// of a partition would make two.
+	Votes bool      `json:"votes,omitempty"`
+	Left  time.Time `json:"left,omitzero"` // when it left, after others had stored all that it has
+	Lost  time.Time `json:"lost,omitzero"` // since when it is missing, if others go on without it
+	// Apart is the last time during which others may have taken pushes without knowing of those here.
+	Apart     Span       `json:"apart,omitzero"`
+	Conflicts []Conflict `json:"conflicts,omitempty"` // that it has decided
+}
+
+// Span is a time from one moment to another.
+type Span struct {
+	From time.Time `json:"from,omitzero"`
+	To   time.Time `json:"to"`
+}
+
+// Conflict is a tag to which members pushed different images while they were apart.
+type Conflict struct {
+	Tag   string    `json:"tag"`
+	Kept  string    `json:"kept"`  // the digest that it stands for
+	Other string    `json:"other"` // can be pulled by its digest
+	At    time.Time `json:"at"`
+}
+
+// IsGone reports whether nobody waits for the member any more.
+func (r Record) IsGone() bool { return !r.Left.IsZero() || !r.Lost.IsZero() }
+
+// replaces reports whether r is later than another record of the same member.
+func (r Record) replaces(other Record) bool {
+	return r.Version > other.Version || r.Version == other.Version && other.Lost.IsZero() && !r.Lost.IsZero()
+}
+
+const (
+	// Patience is how long the others wait for a missing member. Of a pair, one mostly dies and is seldom cut off, and a team cannot wait
+	// longer to push.
+	Patience = 10 * time.Minute
+	// goneTTL is how long a member that is gone is remembered, and maxGone how many of them. One that was away for longer waits for them
+	// once more.
+	goneTTL, maxGone = 30 * 24 * time.Hour, 1000
+	// apartTTL is how long conflicts are looked for after members were apart. All repositories are compared within minutes.
+	apartTTL = 24 * time.Hour
+	// conflictTTL is how long a conflict is shown, and maxConflicts how many of them for each member. The log has all.
+	conflictTTL, maxConflicts = 7 * 24 * time.Hour, 20
+)
+
+// File keeps a roster over a restart.
+type File interface {
+	ReadMembers() ([]byte, error) // nothing, if nothing was written
+	WriteMembers([]byte) error
+}
+
+// document is the content of the file.
+type document struct {
+	Self    ID       `json:"self"`
+	Members []Record `json:"members"`
+}
+
+// Roster is one member's list. It is safe for concurrent use.
+type Roster struct {
+	self   ID
+	file   File          // nil: it could not be read, so it is not replaced
+	saving chan struct{} // full while the file is written; guards saved
+	saved  uint64
+
+	mu        sync.Mutex
+	records   map[ID]Record
+	missing   map[ID]time.Time // since when members do not answer
+	answering map[string]ID    // which member of each name answered last, unless it is silent since
+	absent    map[string]bool  // see IsAbsent; nil: it has to be made anew
+	changes   uint64
+	epoch     uint64
+	sum       uint64
+}
+
+// Open reads the roster of a member. If there is none, the member begins with what first returns. With an error it does so too, and
+// counts as another member. existed reports whether there was a roster.
+func Open(file File, name, addr string, first func() Record) (r *Roster, existed bool, err error) {
+	r = &Roster{
+		file: file, saving: make(chan struct{}, 1), records: map[ID]Record{}, missing: map[ID]time.Time{}, answering: map[string]ID{},
+	}
+	var doc document
+	b, err := file.ReadMembers()
+	if err != nil {
+		r.file = nil
+	} else if b != nil {
+		err = json.Unmarshal(b, &doc)
+	}
+	r.self = ID{name, strings.ToLower(rand.Text()[:10])}
+	if err == nil && doc.Self.Name == name {
+		r.self = doc.Self
+	}
+	r.answering[name] = r.self
+	for _, x := range doc.Members {
+		r.set(x)
+	}
+	own, known := r.records[r.self]
+	if !known {
+		own = first()
+	}
+	own.ID, own.Version, own.Addr, own.Votes, own.Left = r.self, own.Version+1, addr, own.Votes && own.Left.IsZero(), time.Time{}
+	r.set(own)
+	return r, b != nil, err
+}
+
+// Save returns when all changes so far are durable.
+func (r *Roster) Save() error {
+	r.saving <- struct{}{}
+	defer func() { <-r.saving }()
+	r.mu.Lock()
+	changes := r.changes
+	r.mu.Unlock()
+	if changes == r.saved || r.file == nil {
+		return nil
+	}
+	b, err := json.MarshalIndent(document{r.self, r.Records()}, "", " ")
+	if err = errors.Join(err, r.file.WriteMembers(b)); err != nil {
+		return fmt.Errorf("cannot store the list of members: %w", err)
+	}
+	r.saved = changes
+	return nil
+}
+
+// Self returns this member's record.
+func (r *Roster) Self() Record {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.records[r.self]
+}
+
+// Records returns all records, sorted by name.
+func (r *Roster) Records() []Record {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sorted()
+}
+
+func (r *Roster) sorted() []Record {
+	return slices.SortedFunc(maps.Values(r.records), func(a, b Record) int { return strings.Compare(a.Name+" "+a.Disk, b.Name+" "+b.Disk) })
+}
+
+// Sum is equal at members that wait for the same members, and know the same of them.
+func (r *Roster) Sum() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sum
+}
+
+// Epoch changes when a member appears that may have taken pushes without a claim from this one. Earlier claims are not valid any more.
+func (r *Roster) Epoch() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.epoch
+}
+
+// Update changes this member's record.
+func (r *Roster) Update(change func(own *Record)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	own := r.records[r.self]
+	change(&own)
+	own.Version++
+	r.set(own)
+}
+
+// AddConflict records a conflict that this member has decided.
+func (r *Roster) AddConflict(c Conflict) {
+	r.Update(func(own *Record) {
+		own.Conflicts = append([]Conflict{c}, own.Conflicts[:min(len(own.Conflicts), maxConflicts-1)]...)
+	})
+}
+
+// Conflicts returns the recent conflicts of all members, the latest first.
+func (r *Roster) Conflicts() (all []Conflict) {
+	for _, x := range r.Records() {
+		all = append(all, x.Conflicts...)
+	}
+	slices.SortStableFunc(all, func(a, b Conflict) int { return b.At.Compare(a.At) })
+	return slices.DeleteFunc(all, func(c Conflict) bool { return time.Since(c.At) > conflictTTL })
+}
+
+// Apart returns since when a member may have taken pushes without the others, if it came back recently.
+func (r *Roster) Apart(id ID) (since time.Time, was bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x := r.records[id]
+	if !x.Lost.IsZero() { // it does not know that yet
+		return x.Lost, true
+	}
+	return x.Apart.From, time.Since(x.Apart.To) < apartTTL
+}
+
+// Merge takes over what another member knows. If this one was lost, it says that it is back.
+func (r *Roster) Merge(records ...Record) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, x := range records {
+		old, known := r.records[x.ID]
+		if !known && x.hasExpired() {
+			continue
+		}
+		now := old
+		switch {
+		case x.ID == r.self && x.replaces(old): // it was lost, or its directory is a backup
+			now.Version = x.Version + 1
+		case x.replaces(old) || !known:
+			now = x
+		}
+		now.Apart = apartAfter(now, old, x)
+		back := !now.Apart.To.Equal(old.Apart.To) || !old.Lost.IsZero()
+		if back && !now.IsGone() {
+			r.epoch++
+		}
+		if !known || now.replaces(old) || !now.Apart.To.Equal(old.Apart.To) {
+			r.set(now)
+		}
+	}
+}
+
+// apartAfter returns when a member was last apart, if two records of it are merged into one.
+func apartAfter(merged, a, b Record) Span {
+	last := a.Apart
+	if b.Apart.To.After(last.To) {
+		last = b.Apart
+	}
+	for _, lost := range []time.Time{a.Lost, b.Lost} {
+		if merged.Lost.IsZero() && !lost.IsZero() && !lost.Equal(last.From) {
+			return Span{lost, slices.MaxFunc([]time.Time{time.Now(), last.To.Add(1)}, time.Time.Compare)} // whichever clock made the last one
+		}
+	}
+	return last
+}
+
+func (r Record) hasExpired() bool {
+	return r.IsGone() && time.Since(r.Left) > goneTTL && time.Since(r.Lost) > goneTTL
+}
+
+// set stores a record. r.mu is held.
+func (r *Roster) set(x Record) {
+	if old, known := r.records[x.ID]; known {
+		r.sum ^= old.sum()
+	}
+	r.records[x.ID] = x
+	r.sum ^= x.sum()
+	r.changes++
+	r.absent = nil
+	if x.IsGone() {
+		delete(r.missing, x.ID)
+	} else if other, known := r.answering[x.Name]; known && other != x.ID {
+		r.silent(x.Name, other)
+	}
+}
+
+// ForgetGone forgets the members that are gone for long.
+func (r *Roster) ForgetGone() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	gone := slices.DeleteFunc(slices.Collect(maps.Values(r.records)), func(x Record) bool { return !x.IsGone() || x.ID == r.self })
+	slices.SortFunc(gone, func(a, b Record) int { return b.goneSince().Compare(a.goneSince()) })
+	for i, x := range gone {
+		if i >= maxGone || x.hasExpired() {
+			delete(r.records, x.ID)
+			delete(r.answering, x.Name)
+			r.absent = nil
+		}
+	}
+}
+
+func (r Record) goneSince() time.Time {
+	if r.Lost.IsZero() {
+		return r.Left
+	}
+	return r.Lost
+}
+
+func (r Record) sum() uint64 {
+	if r.IsGone() {
+		return 0
+	}
+	h := fnv.New64a()
+	fmt.Fprintln(h, r.Name, r.Disk, r.Version, r.Apart.To.UnixMicro())
+	return h.Sum64()
+}
