@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -33,10 +34,6 @@ type changeDoc struct {
 const (
 	// maxChanges is the maximum number of changes in a response. With names of the usual length it has a quarter of maxReplySize.
 	maxChanges = 2000
-	// compareMargin covers the differences between the members' clocks, and changes that were under way.
-	compareMargin = 5 * time.Minute
-	// compareAgain is for how long this member compares again with one that has appeared.
-	compareAgain = 10 * time.Second
 	// compareTimeout is how long a member that starts waits for the others before it serves what was pushed. If it cannot reach
 	// them, its content is the best there is.
 	compareTimeout = 10 * time.Second
@@ -44,8 +41,6 @@ const (
 	compareAlone = 3 * time.Second
 	// compareRetry is the pause after a member did not answer.
 	compareRetry = time.Second
-	// aliveInterval is how often a member records until when it has heard of all changes.
-	aliveInterval = 30 * time.Second
 )
 
 // PushStore has the changes of pushed content. *cache.Cache implements it.
@@ -56,16 +51,15 @@ type PushStore interface {
 	LeaveHint(key, word string)
 }
 
-// Comparison asks other members what was pushed and deleted while they or this member were away. Until the first round has ended,
-// this member should not serve pushed content.
+// Comparison asks each member that appears what was pushed and deleted there. Claims use it for members of earlier versions.
+//
+// Other programs should use Claims, by which no member answers before it knows what the others have.
 type Comparison struct {
-	Router  *Router
-	Store   PushStore
-	Changed func() <-chan struct{} // returns a channel that is closed at the next change of the members
-	// Announce tells the other members that something was pushed here, or deleted. Members with which nobody has to compare cost
-	// nothing, however many they are.
-	Announce func()
-	Log      *zap.Logger // optional
+	Router   *Router
+	Store    PushStore
+	Changed  func() <-chan struct{} // returns a channel that is closed at the next change of the members
+	Announce func()                 // tells the other members that something was pushed here, or deleted
+	Log      *zap.Logger            // optional
 
 	once sync.Once
 	done chan struct{} // closed after the first round
@@ -73,126 +67,58 @@ type Comparison struct {
 
 func (c *Comparison) prepare() { c.once.Do(func() { c.done = make(chan struct{}) }) }
 
-// Done returns a channel that is closed when pushed content can be served.
+// Done returns a channel that is closed when all members were asked once, or did not answer in time.
 func (c *Comparison) Done() <-chan struct{} {
 	c.prepare()
 	return c.done
 }
-
-// aliveHint is the key of the hint that records until when this member has heard of all changes.
-const aliveHint = "in the cluster"
 
 // Run compares with each member that appears, until ctx ends.
 func (c *Comparison) Run(ctx context.Context) error {
 	c.prepare()
 	first := sync.OnceFunc(func() { close(c.done) })
 	defer first()
-	before, _ := time.Parse(time.RFC3339, c.Store.Hint(aliveHint))
-	if len(c.Store.PushChanges(time.Time{}, 1)) == 0 {
-		first() // there is nothing that could be outdated
-	}
-	limit, alone := time.After(compareTimeout), time.After(compareAlone)
-	others := map[string]*compared{}
-	announced, noted := false, time.Time{}
+	began, compared, announced := time.Now(), map[string]bool{}, false
 	for ctx.Err() == nil {
 		changed := c.Changed()
-		complete, again := c.round(ctx, others, before)
-		if !announced {
-			if announced = len(c.Store.PushChanges(time.Time{}, 1)) > 0; announced {
-				c.Announce()
-			}
-			again = min(again, compareRetry)
+		if !announced && len(c.Store.PushChanges(time.Time{}, 1)) > 0 {
+			c.Announce()
+			announced = true
 		}
-		if complete {
+		complete := c.round(ctx, compared, func(m Member) bool { return m.Pushes })
+		if !announced || complete && (c.Router.view() != nil || time.Since(began) >= compareAlone) || time.Since(began) >= compareTimeout {
 			first()
-		}
-		if now := time.Now(); now.Sub(noted) >= aliveInterval {
-			c.Store.LeaveHint(aliveHint, heardUntil(others, before, now).UTC().Format(time.RFC3339))
-			noted = now
 		}
 		select {
 		case <-changed:
-		case <-time.After(again):
-		case <-limit:
-			first()
-		case <-alone:
-			if len(others) == 0 {
-				first()
-			}
+		case <-time.After(compareRetry):
 		case <-ctx.Done():
 		}
 	}
 	return ctx.Err()
 }
 
-// compared says when this member last compared with another one.
-type compared struct {
-	first, last time.Time // since it appeared; zero: not yet
-	away        time.Time // when it disappeared; zero: it is there
-}
-
-// heardUntil returns until when this member has heard of all changes. before is the time that was recorded by the last process.
-func heardUntil(others map[string]*compared, before, now time.Time) time.Time {
-	if len(others) == 0 {
-		return before
-	}
-	for _, x := range others {
-		if (x.first.IsZero() || !x.away.IsZero()) && x.away.Before(now) {
-			now = x.away
-		}
-	}
-	return now
-}
-
-// round compares with the members that have appeared. It does so again for a time, because they may not know yet that they have to
-// tell this member of changes. complete reports whether all have answered, and again is when the next round is due.
-func (c *Comparison) round(ctx context.Context, others map[string]*compared, before time.Time) (complete bool, again time.Duration) {
+// round compares with the wanted members that have appeared since the last round. It reports whether all have answered.
+func (c *Comparison) round(ctx context.Context, compared map[string]bool, wanted func(Member) bool) (complete bool) {
 	v := c.Router.view()
 	if v == nil {
-		return false, compareRetry
+		clear(compared)
+		return true
 	}
-	for name, x := range others {
-		if _, there := v.Members[name]; !there && x.away.IsZero() {
-			x.away = time.Now()
-		}
-	}
-	complete, again = len(v.Members) > 1, aliveInterval
+	maps.DeleteFunc(compared, func(name string, _ bool) bool { return v.Members[name].State != Ready })
+	complete = true
 	for name, m := range v.Members {
-		if name == v.Self {
+		if name == v.Self || compared[name] || !wanted(m) {
 			continue
 		}
-		x := others[name]
-		if x == nil {
-			x = &compared{away: before}
-			others[name] = x
-		}
-		if !m.Pushes {
-			if m.State == Joining { // it may be about to say that it has some
-				complete = false
-			} else {
-				x.away, x.first = time.Now(), time.Time{}
-			}
-			continue
-		}
-		since := x.last.Add(-compareAgain)
-		switch {
-		case !x.away.IsZero() || x.first.IsZero():
-			since, x.first = x.away.Add(-compareMargin), time.Time{}
-		case time.Since(x.first) > compareAgain:
-			continue
-		}
-		now := time.Now()
-		if err := c.compareWith(ctx, m, since); err != nil {
+		if err := c.compareWith(ctx, m, time.Time{}); err != nil {
 			orNop(c.Log).Debug("cannot compare pushed content with another member", zap.String("member", name), zap.Error(err))
-			complete, again = false, compareRetry
+			complete = false
 			continue
 		}
-		if x.first.IsZero() {
-			x.first = now
-		}
-		x.last, x.away, again = now, time.Time{}, compareRetry
+		compared[name] = true
 	}
-	return complete, again
+	return complete
 }
 
 // compareWith applies what was pushed and deleted at a member since a time.

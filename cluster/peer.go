@@ -29,6 +29,7 @@ type Peer struct {
 	Heat     *Hotspots     // optional; without it, members are not told to keep copies
 	Sharing  *Sharing      // of blobs that several members receive at the same time; optional
 	Taker    *CopyReceiver // receives replicas; nil: refuses them
+	Claims   *Claims       // nil: refuses claims, as earlier versions do
 	Clients  http.Handler  // answers clients' requests that other members pass on, without checking who sent them; nil: refuses them
 	// Operators answers requests for the admin API that other members make, without checking who sent them; nil: refuses them.
 	Operators http.Handler
@@ -49,7 +50,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet && r.URL.Path == statusPath:
 		p.serveStatus(w)
 		return
-	case p.Taker != nil && p.Taker.serve(w, r, name), p.serveClient(w, r), p.serveOperator(w, r):
+	case p.Claims.serve(w, r, name), p.Taker != nil && p.Taker.serve(w, r, name), p.serveClient(w, r), p.serveOperator(w, r):
 		return
 	}
 	defer p.countResponse(w)()

@@ -115,8 +115,12 @@ func (c *Copies) replicatePins(ctx context.Context, v *View, pins []cache.Pin, s
 // it any more.
 func (c *Copies) placeOf(v *View, p cache.Pin) (holders []Member, owner string, moved bool) {
 	if IsPushed(p.Owner) {
-		owners := c.ownersOf(v.Ring, p.Ref) // none while no member is ready
-		return without(owners, v.Self), p.Owner, len(owners) > 0 && !isAmong(owners, v.Self)
+		if c.Router.claims.Decides(p.Ref.Registry) {
+			return nil, "", false
+		}
+		// A member that leaves forgets nothing: the others may leave too, and the last one would have the only copy.
+		owners := c.ownersOf(v.Ring, p.Ref)
+		return without(owners, v.Self), p.Owner, isAmong(v.Ring.All(), v.Self) && !isAmong(owners, v.Self)
 	}
 	if c.Router.alone(p.Ref) {
 		return nil, "", false

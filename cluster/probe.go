@@ -74,9 +74,13 @@ func (x *peerClient) probeLoop(ctx context.Context, rest time.Duration) {
 
 // responds reports whether the member responds to a status request before its timeout.
 func (x *peerClient) responds(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, x.health.timeout())
+	return x.respondsWithin(ctx, x.health.timeout())
+}
+
+func (x *peerClient) respondsWithin(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return !errors.Is(x.exchangeJSON(ctx, http.MethodGet, statusPath, nil, new(Doing)), errMember)
+	return !errors.Is(x.exchangeJSON(ctx, http.MethodGet, statusPath, nil, new(Doing), maxReplySize), errMember)
 }
 
 func (s *probe) done() {

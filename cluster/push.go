@@ -21,9 +21,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
-// One member at a time takes the pushes to a repository: the one that owns it. The others pass their clients' requests on. So
-// there are no conflicts. The pins of pushed images have the same owner and time at all members that store them, and the
-// newest one counts. After a change of the ring they move to the members that own the repository now.
+// One member at a time takes the pushes to a repository: the one that owns it. The others pass their clients' requests on. Claims make
+// sure that it knows what the others have. This file has the forwarding, and what members do without claims: while some run an earlier
+// version, and for the uploads of a registry in a bucket. They then go by the ring alone, and ask the members that were owners before.
 
 // IsPushed reports whether pins of an owner are those of pushed content.
 func IsPushed(owner string) bool {
@@ -54,6 +54,9 @@ func (r *Router) Order(repo content.Ref) (names []string) {
 // askPushed asks for a blob that no registry has. If it was pushed, the members that own its repository have it, and not the one
 // that owns its digest.
 func (r *Router) askPushed(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+	if r.claims.mayHavePushes(q.ref.Registry) {
+		return r.claims.findPart(ctx, q, true)
+	}
 	repo := content.Ref{Registry: q.ref.Registry, Repo: q.ref.Repo, Kind: content.KindManifest}
 	return r.askAllHeld(ctx, without(v.Ring.Owners(KeyOf(repo), maxPushHolders), v.Self), q)
 }

@@ -219,36 +219,25 @@ func TestManyDeletionsAtOnce(t *testing.T) {
 	})
 }
 
-// TestMissedChangesAreRemembered checks that a member that could not ask another one for its changes asks for them after a restart.
-func TestMissedChangesAreRemembered(t *testing.T) {
+// TestMissedChangesAreAskedAgain checks that a member that could not ask another one for its changes asks again.
+func TestMissedChangesAreAskedAgain(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 2)
 		one, other := c.nodes[0], c.nodes[1]
 		one.Pushes = true
 		c.agree()
-		for _, n := range c.nodes {
-			if _, err := n.store.UnpinOlder(cache.PushOwner, w.image("library/"+n.Name, "1"), time.Now()); err != nil {
-				t.Fatal(err)
-			}
+		if _, err := one.store.UnpinOlder(cache.PushOwner, w.image("library/app", "1"), time.Now()); err != nil {
+			t.Fatal(err)
 		}
-		away := time.Now().UTC().Format(time.RFC3339)
-		other.store.LeaveHint(aliveHint, away)
-		time.Sleep(time.Hour)
 		deaf := one.deaf(changesPath)
 		deaf.Store(true)
-		run := func() string {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			_ = (&Comparison{Router: other.router, Store: other.store, Changed: other.copies.Changed, Announce: func() {}}).Run(ctx)
-			return other.store.Hint(aliveHint)
-		}
-		if hint := run(); hint != away {
-			t.Errorf("it could not ask, and recorded %s in place of %s", hint, away)
-		}
-		deaf.Store(false)
-		if hint := run(); hint <= away || len(other.store.PushChanges(time.Time{}, 9)) != 2 {
-			t.Errorf("it has asked, and recorded %s; it knows %v", hint, other.store.PushChanges(time.Time{}, 9))
+		time.AfterFunc(30*time.Second, func() { deaf.Store(false) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_ = (&Comparison{Router: other.router, Store: other.store, Changed: other.copies.Changed, Announce: func() {}}).Run(ctx)
+		if changes := other.store.PushChanges(time.Time{}, 9); len(changes) != 1 {
+			t.Errorf("it knows %v", changes)
 		}
 	})
 }

@@ -214,9 +214,18 @@ func (c *Copies) sendAllTags(ctx context.Context) (all bool) {
 // and whether that was all.
 func (c *Copies) HandOver(ctx context.Context) (accepted int, all bool) {
 	v := c.Router.View()
-	if v == nil || len(v.Ring.All()) == 0 || isAmong(v.Ring.All(), v.Self) {
+	if v == nil || isAmong(v.Ring.All(), v.Self) {
 		return 0, true
 	}
+	repos, pushed := c.Router.claims.handOver(ctx) // first, because no registry has that
+	if len(v.Ring.All()) == 0 {
+		return repos, pushed
+	}
+	accepted, all = c.handOverCached(ctx, v)
+	return accepted + repos, all && pushed
+}
+
+func (c *Copies) handOverCached(ctx context.Context, v *View) (accepted int, all bool) {
 	all = c.sendAllTags(ctx)
 	sent := map[string]time.Time{}
 	accepted, pinned := c.replicatePins(ctx, v, c.Store.Pins(), sent)

@@ -276,7 +276,7 @@ func (r *Router) tellReceivers(ctx context.Context, owner Member, ref content.Re
 	doc.Registry, doc.Digest = ref.Registry, ref.Digest.String()
 	b, err := json.Marshal(doc)
 	if err == nil {
-		err = r.Remotes.clientOf(owner).exchangeJSON(ctx, http.MethodPost, receiversPath, b, &plan)
+		err = r.Remotes.clientOf(owner).exchangeJSON(ctx, http.MethodPost, receiversPath, b, &plan, maxReplySize)
 	}
 	return plan, err
 }

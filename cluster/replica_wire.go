@@ -160,14 +160,19 @@ func (doc pinned) pin() (p cache.Pin, err error) {
 // post sends a JSON document and decodes the response into out. An error that is not an errMember is the member's
 // response.
 func (x *peerClient) post(ctx context.Context, path string, in, out any) error {
+	return x.postUpTo(ctx, path, in, out, maxReplySize)
+}
+
+// postUpTo is post for a response of up to limit bytes.
+func (x *peerClient) postUpTo(ctx context.Context, path string, in, out any, limit int64) error {
 	b, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	return x.exchangeJSON(ctx, http.MethodPost, path, b, out)
+	return x.exchangeJSON(ctx, http.MethodPost, path, b, out, limit)
 }
 
-func (x *peerClient) exchangeJSON(ctx context.Context, method, path string, b []byte, out any) error {
+func (x *peerClient) exchangeJSON(ctx context.Context, method, path string, b []byte, out any, limit int64) error {
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+x.member.Addr+path, bytes.NewReader(b))
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", errMember, x.member.Name, err)
@@ -176,7 +181,7 @@ func (x *peerClient) exchangeJSON(ctx context.Context, method, path string, b []
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", errMember, x.member.Name, err)
 	}
-	b, err = io.ReadAll(io.LimitReader(res.Body, maxReplySize))
+	b, err = io.ReadAll(io.LimitReader(res.Body, limit))
 	if err = errors.Join(err, res.Body.Close()); err != nil {
 		return fmt.Errorf("%w: %s: %w", errMember, x.member.Name, err)
 	}

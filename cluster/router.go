@@ -30,7 +30,8 @@ type Router struct {
 	RepairRate int64       // bytes per second at which a member accepts replicas that are not urgent; 0: no limit
 	Log        *zap.Logger // optional
 
-	count counters
+	claims *Claims // optional; set by NewClaims
+	count  counters
 }
 
 // RouterStats are counters since the start.
@@ -126,6 +127,9 @@ func (r *Router) view() *View {
 }
 
 func (r *Router) route(ctx context.Context, q peerRequest) (content.Answer, error) {
+	if a, done, err := r.claims.openPushed(ctx, q); done {
+		return a, err
+	}
 	v := r.view()
 	if v == nil {
 		return r.askRegistry(ctx, q)

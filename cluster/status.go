@@ -43,7 +43,7 @@ func (r *Remotes) Doing(ctx context.Context, v *View) map[string]Doing {
 			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 			defer cancel()
 			var d Doing
-			if r.clientOf(m).exchangeJSON(ctx, http.MethodGet, statusPath, nil, &d) == nil {
+			if r.clientOf(m).exchangeJSON(ctx, http.MethodGet, statusPath, nil, &d, maxReplySize) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all[name] = d

@@ -151,14 +151,8 @@ func (h *Handler) serve(a *response) error {
 		return err
 	}
 	ctx = h.withRevalidation(ctx, a)
-	if isHosted := h.isLocal(a.ask.ref.Registry); !a.ask.root && (isHosted || h.hasNoUpstream(a.ask.ref.Registry)) {
-		if err := h.compared(ctx); err != nil {
-			return err
-		}
-		isList := a.ask.ref.Kind == content.KindTags || a.ask.ref.Kind == content.KindReferrers
-		if h.hasMembers(a) && !(isHosted && isList) { // these lists are joined from all members that have a part
-			return h.nothingImported(a, h.readAmongMembers(ctx, a))
-		}
+	if done, err := h.readPushed(ctx, a); done {
+		return h.nothingImported(a, err)
 	}
 	err = h.reply(ctx, a)
 	if !a.ask.root && a.ask.ref.Kind == content.KindBlob && errors.Is(err, content.ErrNotFound) && h.hasMembers(a) && h.isShared(a.ask.ref.Registry) {

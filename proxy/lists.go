@@ -48,6 +48,11 @@ type tagList struct {
 func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n int) ([]string, cache.Found, error) {
 	if h.isLocal(ref.Registry) {
 		if store, ok := h.Pushes.Store.(tagPager); ok {
+			if claims := h.claims(ref.Registry); claims != nil {
+				if err := claims.Await(ctx, ref); err != nil {
+					return nil, cache.Found{}, err
+				}
+			}
 			tags, known := store.TagsAfter(ref, last, n)
 			for _, body := range h.askMembers(ctx, ref, fmt.Sprintf("?n=%d&last=%s", max(0, n), url.QueryEscape(last)), n < 0) {
 				var more tagList
@@ -151,7 +156,7 @@ func (h *Handler) askMembers(ctx context.Context, ref content.Ref, page string, 
 	m, ok := h.Pushes.Members.(interface {
 		Ask(ctx context.Context, repo content.Ref, path string) [][]byte
 	})
-	if !ok || ctx.Value(memberKey{}) != nil {
+	if !ok || ctx.Value(memberKey{}) != nil || h.claims(ref.Registry) != nil {
 		return nil
 	}
 	if whole {

@@ -70,6 +70,9 @@ func (h *Handler) push(a *response) error {
 		return err
 	}
 	later := errorKind{clientKindOf(a.r.UserAgent()).laterPush(), "UNAVAILABLE", "tidepool; detail=unavailable"}
+	if errors.Is(err, content.ErrMembersMissing) {
+		later.cached = membersMissing
+	}
 	return refuse(later, "%s", sentence(err.Error(), "try again in a moment")).with("Retry-After", "5")
 }
 

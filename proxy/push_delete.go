@@ -33,7 +33,7 @@ func (h *Handler) deleteEverywhere(ctx context.Context, a *response) error {
 		}
 	}
 	err := h.Pushes.Store.DeletePushed(ctx, ref)
-	if h.Pushes.Members == nil || a.r.Header.Get(copyHeader) != "" || err != nil && !errors.Is(err, content.ErrNotFound) {
+	if h.Pushes.Members == nil || a.r.Header.Get(copyHeader) != "" || h.claims(ref.Registry) != nil || err != nil && !errors.Is(err, content.ErrNotFound) {
 		return err
 	}
 	members, ok := h.Pushes.Members.(deletingMembers)

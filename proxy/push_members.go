@@ -68,7 +68,7 @@ func (h *Handler) passOn(a *response, repo content.Ref) (done bool, err error) {
 		if len(order) == 0 || order[0] == h.Pushes.Members.Self() {
 			return false, nil
 		}
-		_, err := h.passTo(a, order[0], false)
+		_, err := h.passTo(a, order[0], nil)
 		if err == nil {
 			return true, nil
 		}
@@ -95,7 +95,7 @@ func notSent(err error) bool {
 	return errors.As(err, &failed) && failed.Op == "dial"
 }
 
-// readAmongMembers answers a request for pushed content. After a change of the members, others than the first may have it. If one
+// readAmongMembers answers a request for pushed content without claims. After a change of the members, others than the first may have it. If one
 // does not answer, it is not known that there is nothing. Only a client that is about to push a blob can go on then.
 func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error) {
 	order, self := h.Pushes.Members.Order(a.ask.ref), h.Pushes.Members.Self()
@@ -112,7 +112,8 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 			}
 			return err
 		}
-		missed, err := h.passTo(a, m, !last || h.hasNoUpstream(a.ask.ref.Registry)) // nothingImported answers for all
+		goesOn := !last || h.hasNoUpstream(a.ask.ref.Registry) // nothingImported answers for all
+		missed, err := h.passTo(a, m, func(status int) bool { return goesOn && status == http.StatusNotFound })
 		switch {
 		case missed:
 			missing = fmt.Errorf("%s: %w", a.ask.ref, content.ErrNotFound)
@@ -128,8 +129,8 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 	return fmt.Errorf("%s: a member of the cluster that may have it does not answer: %w: %w", a.ask.ref, silent, content.ErrUnavailable)
 }
 
-// passTo has a member answer the request. With others, a 404 is not sent, because another member may have it.
-func (h *Handler) passTo(a *response, member string, others bool) (missed bool, err error) {
+// passTo has a member answer the request. An answer for whose status withheld returns true is not sent. It may be nil.
+func (h *Handler) passTo(a *response, member string, withheld func(status int) bool) (missed bool, err error) {
 	defer func() {
 		if v := recover(); v != nil && v != http.ErrAbortHandler {
 			panic(v)
@@ -142,7 +143,7 @@ func (h *Handler) passTo(a *response, member string, others bool) (missed bool, 
 	r := a.r.Clone(a.r.Context())
 	r.Header.Set("X-Request-Id", a.id)
 	r.Header.Set(clientHeader, a.client())
-	answer := &passedAnswer{a: a, others: others}
+	answer := &passedAnswer{a: a, withheld: withheld}
 	err = h.Pushes.Members.Forward(member, answer, r)
 	if !a.headerSent {
 		clear(a.w.Header())
@@ -153,9 +154,9 @@ func (h *Handler) passTo(a *response, member string, others bool) (missed bool, 
 
 // passedAnswer writes another member's answer as the own one.
 type passedAnswer struct {
-	a      *response
-	others bool // another member may have what this one does not have
-	missed bool
+	a        *response
+	withheld func(status int) bool
+	missed   bool
 }
 
 func (p *passedAnswer) Header() http.Header { return p.a.w.Header() }
@@ -165,7 +166,7 @@ func (p *passedAnswer) WriteHeader(status int) {
 		p.a.w.WriteHeader(status)
 		return
 	}
-	if p.missed = p.others && status == http.StatusNotFound; p.missed {
+	if p.missed = p.withheld != nil && p.withheld(status); p.missed {
 		return
 	}
 	p.a.status = status
@@ -198,7 +199,7 @@ func (h *Handler) passUpload(a *response, id string) (rest string, done bool, er
 	if !named || h.Pushes.Members == nil || member == h.Pushes.Members.Self() || fromMember(a.r) {
 		return id, false, nil
 	}
-	if _, err := h.passTo(a, member, false); err != nil && !a.headerSent {
+	if _, err := h.passTo(a, member, nil); err != nil && !a.headerSent {
 		return id, true, refuse(uploadUnknown, "the member of the cluster that has this upload does not answer; begin a new one")
 	}
 	return id, true, nil
@@ -217,20 +218,24 @@ const copyLayerTimeout = 15 * time.Second
 
 // blobStored returns when as many members as configured have a blob, so that the push goes on if one of them dies. The copies of a
 // large blob go on afterwards; its manifest waits for them.
-func (h *Handler) blobStored(ctx context.Context, blob content.Ref) {
+func (h *Handler) blobStored(ctx context.Context, blob content.Ref) error {
 	if h.Pushes.Members == nil || h.isShared(blob.Registry) {
-		return
+		return nil
+	}
+	if claims := h.claims(blob.Registry); claims != nil {
+		return pushError(claims.StoreBlob(ctx, blob))
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyLayerTimeout)
 	defer cancel()
 	if h.Pushes.Members.Stored(ctx, blob) != nil {
 		h.Pushes.Members.Storing(blob)
 	}
+	return nil
 }
 
 // stored returns when the other members have the manifest that was pushed as ref, or to these tags.
 func (h *Handler) stored(ctx context.Context, ref content.Ref, tags []string) error {
-	if h.Pushes.Members == nil || h.isShared(ref.Registry) {
+	if h.Pushes.Members == nil || h.isShared(ref.Registry) || h.claims(ref.Registry) != nil {
 		return nil
 	}
 	var all error

@@ -20,7 +20,8 @@ import (
 // it uses. A pull gets to know that the registry is down or limits requests: to it, a missing image is one that was deleted.
 func (h *Handler) asMissing(a *response, err error) error {
 	refused := errors.Is(err, content.ErrDenied)
-	if h.Pushes == nil || a.headerSent || errors.Is(err, content.ErrNotFound) || !refused && !content.IsUnreachable(err) {
+	if h.Pushes == nil || a.headerSent || errors.Is(err, content.ErrNotFound) || !refused && !content.IsUnreachable(err) ||
+		errors.Is(err, content.ErrMembersMissing) {
 		return err
 	}
 	refs := a.ask.allRefs()

@@ -92,6 +92,11 @@ func (h *Handler) repositoriesAfter(a *response, registry, last string, n int) (
 		} else {
 			all = append(all, h.Pushes.Members.Repositories(a.r.Context(), registry)...)
 		}
+		if claims := h.claims(registry); claims != nil {
+			if err := claims.Complete(); err != nil {
+				return nil, err
+			}
+		}
 	}
 	page, _ := paged(all, n, last)
 	return page, nil

@@ -106,7 +106,7 @@ func (h *Handler) mount(ctx context.Context, a *response, sources []content.Ref,
 	for _, source := range sources {
 		source.Kind, source.Digest = content.KindBlob, d
 		if h.Pushes.Store.Mount(ctx, source, a.ask.ref) == nil {
-			return true
+			return h.blobStored(ctx, a.ask.ref.Repository().At(d)) == nil
 		}
 	}
 	return false
@@ -198,12 +198,19 @@ func (h *Handler) finishUpload(ctx context.Context, a *response, u *cache.Upload
 	if err != nil {
 		return h.uploadError(err, u, base)
 	}
+	if claims := h.claims(u.Repo().Registry); claims != nil { // a refusal comes before the bytes
+		if err := claims.Await(ctx, u.Repo()); err != nil {
+			return err
+		}
+	}
 	body := newBody(a)
 	defer body.done()
 	if err := u.Finish(ctx, body, at, d, body.stop); err != nil {
 		return h.uploadError(err, u, base)
 	}
-	h.blobStored(ctx, u.Repo().At(d))
+	if err := h.blobStored(ctx, u.Repo().At(d)); err != nil {
+		return err
+	}
 	return a.created(base+"/blobs/"+d.String(), d)
 }
 

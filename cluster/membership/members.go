@@ -27,16 +27,17 @@ type View struct {
 
 // Members is this process's membership in the cluster, from Join to Close.
 type Members struct {
-	o        Options
-	list     *memberlist.Memberlist
-	ring     *memberlist.Keyring
-	view     atomic.Pointer[View]
-	here     netip.AddrPort // gossip address
-	counts   counts
-	problems problems
-	events   *events
-	stop     context.CancelFunc
-	running  sync.WaitGroup
+	o            Options
+	list         *memberlist.Memberlist
+	ring         *memberlist.Keyring
+	view         atomic.Pointer[View]
+	here         netip.AddrPort // gossip address
+	counts       counts
+	nobodyToJoin atomic.Bool // in the last round, all addresses under Join answered, or there were none
+	problems     problems
+	events       *events
+	stop         context.CancelFunc
+	running      sync.WaitGroup
 
 	publishing sync.Mutex // serializes publish; taken before mu
 

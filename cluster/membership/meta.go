@@ -23,6 +23,7 @@ const (
 	tagVersion = 5
 	tagCluster = 6 // hash of the cluster's label
 	tagPushes  = 7 // one byte, if something was pushed to it
+	tagClaims  = 8 // one byte, if it claims repositories
 
 	maxText = 63  // maximum bytes of a zone or a version
 	maxHost = 253 // maximum bytes of a host name (RFC 1035, section 2.3.4)
@@ -38,6 +39,9 @@ func encodeMeta(m Member) []byte {
 	b = appendField(b, tagState, []byte{byte(m.State)})
 	if m.Pushes {
 		b = appendField(b, tagPushes, []byte{1})
+	}
+	if m.Claims {
+		b = appendField(b, tagClaims, []byte{1})
 	}
 	return appendField(b, tagVersion, []byte(m.Version))
 }
@@ -115,6 +119,8 @@ func (m *Member) set(tag byte, value []byte) {
 		m.Version = string(value)
 	case tagPushes:
 		m.Pushes = true
+	case tagClaims:
+		m.Claims = true
 	}
 }
 

@@ -110,6 +110,7 @@ func (m *Members) rejoin(ctx context.Context, answered map[netip.AddrPort]time.T
 		p = whyAlone(missing, failed)
 	}
 	m.problems.record(noAnswer, p)
+	m.nobodyToJoin.Store(p.err == nil)
 	for i, to := range missing {
 		if failed[i] == nil {
 			answered[to] = time.Now()
@@ -127,6 +128,12 @@ func whyAlone(missing []netip.AddrPort, failed []error) problem {
 		}
 	}
 	return problem{err: errAlone, grace: problemPeriod}
+}
+
+// Seeking reports whether this member is alone, although it knows addresses of others. It cannot tell whether they are yet to start,
+// or run and cannot be reached.
+func (m *Members) Seeking() bool {
+	return len(m.o.Join) > 0 && len(m.View().Members) == 1 && !(m.nobodyToJoin.Load() && m.alone())
 }
 
 // alone reports whether no other member is known.
