@@ -61,7 +61,7 @@ func (s *Sim) fetch(q *request) (d content.Digest, err error) {
 		if n > 0 {
 			time.Sleep(between)
 		}
-		if over(q.run.gone) {
+		if over(q.run.alive.Done()) {
 			return d, content.ErrClosed
 		}
 		if d, err = q.try(); err == nil || errors.Is(err, context.Canceled) {
@@ -132,7 +132,7 @@ func (q *request) try() (content.Digest, error) {
 		return content.Digest{}, context.Canceled
 	case errors.Is(err, context.DeadlineExceeded):
 		s.fail("%s: no end after %v", q, took)
-	case err != nil && !opened && !plain(err) && !over(q.run.gone):
+	case err != nil && !opened && !plain(err) && !over(q.run.alive.Done()):
 		s.fail("%s: no clear refusal: %v", q, err)
 	case err != nil && errors.Is(err, content.ErrNotFound) && q.exists():
 		s.fail("%s: said not to be there: %v", q, err)
@@ -192,7 +192,7 @@ func plain(err error) bool {
 func (q *request) judge(err error) {
 	s := q.sim
 	switch {
-	case over(q.run.gone) || !q.exists():
+	case over(q.run.alive.Done()) || !q.exists():
 	case q.held && q.run.holds(q.ref):
 		s.fail("%s: refused though it is held: %v", q, err)
 	case s.wellSince(q.run.member, q.began):

@@ -111,7 +111,7 @@ func (h *hub) account() *ledger {
 type uplink struct {
 	hub  *hub
 	host string
-	dead chan struct{} // closed when the member has crashed: it asks nobody any more
+	dead <-chan struct{} // closed when the member has crashed: it asks nobody any more
 
 	mu    sync.Mutex
 	fails int       // in a row

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -66,11 +67,17 @@ type running struct {
 	served  chan struct{}
 	up      *uplink
 	line    *listener
-	gone    chan struct{} // closed when it is about to end, by a crash or in good order
-	told    *told         // who is there, where the simulation tells
+	alive   context.Context // ends when it is about to end, by a crash or in good order
+	die     context.CancelFunc
+	told    *told // who is there, where the simulation tells
 	gossip  *cluster.Members
 	stop    context.CancelFunc // of what runs in the background
 	work    sync.WaitGroup
+
+	claims    *cluster.Claims // nil: clients push nothing
+	clients   http.Handler
+	serves    atomic.Bool  // clients may ask it
+	answering atomic.Int64 // requests of clients
 }
 
 // changes is closed when what it knows of the others changes.
@@ -97,32 +104,40 @@ func (s *Sim) start(m *member) error {
 	if m.dir == "" {
 		m.dir = filepath.Join(s.dir, fmt.Sprintf("%s-%d", m.name, m.starts))
 	}
-	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{}), gone: make(chan struct{})}
+	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{})}
+	r.alive, r.die = context.WithCancel(s.ctx)
 	id, err := cluster.Identify(m.name, secret)
 	if err != nil {
 		return err
 	}
 	log := s.log.Named(m.name)
-	r.up = &uplink{hub: s.hub, host: m.host(), dead: r.gone}
+	r.up = &uplink{hub: s.hub, host: m.host(), dead: r.alive.Done()}
 	hotspots := &cluster.Hotspots{View: r.view}
 	r.router = &cluster.Router{
 		View: r.view, Next: r.up, Log: log, Replicas: s.replicas,
-		Remotes: &cluster.Remotes{Identity: id, Traffic: &r.traffic, Heat: hotspots, Dial: s.net.dialer(m.host(), hostOf)},
+		Remotes: &cluster.Remotes{Identity: id, Traffic: &r.traffic, Heat: hotspots, Dial: s.dialerOf(r)},
 	}
 	r.copies = &cluster.Copies{Router: r.router, Changed: r.changes, Log: log}
-	r.store, err = cache.New(s.ctx, r.router, cache.Options{
+	options := cache.Options{
 		Dir: m.dir, Disk: 1 << 30, Memory: 1 << 20, ScrubRate: -1, Absence: -1, FS: disk{}, Log: log,
 		Keep: r.router.Keep, Lied: r.router.Lied, Owns: r.router.Owns, Landed: r.copies.Landed, Named: r.copies.Named,
 		Aging: func(content.Ref) cache.Aging { return cache.Aging{Fresh: fresh, Stale: cache.Forever} },
 		Now:   func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) },
-	})
-	if err != nil {
+	}
+	if s.pushCopies > 0 {
+		s.takePushes(r, &options)
+	}
+	if r.store, err = cache.New(s.ctx, r.router, options); err != nil {
 		return err
 	}
 	r.copies.Store = r.store
 	hotspots.Follow(r.store.Served)
 	receiver := &cluster.CopyReceiver{Store: r.store, Log: log}
-	r.server = (&cluster.Peer{Store: r.store, Identity: id, Traffic: &r.traffic, Heat: hotspots, Taker: receiver, Log: log}).Server()
+	peer := &cluster.Peer{Store: r.store, Identity: id, Traffic: &r.traffic, Heat: hotspots, Taker: receiver, Log: log}
+	if s.pushCopies > 0 {
+		s.serveClients(r, peer)
+	}
+	r.server = peer.Server()
 	r.server.Handler = &corruptPeer{m, r.server.Handler}
 	r.line = s.net.listen(m.host())
 	go func() {
@@ -136,7 +151,24 @@ func (s *Sim) start(m *member) error {
 	ctx, stop := context.WithCancel(s.ctx)
 	r.stop = stop
 	r.work.Go(func() { _ = r.copies.Run(ctx) }) // it ends with ctx
+	if r.claims != nil {
+		r.claims.Open(ctx, r.store)
+		r.work.Go(r.claims.Run)
+	}
+	r.serves.Store(true)
 	return nil
+}
+
+// dialerOf returns what makes the connections of a process. The remains of one that has ended make none.
+func (s *Sim) dialerOf(r *running) func(context.Context, string, string) (net.Conn, error) {
+	dial := s.net.dialer(r.member.host(), hostOf)
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := dial(ctx, network, addr)
+		if err == nil && r.alive.Err() != nil {
+			return nil, errors.Join(net.ErrClosed, c.Close())
+		}
+		return c, err
+	}
 }
 
 // fresh is how long a tag is not asked for again.
@@ -160,8 +192,8 @@ func (s *Sim) enter(r *running, log *zap.Logger) error {
 	}
 	o := cluster.Options{
 		Name: r.member.name, Secrets: secret, Bind: netip.AddrPortFrom(r.member.at, gossipPort).String(),
-		Join: []string{s.members[0].host(), s.members[1].host()}, PeerAddr: r.member.addr(), Zone: r.member.zone,
-		Transport: transport, Log: log,
+		Join: []string{s.members[0].host(), s.members[min(1, len(s.members)-1)].host()}, PeerAddr: r.member.addr(), Zone: r.member.zone,
+		Transport: transport, Claims: true, Log: log,
 	}
 	if r.gossip, err = cluster.Join(s.ctx, o); err != nil {
 		return err
@@ -183,7 +215,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 	if err := copyAll(after, m.dir); err != nil {
 		return err
 	}
-	close(r.gone)
+	r.die()
 	if m.dark = dark; dark {
 		s.net.power(m.host(), false)
 		if s.o.Gossip {
@@ -210,6 +242,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 func (r *running) end() error {
 	r.stop()
 	r.work.Wait()
+	r.awaitClients()
 	var err error
 	if r.gossip != nil {
 		err = r.gossip.Close()
@@ -223,15 +256,19 @@ func (r *running) end() error {
 // what it had begun is over.
 func (s *Sim) leave(m *member) error {
 	r := m.run
+	r.serves.Store(false)
 	r.state.Store(uint32(cluster.Draining))
 	if r.gossip != nil {
 		r.gossip.SetState(cluster.Draining)
 	}
-	s.tell(nil)
-	time.Sleep(drainTime / 2)
+	s.tell(r)
+	if r.claims == nil {
+		time.Sleep(drainTime / 2)
+	}
 	hurry, done := context.WithTimeout(s.ctx, drainTime/2)
 	defer done()
 	r.copies.HandOver(hurry)
+	r.awaitClients()
 	s.runs(m, nil)
 	s.tell(nil)
 	if r.gossip != nil {
@@ -242,7 +279,7 @@ func (s *Sim) leave(m *member) error {
 	ctx, cancel := context.WithTimeout(s.ctx, drainTime)
 	defer cancel()
 	_ = r.server.Shutdown(ctx) // what is not over by then is broken off, as it is by a process that ends
-	close(r.gone)
+	r.die()
 	err := r.end()
 	s.net.hangUp(m.host())
 	return err
@@ -252,7 +289,7 @@ func (s *Sim) leave(m *member) error {
 func (s *Sim) stop(m *member) error {
 	r := m.run
 	s.runs(m, nil)
-	close(r.gone)
+	r.die()
 	err := r.store.Close()
 	s.tell(nil)
 	time.Sleep(drainTime / 2)

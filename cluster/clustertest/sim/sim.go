@@ -1,6 +1,6 @@
 // Package sim is a cluster in a testing/synctest bubble: members with their stores, routers and listeners, clients and a
 // registry, over a network in memory, to which a seed does what may happen within some hours. After every step it is checked
-// that what must always hold does.
+// that what must always hold does. RunPushes does the same for clients that push.
 //
 // A seed fixes the faults, the workload and the virtual times. The order of goroutines it does not fix: a seed that
 // failed is run again and again.
@@ -71,6 +71,10 @@ type Sim struct {
 	after    sync.WaitGroup           // remains of the dead
 	asking   sync.WaitGroup
 
+	pushCopies int // of each pushed image; 0: clients push nothing
+	clients    *Clients
+	wiped      bool // a member has lost its disk
+
 	mu       sync.Mutex // guards what is below
 	members  []*member
 	changed  time.Time             // when it was last changed who there is, who reaches whom, and who lies
@@ -88,7 +92,17 @@ type Sim struct {
 
 // Run simulates. It must be called in a bubble, and returns when all that it began has ended.
 func Run(ctx context.Context, o Options) (Result, error) {
-	s := &Sim{
+	s, err := newSim(ctx, o)
+	if err != nil {
+		return Result{}, err
+	}
+	err = errors.Join(s.run(), s.end(), os.RemoveAll(s.dir))
+	s.result.Log, s.result.Requests = s.story.String(), s.requests
+	return s.result, err
+}
+
+func newSim(ctx context.Context, o Options) (s *Sim, err error) {
+	s = &Sim{
 		o: o, ctx: ctx, random: rand.New(rand.NewPCG(o.Seed, 11)), began: time.Now(), corpus: newCorpus(), net: newNetwork(),
 		air: clustertest.New(o.Seed), log: o.Log, pending: map[*request]bool{}, uplinks: map[*member]time.Time{},
 		wanted: map[content.Digest]int{}, tainted: map[content.Digest]bool{},
@@ -106,14 +120,8 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	s.air.Delay(time.Millisecond, 3*time.Millisecond)
 	s.air.Lose(0.01)
 	s.hub = newHub(o.Seed, s.corpus, s.net)
-	var err error
-	if s.dir, err = directory(); err != nil {
-		return Result{}, err
-	}
-	err = s.run()
-	err = errors.Join(err, s.end(), os.RemoveAll(s.dir))
-	s.result.Log, s.result.Requests = s.story.String(), s.requests
-	return s.result, err
+	s.dir, err = directory()
+	return s, err
 }
 
 // directory is in memory where the machine has such a place: databases sync their files, and a bubble's time is virtual
@@ -212,7 +220,7 @@ func (s *Sim) end() error {
 	var errs []error
 	for _, r := range s.live() {
 		s.runs(r.member, nil)
-		close(r.gone)
+		r.die()
 		errs = append(errs, r.end())
 	}
 	for _, m := range s.members {

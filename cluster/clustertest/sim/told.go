@@ -32,7 +32,9 @@ func (s *Sim) tell(at *running) {
 	}
 	for _, r := range s.live() {
 		all := s.around(r)
+		s.mu.Lock() // several members may leave at once
 		delay := time.Duration(s.random.Int64N(int64(notice)))
+		s.mu.Unlock()
 		if r == at {
 			delay = 0
 		}
@@ -53,7 +55,8 @@ func (s *Sim) around(r *running) map[string]cluster.Member {
 
 // says is what a member says of itself.
 func (r *running) says() cluster.Member {
-	return cluster.Member{Name: r.member.name, Addr: r.member.addr(), Zone: r.member.zone, Weight: 1, State: cluster.State(r.state.Load())}
+	return cluster.Member{Name: r.member.name, Addr: r.member.addr(), Zone: r.member.zone, Weight: 1, State: cluster.State(r.state.Load()),
+		Claims: true}
 }
 
 func (t *told) hear(self string, all map[string]cluster.Member, delay time.Duration) {

@@ -1,0 +1,138 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// PushOptions say what RunPushes simulates.
+type PushOptions struct {
+	Seed   uint64
+	Event  string // one of PushEvents
+	Copies int    // of each pushed image
+	Gossip bool   // see Options
+	Log    *zap.Logger
+}
+
+const (
+	pushClients = 4
+	// Clients ask for beforeEvent, while the event lasts, and for afterEvent.
+	beforeEvent, afterEvent = 15 * time.Second, 30 * time.Second
+)
+
+// RunPushes has clients push, pull and delete images while something happens to the cluster. It checks that all answers are those of
+// one registry. It must be called in a bubble.
+func RunPushes(ctx context.Context, o PushOptions) (PushResult, error) {
+	event, ok := pushEvents[o.Event]
+	if !ok {
+		return PushResult{}, fmt.Errorf("there is no event %q: name one of %q", o.Event, PushEvents())
+	}
+	s, err := newSim(ctx, Options{Seed: o.Seed, Members: event.members, Gossip: o.Gossip, Log: o.Log})
+	if err != nil {
+		return PushResult{}, err
+	}
+	s.replicas, s.pushCopies = 1, o.Copies
+	s.clients = NewClients(2, 4, fmt.Sprint(o.Seed), s.targets)
+	counted, err := s.runPushes(event)
+	err = errors.Join(err, s.end(), os.RemoveAll(s.dir))
+	all := s.clients.Result()
+	counted.Faults, counted.Log = append(all.Faults, s.result.Faults...), s.story.String()+all.Log
+	return counted, err
+}
+
+// targets returns the members that take requests.
+func (s *Sim) targets() (all []Target) {
+	for _, r := range s.live() {
+		if r.serves.Load() {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// runPushes returns what the clients have counted until the event was over.
+func (s *Sim) runPushes(event pushEvent) (counted PushResult, err error) {
+	for range s.o.Members {
+		s.found()
+	}
+	if err := s.startAll(); err != nil {
+		return counted, err
+	}
+	time.Sleep(2 * notice)
+	stop := make(chan struct{})
+	var clients sync.WaitGroup
+	for i := range uint64(pushClients) {
+		clients.Go(func() { s.clients.Run(rand.New(rand.NewPCG(s.o.Seed, i)), time.Second, stop) })
+	}
+	time.Sleep(beforeEvent)
+	s.clients.Event()
+	err = event.happen(s)
+	time.Sleep(afterEvent)
+	close(stop)
+	clients.Wait()
+	s.asking.Wait()
+	if counted = s.clients.result; err != nil {
+		return counted, err
+	}
+	return counted, s.pullAll()
+}
+
+// startAll starts the members that do not run.
+func (s *Sim) startAll() error {
+	for _, m := range s.members {
+		if m.run == nil {
+			if err := s.restart(m); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// pullAll ends all faults. Then each request must be answered, and each image must have its copies, unless a disk was lost.
+func (s *Sim) pullAll() error {
+	s.heal()
+	if err := s.startAll(); err != nil {
+		return err
+	}
+	time.Sleep(time.Minute)
+	for _, repo := range s.clients.repos {
+		if !s.wiped {
+			s.checkCopies(repo)
+		}
+	}
+	if n := s.clients.PullAll(s.random); n > 0 && !s.wiped {
+		s.fail("%d requests are refused, a minute after the last fault", n)
+	}
+	return nil
+}
+
+// checkCopies checks that each tag that a member has is, with its layer, at as many members as an image has copies.
+func (s *Sim) checkCopies(repo *repository) {
+	for tag := range tagsPerRepo {
+		name := content.Ref{Registry: HostedRegistry, Repo: repo.name, Kind: content.KindManifest, Tag: fmt.Sprintf("t%d", tag)}
+		copies := map[content.Digest]int{}
+		for _, r := range s.live() {
+			if p, ok := r.store.FindPin(cache.PushOwner, name); ok && r.store.Holds(p.Parts[len(p.Parts)-1].Digest) {
+				copies[p.Manifest()]++
+			} else if ok {
+				s.fail("%s has %s without its layer", r.member.name, name)
+			}
+		}
+		for _, n := range copies {
+			if n != min(s.pushCopies, len(s.members)) || len(copies) > 1 {
+				s.fail("%s has these copies: %v", name, copies)
+			}
+		}
+	}
+}

@@ -1,0 +1,82 @@
+package sim_test
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
+)
+
+var (
+	long       = os.Getenv("TIDEPOOL_LONG") != ""
+	eventRuns  = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
+	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 12}[long], "how many runs with random events are simulated")
+)
+
+// runPushes simulates, and fails the test for each wrong answer.
+func runPushes(t *testing.T, o sim.PushOptions) (r sim.PushResult) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		if r, err = sim.RunPushes(t.Context(), o); err != nil {
+			t.Error(err)
+		}
+	})
+	if len(r.Faults) > 0 {
+		t.Errorf("seed %d:\n%s\n%s", o.Seed, strings.Join(r.Faults, "\n"), r.Log)
+	}
+	return r
+}
+
+// TestPushesByEvent checks the answers while one thing happens to the cluster, and how many requests that costs. With -v it prints a
+// row of the table in docs/push.md for each.
+func TestPushesByEvent(t *testing.T) {
+	for _, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
+		for _, copies := range []int{1, 2} {
+			t.Run(fmt.Sprintf("%s/copies=%d", event, copies), func(t *testing.T) {
+				t.Parallel()
+				var sum sim.PushResult
+				for seed := range *eventRuns {
+					r := runPushes(t, sim.PushOptions{Seed: seed, Event: event, Copies: copies, Gossip: seed%4 == 3})
+					sum.Faults, sum.Requests, sum.Refused = append(sum.Faults, r.Faults...), sum.Requests+r.Requests, sum.Refused+r.Refused
+					sum.LastRefusal, sum.Longest = max(sum.LastRefusal, r.LastRefusal), max(sum.Longest, r.Longest)
+					checkCost(t, event, copies, r)
+				}
+				t.Logf("| %s | %d | %d wrong | %d of %d refused | for %.0f s | longest wait %.1f s |", event, copies, len(sum.Faults), sum.Refused,
+					sum.Requests, sum.LastRefusal.Seconds(), sum.Longest.Seconds())
+			})
+		}
+	}
+}
+
+// checkCost checks how many requests were refused, and how long they have waited.
+func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
+	t.Helper()
+	nobodyMissing := event == "nothing" || event == "leave" || event == "restart" || event == "restart of a pair" || strings.HasPrefix(event, "join")
+	switch {
+	case r.Requests < 200:
+		t.Errorf("only %d requests", r.Requests)
+	case nobodyMissing && (r.Refused > 0 || r.Longest > 2*time.Second):
+		t.Errorf("nobody is missing, and %d requests were refused; one has waited for %v\n%s", r.Refused, r.Longest, r.Log)
+	case copies == 2 && (event == "kill" || event == "empty disk") && r.LastRefusal > 20*time.Second:
+		t.Errorf("a request was refused after %v\n%s", r.LastRefusal, r.Log)
+	case r.Longest > 3*time.Second && event != "cut in halves": // there a request may meet two silent members, one after the other
+		t.Errorf("a request has waited for %v\n%s", r.Longest, r.Log)
+	}
+}
+
+// TestPushesWithRandomEvents checks the answers while members join, leave, crash, lose their disks, are cut off and have wrong clocks.
+func TestPushesWithRandomEvents(t *testing.T) {
+	for seed := range *randomRuns {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			runPushes(t, sim.PushOptions{Seed: seed, Event: "random", Copies: []int{2, 1, 2, 2, 3}[seed%5], Gossip: seed%12 == 7})
+		})
+	}
+}
