@@ -272,7 +272,8 @@ traces:
 # - zone: the same for members that fail together. The part before the last slash says which are near each other: eu/rack 7/node 3
 # - weight: this member's share, compared with the others'; 1 by default
 # - tls_cert, tls_key, tls_ca: certificates for members, instead of those made from the secret
-# - replicas: how many members store each object. repair_rate: bytes a second for restoring copies; 0 is no limit
+# - replicas: how many members store each cached object. repair_rate: bytes a second for restoring copies; 0 is no limit
+# - push_replicas: how many store each pushed image; by default 2, or replicas if that is more
 cluster:
 #  bind: 0.0.0.0:7946
 #  advertise: 10.0.0.7
@@ -287,6 +288,7 @@ cluster:
 #  tls_ca: /etc/ssl/tidepool.pem
 #  weight: 1
 #  replicas: 1
+#  push_replicas: 2
 #  repair_rate: 64MiB
 
 # Host names by which clients reach this server, and the upstream that each means.

@@ -113,6 +113,12 @@ func (to sink) cluster(c *Cluster) {
 	for state, n := range c.Members {
 		to.with("state", state).gauge("cluster_members", "Members of the cluster that are alive, this one included, by state.", float64(n))
 	}
+	refused := 0.0
+	if c.PushesRefused {
+		refused = 1
+	}
+	to.gauge("cluster_missing_members", "Members that may have pushed images, do not answer and have not left in good order.", float64(c.Missing))
+	to.gauge("cluster_pushes_refused", "1 while pushes and pulls by tag are refused because members are missing.", refused)
 	to.gauge("cluster_ring_version", "Version of this member's view of the ring.", float64(c.Ring))
 	to.gauge("cluster_ring_share_ratio", "This member's share of the ring.", c.Share)
 	to.counters("cluster_questions_total", "Requests to other members, by result.",

@@ -57,6 +57,9 @@ type Cluster struct {
 	Refused, RefusedGossip, Conflicts, Rejoins     uint64
 	CopiedBytes                                    uint64
 
+	Missing       int  // members that pushed images wait for
+	PushesRefused bool // because of them
+
 	Streams uint64            // members reached by TCP but not by UDP
 	Health  int               // gossip health; 0 is good
 	Events  map[string]uint64 // sent and received events, by result

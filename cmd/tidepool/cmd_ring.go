@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 func ringCmd() *cobra.Command {
@@ -23,13 +26,24 @@ func ringCmd() *cobra.Command {
 		Short: "Show a cluster's members, their shares, and who owns a blob or an image",
 		Long: `Show the members of a running tidepool's cluster and their shares of the hash ring. With a digest, show which members
 own that blob: the first one fetches and stores it, the next one takes its place if it does not answer. Tags, lists and
-manifests are owned by repository: name an image to see their owners.`,
-		Example: "  tidepool ring\n  tidepool ring alpine:3\n  tidepool ring sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1",
-		Args:    cobra.MaximumNArgs(1),
+manifests are owned by repository: name an image to see their owners.
+
+Pushed images wait for a missing member until it is back, or for ten minutes. --lost NAME tells all members to go on without it
+now. Images that only it has are then not found, and their tags can be pushed again.`,
+		Example: "  tidepool ring\n  tidepool ring alpine:3\n  tidepool ring --lost tidepool-2\n" +
+			"  tidepool ring sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1",
+		Args: cobra.MaximumNArgs(1),
 	}
 	find, asJSON := adminClientFlag(cmd), output(cmd)
+	lost := cmd.Flags().String("lost", "", "go on without the missing member of this `NAME`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path := "/api/v1/ring"
+		path, order := "/api/v1/ring", any(nil)
+		if cmd.Flags().Changed("lost") {
+			if len(args) > 0 || *lost == "" {
+				return usageError{errors.New("name one member, and nothing else: tidepool ring --lost NAME")}
+			}
+			path, order = "/api/v1/lost", admin.LostOrder{Member: *lost}
+		}
 		if len(args) > 0 {
 			key := "image"
 			if server.IsDigest(args[0]) {
@@ -44,7 +58,7 @@ manifests are owned by repository: name an image to see their owners.`,
 		if err != nil {
 			return err
 		}
-		return show(cmd, t, path, nil, *asJSON, showRing)
+		return show(cmd, t, path, order, *asJSON, showRing)
 	}
 	return cmd
 }
@@ -52,6 +66,10 @@ manifests are owned by repository: name an image to see their owners.`,
 func showRing(out io.Writer, doc server.Ring) error {
 	p := page{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), inColour(out)}
 	p.membersOf(doc.Self, doc.Members)
+	p.pushes(doc.Pushes, time.Now())
+	if len(doc.Silent) > 0 {
+		p.row(fair, "not confirmed by "+strings.Join(doc.Silent, ", ")+": they hear of it when they answer again")
+	}
 	if doc.Digest != "" {
 		p.head("BLOB", "OWNER", "NEXT")
 		p.row(plainly, append([]string{doc.Digest}, doc.Owners...)...)
@@ -70,6 +88,7 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 	fmt.Fprintln(p)
 	p.membersOf(c.Self, c.Members)
 	p.lost(c.Lost, now)
+	p.pushes(c.Pushes, now)
 	p.rollouts(c.Rollouts)
 	p.head("REQUESTS TO MEMBERS", "FAILED", "FOUND ELSEWHERE", "REQUESTS TO REGISTRIES")
 	p.row(plainly, comma(c.Asked), comma(c.Silent), comma(c.Held), comma(c.Hub))
@@ -78,6 +97,43 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 		humanize.IBytes(positive(c.Copies.Hot)))
 	if c.Trouble != "" {
 		p.row(bad, c.Trouble)
+	}
+}
+
+// pushes writes who is missing, what waits for them and what to do, and the tags that were pushed on two sides.
+func (p page) pushes(s *server.PushStatus, now time.Time) {
+	if s == nil {
+		return
+	}
+	if len(s.Missing) > 0 {
+		p.head("MISSING", "SINCE", "LOST", "IF IT WILL NOT COME BACK")
+	}
+	for _, m := range s.Missing {
+		name := m.Name
+		if m.Replaced {
+			name += " (its earlier data directory)"
+		}
+		p.row(bad, name, humanize.RelTime(m.Since, now, "ago", "from now"), humanize.RelTime(m.Until, now, "ago", "from now"),
+			"tidepool ring --lost "+m.Name)
+	}
+	switch {
+	case s.Refused != "" && len(s.Missing) == 0:
+		p.row(bad, s.Err().Error())
+	case s.Refused != "":
+		p.row(bad, "Until then pushes, deletions and pulls by a tag that may have moved are refused, except in repositories "+
+			"whose copies are all at the members that answer.")
+	case len(s.Missing) > 0:
+		p.row(fair, "Nothing waits for that: pushes and pulls go on.")
+	case s.Upgrading:
+		p.row(fair, "Members of an earlier version run. Until all are upgraded, pushed images have the copies of cached content.")
+	case s.Least < s.Replicas:
+		p.row(fair, fmt.Sprintf("Pushed images of this member may have only %d of %d copies.", s.Least, s.Replicas))
+	}
+	if len(s.Conflicts) > 0 {
+		p.head("PUSHED ON TWO SIDES", "FOUND", "THE TAG GOT", "STAYS UNDER ITS DIGEST")
+	}
+	for _, c := range s.Conflicts {
+		p.row(fair, c.Tag, humanize.RelTime(c.At, now, "ago", "from now"), c.Kept, c.Other)
 	}
 }
 

@@ -101,9 +101,10 @@ var importRules = []importRule{
 	},
 		"it finds members and their shares, and transfers no content"},
 	{"cluster/relay", nil, nil, "it decides who sends to whom, without a clock or a network, so that a model can run it"},
+	{"cluster/internal/roster", nil, nil, "it says who may go on without whom, and sends nothing"},
 	{"cluster", []string{
-		"cache", "cache/content", "cache/system", "cache/trace", "cluster/membership", "cluster/relay",
-	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
+		"cache", "cache/content", "cache/system", "cache/trace", "cluster/internal/roster", "cluster/membership", "cluster/relay",
+	}, []string{"github.com/cespare/xxhash/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it knows members and what they store, and neither clients nor registries"},
 	{"deploy", nil, nil, "it has only texts"},
 	{"docs", nil, nil, "it has only texts"},
@@ -141,12 +142,15 @@ var importRules = []importRule{
 	{"cmd/tidepool/logwriter", nil, nil, "it writes lines, and knows nothing of what they say"},
 	{"cmd/tidepool/internal/shared", []string{"cache", "cache/system"}, []string{"go.uber.org/zap"},
 		"it exchanges lists, and knows neither what they say nor how members are reached"},
+	{"cmd/tidepool/internal/missing", []string{"cluster", "cmd/tidepool/internal/shared"}, nil,
+		"it is about missing members, and knows nothing of the server"},
 	{"cmd/tidepool/internal/recalls", []string{"cache", "cache/bucket", "cache/content", "cache/system", "cmd/tidepool/internal/shared", "proxy/admin"},
 		[]string{"github.com/klauspost/compress/zstd"}, "a feature knows neither the server nor other features"},
 	{"cmd/tidepool/internal/newimages", []string{"cache", "cache/bucket", "cache/content", "cmd/tidepool/internal/shared", "proxy/admin"}, nil,
 		"a feature knows neither the server nor other features"},
 	{"cmd/tidepool/server", []string{
 		"cmd/tidepool/internal/shared", "cmd/tidepool/internal/recalls", "cmd/tidepool/internal/newimages",
+		"cmd/tidepool/internal/missing",
 		"cache", "cache/content", "cache/bucket", "cache/textfile", "cache/trace", "cache/warm", "cluster", "proxy", "proxy/access",
 		"proxy/plain", "proxy/upstream", "proxy/upstream/cloud", "proxy/admin", "proxy/admin/page", "metrics", "cmd/tidepool/bundle",
 		"cmd/tidepool/config", "cmd/tidepool/logwriter", "cmd/tidepool/setup", "cmd/tidepool/webhook", "deploy", "cache/system",
@@ -177,9 +181,9 @@ var importRules = []importRule{
 	{"cluster/clustertest", nil, []string{"github.com/hashicorp/memberlist"},
 		"a test network that used the cluster would prove nothing about it"},
 	{"cluster/clustertest/sim", []string{
-		"cache", "cache/content", "cache/system", "cache/sourcetest", "cluster", "cluster/clustertest",
-	}, []string{"go.uber.org/zap", "golang.org/x/"},
-		"it simulates the cluster with a registry of its own, and without clients"},
+		"cache", "cache/content", "cache/system", "cache/sourcetest", "cluster", "cluster/clustertest", "proxy",
+	}, []string{"github.com/anishathalye/porcupine", "go.uber.org/zap", "golang.org/x/"},
+		"it simulates the cluster with a registry of its own, and without real clients"},
 }
 
 // Nothing of the product needs these, directly or by way of others.

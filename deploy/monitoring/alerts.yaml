@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} met content that does not match its digest"
           description: "It was not served. The log says whether an upstream or the disk is the cause; if it is the disk, replace it."
+      - alert: TidepoolPushesRefused
+        expr: tidepool_cluster_pushes_refused == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses pushes and pulls by tag, because members are missing"
+          description: "tidepool ring names them. Start them again; for one that will not come back: tidepool ring --lost NAME."
       - alert: TidepoolMemberLost
         expr: sum by (instance) (tidepool_cluster_members) < max_over_time(sum by (instance) (tidepool_cluster_members)[1h:1m])
         for: 15m

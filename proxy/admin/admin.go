@@ -83,6 +83,8 @@ type Handler struct {
 	// Ring returns the members and, if what is a digest or an image, its owners, as JSON. It returns an error if what
 	// is neither of them nor empty, or if there is no cluster.
 	Ring func(ctx context.Context, what string) (any, error)
+	// Lost has the members go on without a missing one, and returns them as JSON.
+	Lost func(ctx context.Context, o LostOrder) (any, error)
 	// Inventory writes the digests of pinned and pushed blobs, as text.
 	Inventory func(io.Writer) error
 	Metrics   http.Handler
@@ -157,6 +159,7 @@ func (h Handler) paths() map[string]http.HandlerFunc {
 		"GET /api/v1/profiles/{name}": h.profile,
 		"POST /api/v1/unpin":          ordered(func(ctx context.Context, o unpinOrder) (any, error) { return h.Warmer.Unpin(ctx, o.Images), nil }),
 		"POST /api/v1/purge":          ordered(func(ctx context.Context, o PurgeOrder) (any, error) { return h.Warmer.Purge(ctx, o) }),
+		"POST /api/v1/lost":           ordered(h.Lost),
 		"POST /api/v1/tag":            ordered(h.Tag),
 		"POST /api/v1/recall":         ordered(h.Recall),
 		"POST /api/v1/admit":          ordered(h.Admit),

@@ -331,6 +331,19 @@ paths:
         "403": {$ref: "#/components/responses/error"}
         "415": {$ref: "#/components/responses/error"}
 
+  /api/v1/lost:
+    post:
+      operationId: lost
+      summary: Go on without a missing member of the cluster, at all members
+      requestBody: {$ref: "#/components/requestBodies/lost"}
+      responses:
+        "200":
+          description: The members now.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Ring"}}}
+        "400": {$ref: "#/components/responses/error"}
+        "403": {$ref: "#/components/responses/error"}
+        "415": {$ref: "#/components/responses/error"}
+
   /api/v1/recall:
     post:
       operationId: recall
@@ -440,6 +453,16 @@ components:
               image: {type: string, description: "With its digest; to release a tag, with the tag."}
               tag: {type: string, description: "None: the tag in image is released, and follows its registry again."}
               here: {type: boolean, description: "At this member of the cluster, even if another one owns the tag."}
+    lost:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            required: [member]
+            properties:
+              member: {type: string, description: Its name.}
     purge:
       required: true
       content:
@@ -571,6 +594,7 @@ components:
             hot_bytes: {type: integer, format: int64, minimum: 0, description: "Held here, though others own it, because their owners have more to do than others."}
         trouble: {type: string, description: "What keeps it from finding the others or hearing of them in time, such as UDP that does not get through, another secret than theirs, or a name to join that does not resolve."}
         members: {type: array, items: {$ref: "#/components/schemas/Member"}}
+        pushes: {$ref: "#/components/schemas/Pushes"}
         rollouts:
           type: array
           description: Blobs that members receive from each other at the moment, the largest first.
@@ -798,6 +822,42 @@ components:
         digest: {type: string}
         repository: {type: string}
         owners: {type: array, items: {type: string}, description: "Of the digest, or of the repository's tags, manifests and lists: the first has it fetched and keeps it, the next stands in."}
+        pushes: {$ref: "#/components/schemas/Pushes"}
+        silent: {$ref: "#/components/schemas/Silent"}
+    Pushes:
+      type: object
+      description: Whether pushed images have their copies, and what waits for missing members. Not there if nothing can have been pushed.
+      additionalProperties: false
+      required: [replicas, least_copies, upgrading]
+      properties:
+        replicas: {type: integer, minimum: 1, description: How many members keep a pushed image.}
+        least_copies: {type: integer, minimum: 1, description: Some images of this member may have only so many copies.}
+        upgrading: {type: boolean, description: "Members of an earlier version run, so repositories are not claimed."}
+        refused: {type: string, description: "Why pushes, deletions and pulls by a tag that may have moved are refused."}
+        missing:
+          type: array
+          description: Members that do not answer and have not left in good order.
+          items:
+            type: object
+            additionalProperties: false
+            required: [name, since, until]
+            properties:
+              name: {type: string}
+              since: {type: string, format: date-time}
+              until: {type: string, format: date-time, description: When it counts as lost.}
+              replaced: {type: boolean, description: "A member of its name runs, with another data directory."}
+        conflicts:
+          type: array
+          description: Tags to which members pushed different images while they were lost to each other, within a week, the latest first.
+          items:
+            type: object
+            additionalProperties: false
+            required: [tag, kept, other, at]
+            properties:
+              tag: {type: string}
+              kept: {type: string, description: The digest that the tag got.}
+              other: {type: string, description: Can be pulled by this digest.}
+              at: {type: string, format: date-time}
     Member:
       type: object
       additionalProperties: false

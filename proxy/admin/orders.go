@@ -41,6 +41,11 @@ type TagOrder struct {
 	Here  bool   `json:"here,omitempty"` // at this member of a cluster, even if another one owns the tag
 }
 
+// LostOrder is the body of POST /api/v1/lost.
+type LostOrder struct {
+	Member string `json:"member"`
+}
+
 // RecallOrder is the body of POST /api/v1/recall.
 type RecallOrder struct {
 	Images  []string `json:"images"` // with their digests

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -10,24 +11,28 @@ import (
 
 // Cluster configures the cluster that this tidepool is a member of.
 type Cluster struct {
-	Bind       Address `yaml:"bind" doc:"address for gossip between members, UDP and TCP: host:port, or off"`
-	Advertise  string  `yaml:"advertise" doc:"address at which other members reach this one (default: that of cluster.bind, or this host's private one)"`
-	SecretFile string  `yaml:"secret_file" doc:"file with the cluster's secrets, one a line, of 16 bytes or more; the first is used, all are accepted"`
-	TLSCert    string  `yaml:"tls_cert" doc:"PEM file of this member's certificate (default: one from the secret); its first DNS name is the member's"`
-	TLSKey     string  `yaml:"tls_key" doc:"PEM file of the key of this member's certificate"`
-	TLSCA      string  `yaml:"tls_ca" doc:"PEM file of the authorities that sign members' certificates, and nothing else"`
-	Join       Joins   `yaml:"join" doc:"addresses of some members, or names that resolve to them (default port: the one of cluster.bind)"`
-	PeerListen Address `yaml:"peer_listen" doc:"address for content between members: host:port (default: a free port)"`
-	Label      string  `yaml:"label" doc:"name of the cluster; members with another one are not let in"`
-	Name       string  `yaml:"name" doc:"this member's name, unique in the cluster (default: one that is kept in the data directory)"`
-	Zone       string  `yaml:"zone" doc:"members that fail together have the same zone"`
-	Weight     int     `yaml:"weight" doc:"how much this member owns, compared with a member of weight 1"`
-	Replicas   int     `yaml:"replicas" doc:"how many members store each object"`
-	RepairRate Size    `yaml:"repair_rate" doc:"bytes a second for restoring copies after members joined or left; 0: no limit"`
+	Bind         Address `yaml:"bind" doc:"address for gossip between members, UDP and TCP: host:port, or off"`
+	Advertise    string  `yaml:"advertise" doc:"address at which other members reach this one (default: that of cluster.bind, or this host's private one)"`
+	SecretFile   string  `yaml:"secret_file" doc:"file with the cluster's secrets, one a line, of 16 bytes or more; the first is used, all are accepted"`
+	TLSCert      string  `yaml:"tls_cert" doc:"PEM file of this member's certificate (default: one from the secret); its first DNS name is the member's"`
+	TLSKey       string  `yaml:"tls_key" doc:"PEM file of the key of this member's certificate"`
+	TLSCA        string  `yaml:"tls_ca" doc:"PEM file of the authorities that sign members' certificates, and nothing else"`
+	Join         Joins   `yaml:"join" doc:"addresses of some members, or names that resolve to them (default port: the one of cluster.bind)"`
+	PeerListen   Address `yaml:"peer_listen" doc:"address for content between members: host:port (default: a free port)"`
+	Label        string  `yaml:"label" doc:"name of the cluster; members with another one are not let in"`
+	Name         string  `yaml:"name" doc:"this member's name, unique in the cluster (default: one that is kept in the data directory)"`
+	Zone         string  `yaml:"zone" doc:"members that fail together have the same zone"`
+	Weight       int     `yaml:"weight" doc:"how much this member owns, compared with a member of weight 1"`
+	Replicas     int     `yaml:"replicas" doc:"how many members store each cached object"`
+	PushReplicas int     `yaml:"push_replicas" doc:"how many members store each pushed image (default: 2, or replicas if that is more)"`
+	RepairRate   Size    `yaml:"repair_rate" doc:"bytes a second for restoring copies after members joined or left; 0: no limit"`
 }
 
 // mostReplicas is enough for the loss of four members at once.
 const mostReplicas = 5
+
+// PushCopies returns how many members store each pushed image. Nobody else may have it, so by default it outlasts one of them.
+func (c Cluster) PushCopies() int { return cmp.Or(c.PushReplicas, max(2, c.Replicas)) }
 
 // TLSFiles returns the files of the member's certificate; ok: they are configured.
 func (c Cluster) TLSFiles() (p cluster.TLSFiles, ok bool) {
@@ -74,7 +79,7 @@ func (l *loader) checkCluster() {
 		for key, said := range map[string]bool{
 			"join": len(c.Join) > 0, "secret_file": c.SecretFile != "", "peer_listen": c.PeerListen != "", "advertise": c.Advertise != "",
 			"label": c.Label != "", "name": c.Name != "", "zone": c.Zone != "", "replicas": c.Replicas != 1,
-			"tls_cert": c.TLSCert != "", "tls_key": c.TLSKey != "", "tls_ca": c.TLSCA != "",
+			"push_replicas": c.PushReplicas != 0, "tls_cert": c.TLSCert != "", "tls_key": c.TLSKey != "", "tls_ca": c.TLSCA != "",
 		} {
 			if said {
 				l.wrong("cluster."+key, "a cluster needs an address for gossip: set cluster.bind (--cluster-bind), as 0.0.0.0:7946")
@@ -95,6 +100,9 @@ func (l *loader) checkCluster() {
 	}
 	if c.Replicas < 1 || c.Replicas > mostReplicas {
 		l.wrong("cluster.replicas", "want 1 to %d", mostReplicas)
+	}
+	if c.PushReplicas < 0 || c.PushReplicas > mostReplicas {
+		l.wrong("cluster.push_replicas", "want 1 to %d", mostReplicas)
 	}
 	if c.RepairRate < 0 {
 		l.wrong("cluster.repair_rate", "write bytes per second, as 64MiB, or 0 for no limit")

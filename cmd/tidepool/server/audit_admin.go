@@ -44,6 +44,7 @@ func (a *auditLog) order(g *access.Guard, r *http.Request, body []byte, answer *
 		Offline bool     `json:"offline"`
 		Because string   `json:"because"`
 		Undo    bool     `json:"undo"`
+		Member  string   `json:"member"`
 	}
 	_ = json.NewDecoder(bytes.NewReader(body)).Decode(&said) // the answer says what is wrong
 	client, result := r.RemoteAddr, auditResult(answer.status)
@@ -68,6 +69,9 @@ func (a *auditLog) order(g *access.Guard, r *http.Request, body []byte, answer *
 		auditText("identified_by", by), auditText("user", user), auditText("client", client), auditText("registry", registry),
 		auditText("path", path), auditText("order", order), auditText("because", said.Because), auditText("user_agent", r.UserAgent()),
 		zap.Int("status", answer.status), zap.Int64("bytes", answer.sent))
+	if said.Member != "" {
+		event = event.With(auditText("member", said.Member))
+	}
 	if said.DryRun {
 		event = event.With(zap.Bool("dry_run", true))
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/missing"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
@@ -31,7 +32,8 @@ type clusterNode struct {
 	members       *cluster.Members
 	router        *cluster.Router
 	copies        *cluster.Copies
-	compare       *cluster.Comparison
+	claims        *cluster.Claims
+	missing       *missing.Members
 	store         *cache.Cache
 	traffic       cluster.Traffic
 	hotspots      *cluster.Hotspots
@@ -77,7 +79,7 @@ func join(ctx context.Context, cfg config.Config, next content.Source, w Environ
 		Name: name, Cluster: cfg.Cluster.Label, Bind: string(cfg.Cluster.Bind), Advertise: cfg.Cluster.Advertise,
 		Secrets: c.secrets, Join: cfg.Cluster.Join,
 		PeerAddr: c.line.Addr().String(), Zone: cfg.Cluster.Zone, Weight: cfg.Cluster.Weight, Version: w.Build.Version,
-		Heard: c.heard, Log: log,
+		Claims: true, Heard: c.heard, Log: log,
 	})
 	if err != nil {
 		err = inUse("cluster-bind", string(cfg.Cluster.Bind), fmt.Errorf("cannot listen for gossip on %s (--cluster-bind): %w", cfg.Cluster.Bind, err))
@@ -91,7 +93,6 @@ func join(ctx context.Context, cfg config.Config, next content.Source, w Environ
 		Replicas: cfg.Cluster.Replicas, RepairRate: int64(cfg.Cluster.RepairRate),
 	}
 	c.copies = &cluster.Copies{Router: c.router, Changed: c.members.Changed, Log: log}
-	c.compare = &cluster.Comparison{Router: c.router, Changed: c.members.Changed, Announce: c.members.SetPushes, Log: log}
 	return c, nil
 }
 
@@ -135,15 +136,17 @@ func (r *Server) serveMembers(ctx context.Context) {
 	c := r.cluster
 	c.store, c.copies.Store, c.router.Sharing.Store = r.store, r.store, r.store
 	c.hotspots.Follow(r.store.Served)
+	ctx, c.end = context.WithCancel(ctx)
+	c.claims.Open(ctx, r.store)
+	c.missing = missing.Open(c.claims, r.lists, r.cfg.Data, r.environment.Now)
 	receiver := &cluster.CopyReceiver{Store: r.store, Rate: c.router.RepairRate, Unpin: unpinnedSince(r.store), Log: c.log}
-	c.server = (&cluster.Peer{Store: r.store, Identity: c.who, Traffic: &c.traffic, Heat: c.hotspots, Taker: receiver,
+	c.server = (&cluster.Peer{Store: r.store, Identity: c.who, Traffic: &c.traffic, Heat: c.hotspots, Taker: receiver, Claims: c.claims,
 		Clients:   r.fromMembers(func() http.Handler { return proxy.FromMembers(r.live.Load().clients) }),
 		Operators: r.fromMembers(r.forMembers), Doing: c.doing, Sharing: c.router.Sharing, Log: c.log}).Server()
 	c.server.Handler = r.tracedMember(c.server.Handler)
 	r.serve(byTLS(c.server), c.line)
-	ctx, c.end = context.WithCancel(ctx)
-	c.compare.Store = r.store
-	c.running.Go(func() { _ = c.compare.Run(ctx) })
+	c.running.Go(c.claims.Run)
+	c.running.Go(func() { c.missing.Run(ctx) })
 	c.running.Go(func() { _ = c.copies.Run(ctx) })
 	c.running.Go(func() { c.follow(ctx) })
 	c.handleEvents(ctx, r.registries)
@@ -178,7 +181,7 @@ func (c *clusterNode) whenScanned(ctx context.Context, store *cache.Cache, learn
 	for !store.Stats().Scanned && ctx.Err() == nil {
 		_ = system.Sleep(ctx, often)
 	}
-	<-c.compare.Done()
+	_ = c.claims.Compared(ctx)
 	learn(ctx)
 	if ctx.Err() == nil {
 		c.members.SetState(cluster.Ready)

@@ -11,7 +11,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/missing"
 	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 // ClusterStatus is the cluster as this member sees it; nil without a cluster.
@@ -27,8 +29,12 @@ type ClusterStatus struct {
 	Trouble  string          `json:"trouble,omitempty"` // the reason why this member gets events of others late
 	Members  []MemberStatus  `json:"members"`
 	Lost     []LostStatus    `json:"lost,omitempty"`
+	Pushes   *PushStatus     `json:"pushes,omitempty"`   // nil: nothing can have been pushed to the members
 	Rollouts []RolloutStatus `json:"rollouts,omitempty"` // the largest first
 }
+
+// PushStatus says whether pushed images have their copies, and what waits for missing members.
+type PushStatus = missing.Status
 
 // RolloutStatus is a blob that members receive from each other at the same time.
 type RolloutStatus struct {
@@ -104,6 +110,7 @@ func (c *clusterNode) status(ctx context.Context) *ClusterStatus {
 			Hot: c.store.Stats().HotCopyBytes,
 		},
 	}
+	s.Pushes = c.missing.Status()
 	if err := c.members.Trouble(); err != nil {
 		s.Trouble = err.Error()
 	}
@@ -146,6 +153,9 @@ func (c *clusterNode) counted() *metrics.Cluster {
 	m.Refused, m.RefusedGossip, m.Conflicts, m.Rejoins = c.traffic.Refused.Load(), gossip.Refused, gossip.Conflicts, gossip.Rejoins
 	m.Streams, m.Health = gossip.Streams, gossip.Health
 	m.HotCopies = c.store.Stats().HotCopyBytes
+	if p := c.missing.Status(); p != nil {
+		m.Missing, m.PushesRefused = len(p.Missing), p.Refused != ""
+	}
 	e := c.members.Stats().Events
 	m.Events = map[string]uint64{"sent": e.Sent, "received": e.Received, "dropped": e.Dropped, "refused": e.Refused}
 	for s := cluster.Joining; s <= cluster.Draining; s++ {
@@ -166,6 +176,8 @@ type Ring struct {
 	Digest  string         `json:"digest,omitempty"`     // of a blob
 	Repo    string         `json:"repository,omitempty"` // whose tags, manifests and lists
 	Owners  []string       `json:"owners,omitempty"`
+	Pushes  *PushStatus    `json:"pushes,omitempty"`
+	Silent  []string       `json:"silent,omitempty"` // of POST /api/v1/lost: members that have not confirmed it
 }
 
 var errNoCluster = errors.New("this tidepool is not in a cluster (cluster.bind makes it a member)")
@@ -176,7 +188,7 @@ func (c *clusterNode) ring(ctx context.Context, what string, find func(string) (
 		return nil, errNoCluster
 	}
 	s := c.status(ctx)
-	doc := Ring{Schema: Schema, Self: s.Self, Ring: s.Ring, Members: s.Members}
+	doc := Ring{Schema: Schema, Self: s.Self, Ring: s.Ring, Members: s.Members, Pushes: s.Pushes}
 	if what == "" {
 		return doc, nil
 	}
@@ -199,6 +211,19 @@ func (c *clusterNode) ring(ctx context.Context, what string, find func(string) (
 		doc.Owners = append(doc.Owners, m.Name)
 	}
 	return doc, nil
+}
+
+// lose has all members go on without a missing one.
+func (c *clusterNode) lose(ctx context.Context, o admin.LostOrder) (any, error) {
+	if c == nil {
+		return nil, errNoCluster
+	}
+	silent, err := c.missing.Lose(ctx, o.Member)
+	if err != nil {
+		return nil, err
+	}
+	s := c.status(ctx)
+	return Ring{Schema: Schema, Self: s.Self, Ring: s.Ring, Members: s.Members, Pushes: s.Pushes, Silent: silent}, nil
 }
 
 // IsDigest reports whether a text is meant as a digest.

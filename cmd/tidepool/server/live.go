@@ -144,7 +144,7 @@ func (r *Server) operations(l *live) admin.Handler {
 		Status: func(ctx context.Context) any { return r.status(ctx) }, Warmer: l.images,
 		Ring:    func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
 		History: r.history(l.images), Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
-		About: func() any { return r.about(l) }, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
+		About: func() any { return r.about(l) }, Lost: r.cluster.lose, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
 		Days: r.days, Downloads: r.downloads, Chart: r.chart, OwnName: isOwnName(l.guard, l.cfg.Door.URL),
 		Metrics: r.numbers.Handler(), Build: r.environment.Build, LogLevel: r.environment.LogLevel,
 	}, l.images.Find, imported.Find)

@@ -172,6 +172,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		ask("/api/v1/purge", `{"images":["app","missing:1","app:*"],"dry_run":true,"here":true}`)
 		ask("/api/v1/recall", `{"images":["app","app@`+img.Top.Digest.String()+`"],"because":"a test"}`)
 		ask("/api/v1/pulls", `{}`)
+		ask("/api/v1/lost", `{"member":"c"}`)
 		ask("/api/v1/admit", `{"image":"app","dry_run":true}`)
 		d.check(t, "GET", "/api/v1/recalls", "")
 		ask("/api/v1/recall", `{"images":["app@`+img.Top.Digest.String()+`"],"undo":true}`)
@@ -189,6 +190,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		w.draining.Store(true)
 		d.check(t, "GET", "/readyz", "")
 		delete(d.unseen, "GET /api/v1/ring 200")    // of a cluster: its form is looked at below
+		delete(d.unseen, "POST /api/v1/lost 200")   // the same document
 		delete(d.unseen, "GET /api/v1/clients 200") // only over loopback, or with rules
 		if len(d.unseen) > 0 {
 			t.Errorf("described, and not seen: %v", d.unseen)
@@ -201,7 +203,8 @@ func TestAnswersAsDescribed(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.matches(t, "/api/v1/status", b)
-		ring, err := json.Marshal(Ring{Schema: 1, Self: "a", Ring: 7, Members: everything().Cluster.Members, Digest: "sha256:00", Owners: []string{"a"}})
+		ring, err := json.Marshal(Ring{Schema: 1, Self: "a", Ring: 7, Members: everything().Cluster.Members, Digest: "sha256:00", Owners: []string{"a"},
+			Pushes: everything().Cluster.Pushes, Silent: []string{"b"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ func (w *imageService) tag(ctx context.Context, o admin.TagOrder) (any, error) {
 	}
 	at := places[0]
 	if w.cluster != nil && !o.Here {
-		if owners := w.cluster.router.Order(at); len(owners) > 0 && owners[0] != w.cluster.name {
+		if owners := w.cluster.claims.Order(at); len(owners) > 0 && owners[0] != w.cluster.name {
 			o.Here = true
 			return w.cluster.passOn(ctx, owners[0], "/api/v1/tag", o)
 		}
@@ -35,7 +35,7 @@ func (w *imageService) tag(ctx context.Context, o admin.TagOrder) (any, error) {
 		if at.Tag == "" || !ref.Digest.IsZero() {
 			return nil, fmt.Errorf("%q has no tag to release: write it as alpine:3", o.Image)
 		}
-		err := w.store.Release(at)
+		err := w.store.ReleaseContext(ctx, at)
 		return Tagged{Schema: Schema, Image: at.String(), Released: true}, err
 	}
 	if at.Digest.IsZero() || !content.ValidTag(o.Tag) {

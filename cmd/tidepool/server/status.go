@@ -32,6 +32,9 @@ func (r *Server) health() []admin.Check {
 	}
 	if r.cluster != nil {
 		checks = append(checks, admin.Check{Name: "cluster", Err: r.cluster.members.Trouble(), Mild: true})
+		if s := r.cluster.missing.Status(); s != nil {
+			checks = append(checks, admin.Check{Name: "pushed images", Err: s.Err(), Mild: true})
+		}
 	}
 	if r.bucket != nil {
 		checks = append(checks, r.bucketHealth())

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/missing"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -34,6 +35,9 @@ func everything() Status {
 			{Name: "a", Addr: "10.0.0.1:7947", State: "ready", Zone: "north", Weight: 1, Share: 0.51, Version: "1.2.0", Busy: new(int64(3)), Disk: 30 << 30, Budget: 40 << 30},
 			{Name: "b", Addr: "10.0.0.2:7947", State: "draining", Weight: 1, Share: 0.49, Version: "1.2.1", Offline: "ghcr.io"},
 		}, Lost: []LostStatus{{Name: "c", Since: now.Add(-5 * time.Minute)}},
+			Pushes: &PushStatus{Replicas: 2, Least: 1, Refused: "members of the cluster are missing that may know more of what was pushed: c",
+				Missing:   []missing.Member{{Name: "c", Since: now.Add(-5 * time.Minute), Until: now.Add(5 * time.Minute), Replaced: true}},
+				Conflicts: []missing.Conflict{{Tag: "apps.corp/app:1", Kept: "sha256:4bcf", Other: "sha256:7ce0", At: now.Add(-time.Hour)}}},
 			Rollouts: []RolloutStatus{{Repo: "docker.io/library/app", Digest: "sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1", Size: 300 << 20, Complete: 30, Receiving: 10}}},
 		Logins: &LoginStatus{
 			Faults: []LoginFault{{Key: "htpasswd", Lines: 1, Names: []string{"bob"}, Message: `/etc/tidepool/users has a faulty line, which grants nothing: line 3: the password of "bob" has a damaged hash`}},

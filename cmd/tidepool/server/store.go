@@ -30,6 +30,8 @@ func (r *Server) openStore(ctx context.Context) (err error) {
 		options.Landed, options.Named = r.cluster.copies.Landed, r.cluster.copies.Named
 		options.Moved, options.UserElsewhere = r.cluster.moved, recalls.UserAt(r.cluster.otherMembers())
 		options.AdmittedElsewhere = newimages.AdmittedAt(r.cluster.otherMembers())
+		r.cluster.claims = r.newClaims(options.Hosted)
+		options.Claims = r.cluster.claims
 	}
 	if r.bucket != nil {
 		options.Bucket, options.InBucket = r.bucket, r.inBucket
@@ -58,7 +60,9 @@ func (r *Server) unpushed(p cache.Pin) {
 	if p.Owner == cache.PushOwner && p.Ref.Tag != "" {
 		r.tagMoved(p.Ref, content.Digest{})
 	}
-	r.cluster.tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
+	if r.cluster != nil && !r.cluster.claims.Decides(p.Ref.Registry) { // otherwise the members that keep it have deleted it already
+		r.cluster.tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
+	}
 }
 
 func (r *Server) storeOptions() cache.Options {
