@@ -23,6 +23,7 @@ type cluster struct {
 	secret  string
 	gossip  []string
 	args    []string // of each, besides
+	binary  string   // see tidepool
 	members []*tidepool
 }
 
@@ -46,7 +47,9 @@ func (c *cluster) start(upstream string) *tidepool {
 	for _, other := range c.gossip {
 		args = append(args, "--join", other)
 	}
-	p := serve(c.t, args...)
+	p := prepare(c.t, args...)
+	p.binary = c.binary
+	p.restart()
 	c.gossip, c.members = append(c.gossip, at), append(c.members, p)
 	return p
 }

@@ -8,6 +8,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -246,6 +247,7 @@ type tidepool struct {
 	admin string
 	data  string
 
+	binary string   // in place of the program under test; "": that
 	stderr *os.File // in place of a file of the test's own; nil: that
 }
 
@@ -273,7 +275,7 @@ func (p *tidepool) restart() {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.process = start(p.t, p.alone, bin, p.args...)
+	p.process = start(p.t, p.alone, cmp.Or(p.binary, bin), p.args...)
 	p.await(p.t, "tidepool is ready", func() bool { return answers("http://" + p.admin + "/readyz") })
 }
 
