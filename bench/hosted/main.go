@@ -3,6 +3,10 @@
 //
 //	go run ./bench/hosted              # twenty minutes, and 5 GB of disk
 //	go run ./bench/hosted -most 10000
+//
+// With -cluster it measures what a cluster adds to a push, and what the restart of a member costs pulls.
+//
+//	go run ./bench/hosted -cluster -beside ./tidepool-before
 package main
 
 import (
@@ -26,6 +30,10 @@ type options struct {
 	most   int
 	rounds int
 	output string
+
+	cluster               bool
+	members, repositories int
+	beside                string
 }
 
 func main() {
@@ -33,11 +41,15 @@ func main() {
 	f := flag.NewFlagSet("hosted", flag.ContinueOnError)
 	f.IntVar(&o.most, "most", 100_000, "number of tags of the largest registries")
 	f.IntVar(&o.rounds, "rounds", 5, "how often each rate is measured; medians are printed")
+	f.BoolVar(&o.cluster, "cluster", false, "measure clusters in place of large registries")
+	f.IntVar(&o.members, "members", 20, "with -cluster: how many members there are when one restarts; 0: none does")
+	f.IntVar(&o.repositories, "repositories", 10_000, "with -cluster: how many repositories they have")
+	f.StringVar(&o.beside, "beside", "", "with -cluster: another tidepool to measure in the same run")
 	netns.AddOutput(f, &o.output)
 	o.AddFlags(f)
 	err := f.Parse(os.Args[1:])
-	if err == nil && (o.most <= few || o.rounds < 1) {
-		err = fmt.Errorf("-most must be more than %d, and -rounds at least 1", few)
+	if err == nil && (o.most <= few || o.rounds < 1 || o.repositories < 1) {
+		err = fmt.Errorf("-most must be more than %d, and -rounds and -repositories at least 1", few)
 	}
 	b := netns.Bench{Name: "hosted", Options: &o.Options, Build: true}
 	if err != nil {
@@ -63,6 +75,9 @@ type figure struct {
 }
 
 func run(ctx context.Context, o options) error {
+	if o.cluster {
+		return runCluster(ctx, o)
+	}
 	r := report{Schema: 1}
 	var servers []*server
 	defer func() {
