@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -112,8 +113,9 @@ func (c *Cache) revoke(req Request) {
 		return // ask has recorded the refusal; these records are shared by all callers
 	}
 	var gone []string
+	kept := c.keptContent(req.Ref)
 	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, _ []byte) bool {
-		if _, caller, _ := parseAccessKey(key); caller == req.Caller {
+		if ref, caller, _ := parseAccessKey(key); caller == req.Caller && !kept[ref.Digest] {
 			gone = append(gone, key)
 		}
 		return true
@@ -121,6 +123,33 @@ func (c *Cache) revoke(req Request) {
 	for _, key := range gone {
 		c.metadata.Put(key, nil)
 	}
+}
+
+// keptContent returns the content of a repository's tags that are served when their registry refuses them, see outlives.
+func (c *Cache) keptContent(repo Ref) map[Digest]bool {
+	var images []Digest
+	c.eachTag(tagKey(Request{Ref: repo.Repository()}), func(tag Ref, n tagRecord) {
+		if c.aging(tag).Keep && !c.private(tag.Registry) {
+			images = append(images, n.Digest)
+		}
+	})
+	kept := map[Digest]bool{}
+	for _, image := range images {
+		manifests, blobs := c.contents(image)
+		for _, d := range slices.Concat(manifests, blobs, []Digest{image}) {
+			kept[d] = true
+		}
+	}
+	return kept
+}
+
+// HasServed reports whether a registry is known to have content in a repository.
+func (c *Cache) HasServed(repo Ref) (has bool) {
+	c.metadata.Scan(repoAccessPrefix(repo.Registry, repo.Repo), func(string, []byte) bool {
+		has = true
+		return false
+	})
+	return has
 }
 
 // authorize decides whether stored content of this size may be served for ref. It returns nil if it may. With

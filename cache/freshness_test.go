@@ -125,8 +125,8 @@ func TestStaleBound(t *testing.T) {
 	})
 }
 
-// TestDeletedTag checks that a deleted tag is not served, unless the policy keeps it. If access is denied, it is not
-// served in any case.
+// TestDeletedTag checks that a deleted tag is not served, unless the policy keeps it. The same holds if a registry without
+// logins refuses the repository.
 func TestDeletedTag(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestDeletedTag(t *testing.T) {
 			}
 			a.registry.set(func(h *fakeRegistry) { h.head = func(request) error { return ErrDenied } })
 			time.Sleep(6 * time.Minute)
-			if _, _, err := readTag(t, a.c, a.ref); keep && !errors.Is(err, ErrDenied) {
+			if _, _, err := readTag(t, a.c, a.ref); keep != (err == nil) {
 				t.Errorf("denied: %v", err)
 			}
 		})

@@ -262,7 +262,8 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 			c.notifyTagChanged(req, known.Digest, a.Digest, a.AsOf)
 		}
 		return a, nil
-	case errors.Is(err, ErrNotFound) && known.exists() && c.aging(req.Ref).Keep && c.stillValid(req.Ref.Registry, known.AsOf):
+	case known.exists() && c.outlives(req, known, err):
+		c.retryAfter.begin(req, errorBackoff)
 		c.log.Info("tag is deleted upstream and kept here", zap.Stringer("ref", req.Ref), zap.Time("as_of", known.AsOf))
 		return known.unconfirmed(), nil
 	case content.IsAbsent(err) && known.exists() && c.isPushed(req):
@@ -285,6 +286,17 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		return known.unconfirmed(), nil
 	}
 	return answer{}, err
+}
+
+// outlives reports whether a known tag is served although its registry says that it is gone: somebody has pinned it, or a rule keeps it.
+// Docker Hub refuses requests for a deleted repository. Where logins are used, a refusal may also take a permission away.
+func (c *Cache) outlives(req Request, known answer, err error) bool {
+	isRefused := errors.Is(err, ErrDenied) && !c.private(req.Ref.Registry) && !errors.Is(err, content.ErrRecalled)
+	if !isRefused && !errors.Is(err, ErrNotFound) {
+		return false
+	}
+	_, pinned := c.pinnedName(req)
+	return pinned && !c.isPushed(req) || c.aging(req.Ref).Keep && c.stillValid(req.Ref.Registry, known.AsOf)
 }
 
 // fetchTag returns what the source says about a tag. If the known manifest is stored, the tag changes only together

@@ -40,7 +40,23 @@ func (h *Handler) asMissing(a *response, err error) error {
 // isInPush reports whether a client that may push asks as a part of a push. Pulls do not ask for a blob by HEAD.
 func (h *Handler) isInPush(a *response, ref content.Ref, id *access.Identity) bool {
 	return a.ask.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead ||
-		id != nil && id.Pushes(a.ask.name) || h.Pushes.Recent.has(ref)
+		id != nil && id.Pushes(a.ask.name) || h.Pushes.Recent.has(ref) || h.beginsPush(a, ref)
+}
+
+// beginsPush reports whether a request is the first one of a push: oras and helm ask by HEAD whether the digest of their manifest exists.
+// They pull by GET. Container engines begin a pull by digest with such a request, and other programs may.
+func (h *Handler) beginsPush(a *response, ref content.Ref) bool {
+	if a.r.Method != http.MethodHead || ref.Kind != content.KindManifest || ref.Digest.IsZero() || a.ask.ns.given {
+		return false
+	}
+	switch clientKindOf(a.r.UserAgent()).name {
+	case "oras", "helm":
+		return true
+	case "docker", "buildkit", "containerd", "containers":
+		return false
+	}
+	store, ok := h.Store.(interface{ HasServed(repo content.Ref) bool })
+	return ok && !h.isHosted(ref.Registry) && !store.HasServed(ref)
 }
 
 // RecentPushes remembers the repositories to which something was uploaded in the last hour. A nil RecentPushes remembers nothing.

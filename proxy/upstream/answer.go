@@ -32,13 +32,19 @@ func (c *registryClient) checkResponse(q query, r *response) error {
 	default:
 		return c.refusal(r)
 	}
-	if enc := r.Header.Get("Content-Encoding"); enc != "" && !strings.EqualFold(enc, "identity") {
-		return broken("%s answered with the content encoding %q, which was not asked for", r.host, r.clean(enc))
-	}
 	if t := mediaType(r.Header); t == "text/html" || t == "application/xhtml+xml" {
 		return broken("%s answered with a web page: is there a login page or another proxy in between?", r.host)
 	}
 	return nil
+}
+
+// encodingOf returns the content encoding that an answer claims; empty: none. None is ever asked for, and storages repeat what a file was
+// uploaded with. So the bytes are taken as they are, and their digest decides.
+func encodingOf(header http.Header) string {
+	if enc := header.Get("Content-Encoding"); !strings.EqualFold(enc, "identity") {
+		return enc
+	}
+	return ""
 }
 
 // endsBefore reports whether a 416 says that the content ends at off or before.
@@ -69,24 +75,20 @@ func (c *registryClient) refusal(r *response) error {
 	if text != "" {
 		told += ": " + text
 	}
-	f := &upstreamError{kind: content.ErrUnavailable, status: r.StatusCode, code: code, text: told}
+	f := &upstreamError{status: r.StatusCode, code: code, text: told}
 	if !r.foreign {
 		f.cause = tidepoolReason(r)
 	}
-	switch s := r.StatusCode; {
-	case s == http.StatusNotFound, s == http.StatusGone:
-		f.kind = content.ErrNotFound
-	case (s == http.StatusUnauthorized || s == http.StatusForbidden) && !r.foreign:
-		f.kind = content.ErrDenied
-	case s == http.StatusPreconditionFailed:
-		f.kind = content.ErrChanged
-	case s == http.StatusLoopDetected:
-		f.kind = content.ErrLooped
+	q := r.question
+	if f.cause != nil && q != forWrite {
+		q = forImage // a tidepool has said why it refuses
+	}
+	means := meaningOf(r.StatusCode, q)
+	f.kind, f.blame, f.unsure = means.kind, means.blame, means.unsure
+	switch {
+	case r.StatusCode == http.StatusLoopDetected:
 		f.text += ": the request went round in a loop"
-	case s >= 500:
-		f.blame = true
-	case s < 300:
-		f.blame = true
+	case r.StatusCode < 300:
 		f.text += ", which was not asked for"
 	}
 	return f

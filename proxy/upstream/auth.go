@@ -244,6 +244,6 @@ func explain(err error, format string, args ...any) error {
 		return err
 	}
 	more := refused(f.kind, format, args...)
-	more.status, more.text = f.status, f.text+"; "+more.text
+	more.status, more.unsure, more.text = f.status, f.unsure, f.text+"; "+more.text
 	return more
 }

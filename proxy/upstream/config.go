@@ -26,6 +26,8 @@ type Config struct {
 	// Kubernetes mounts a pull secret.
 	DockerConfig string
 
+	// DeniedIsMissing says that the registry answers 401 or 403 for what it does not have. It has no effect with Guests.
+	DeniedIsMissing bool
 	// Guests makes the registry be asked with each client's own login (content.WithLogin), or without one. The value is
 	// how long a token made from such a login is used. 0: the credentials above are used.
 	Guests time.Duration

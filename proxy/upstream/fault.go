@@ -18,6 +18,7 @@ type upstreamError struct {
 	blame   bool
 	unasked bool   // no request was sent
 	silent  bool   // nothing came within a time-out: who asks again at once waits as long
+	unsure  bool   // see meaning
 	status  int    // of the answer that said no; 0 where there was none
 	code    string // the specification's, of that answer
 	text    string

@@ -36,7 +36,7 @@ var (
 	// In each partition of AWS. A private endpoint (vpce) has a name of its own before "dkr".
 	AWSHosts = regexp.MustCompile(`^(public\.ecr\.aws|ecr-public\.aws\.com|[a-z0-9.-]+\.dkr[.-]ecr(-fips)?\.[a-z0-9-]+\.` +
 		`((vpce\.)?amazonaws\.(com|com\.cn|eu)|on\.aws|on\.amazonwebservices\.com\.cn|c2s\.ic\.gov|sc2s\.sgov\.gov|csp\.hci\.ic\.gov|cloud\.adc-e\.uk))$`)
-	GoogleHosts = regexp.MustCompile(`^(([a-z0-9-]+\.)?gcr\.io|[a-z0-9-]+\.pkg\.dev)$`)
+	GoogleHosts = regexp.MustCompile(`^(([a-z0-9-]+\.)?gcr\.io|[a-z0-9-]+(\.[a-z0-9-]+\.rep)?\.pkg\.dev)$`)
 	// Of a registry in several regions, each has a host: NAME.REGION.geo.azurecr.io.
 	AzureHosts = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9]+\.geo)?\.azurecr\.(io|cn|us)$`)
 )

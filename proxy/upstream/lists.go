@@ -98,14 +98,14 @@ func newIndex(all []descriptor) index {
 // HEAD first, because it mostly does not exist and a HEAD is not counted as a pull.
 func (c *registryClient) referrers(ctx context.Context, e *endpoint, ref content.Ref) (content.Answer, error) {
 	a, err := c.gather(ctx, e, query{
-		method: http.MethodGet, repo: ref.Repo, tail: "referrers/" + ref.Digest.String(), accept: typeIndex,
+		method: http.MethodGet, repo: ref.Repo, tail: "referrers/" + ref.Digest.String(), accept: typeIndex, attached: true,
 	})
-	if err == nil || !doubtful(err) && !errors.Is(err, errNoIndex) {
+	if err == nil || !doubtful(err) && !faultOf(err).unsure && !errors.Is(err, errNoIndex) {
 		return a, err
 	}
 	tag := referrersTag(ref, ref.Digest)
 	q := manifestQuery(tag)
-	q.method = http.MethodHead
+	q.method, q.attached = http.MethodHead, true
 	if _, err = c.headManifest(ctx, e, tag, q); err == nil {
 		a, err = c.gather(ctx, e, manifestQuery(tag))
 	}

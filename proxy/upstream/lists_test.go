@@ -280,7 +280,6 @@ func TestNoReferrers(t *testing.T) {
 	}
 	for kind, spoil := range map[error]func(*origintest.Rule){
 		cache.ErrUnavailable: func(r *origintest.Rule) { r.Status(500) },
-		cache.ErrDenied:      func(r *origintest.Rule) { r.Status(403) },
 		cache.ErrLimited:     func(r *origintest.Rule) { r.Status(429) },
 	} {
 		h := registries(t, upstream.Options{}, at(server)) // a limit is remembered

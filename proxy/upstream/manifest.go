@@ -48,6 +48,7 @@ func manifestQuery(ref content.Ref) query {
 	if !ref.Digest.IsZero() {
 		q.tail = "manifests/" + ref.Digest.String()
 	}
+	_, q.attached = attachedTo(ref)
 	return q
 }
 
@@ -63,8 +64,8 @@ func (c *registryClient) headManifest(ctx context.Context, e *endpoint, ref cont
 	if ref.Mutable() {
 		a.Digest, a.AsOf = namedDigest(r.Header), asOf(r.Header, time.Now())
 	}
-	if a.Size == 0 {
-		a.Size = -1 // no manifest is empty: the server does not say
+	if a.Size == 0 || encodingOf(r.Header) != "" {
+		a.Size = -1 // no manifest is empty: the server does not say, or says the size of other bytes
 	}
 	if legacy(a.MediaType) || a.Size > content.MaxManifest {
 		return content.Answer{}, unsupported(a.MediaType, e)
@@ -198,6 +199,9 @@ func (c *registryClient) document(ctx context.Context, e *endpoint, q query, lim
 		}
 		b, err := c.readAll(r, limit)
 		doc, broke = &document{r.Header, b}, faultOf(err).cause != nil
+		if enc := encodingOf(r.Header); err == nil && enc != "" && !json.Valid(b) {
+			err = refused(content.ErrUnavailable, "%s answered with the content encoding %q, which was not asked for", r.host, r.clean(enc))
+		}
 		return 0, err
 	})
 	if errors.Is(err, errTooMuch) {

@@ -266,8 +266,6 @@ func TestBlobAnswersRefused(t *testing.T) {
 			r.Header("Content-Range", "").Header("Content-Type", "multipart/byteranges; boundary=x")
 		}, part, cache.ErrUnavailable},
 		"416":            {func(r *origintest.Rule) { r.Status(416) }, part, cache.ErrUnavailable},
-		"gzip":           {func(r *origintest.Rule) { r.Gzip() }, cache.Whole, cache.ErrUnavailable},
-		"gzipped part":   {func(r *origintest.Rule) { r.Header("Content-Encoding", "br") }, part, cache.ErrUnavailable},
 		"cut":            {func(r *origintest.Rule) { r.CutAt(1000) }, cache.Whole, io.ErrUnexpectedEOF},
 		"cut part":       {func(r *origintest.Rule) { r.CutAt(100) }, part, io.ErrUnexpectedEOF},
 		"cut, no length": {func(r *origintest.Rule) { r.NoLength().CutAt(1000) }, cache.Whole, io.ErrUnexpectedEOF},

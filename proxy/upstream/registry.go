@@ -9,6 +9,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
@@ -62,7 +63,7 @@ func (c *registryClient) try(ctx context.Context, ref content.Ref, ask func(*end
 		case final(err):
 			return content.Answer{}, fmt.Errorf("%s: %w", ref, err)
 		}
-		v.add(err)
+		v.add(c.withMeaning(ctx, e, ref, err))
 	}
 	for _, e := range skipped {
 		v.add(e.gate.outage())

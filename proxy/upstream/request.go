@@ -28,18 +28,19 @@ const (
 
 // query is a request without a server. It is made from a Ref, never from a client's request.
 type query struct {
-	method string
-	repo   string // as the Ref has it; with an empty tail: none
-	tail   string // "manifests/latest", "blobs/sha256:…"; empty: the base of the API
-	params string // of the URL, encoded
-	accept string
-	span   string         // the Range asked for; empty: everything
-	off    int64          // where that begins
-	known  content.Digest // If-None-Match
-	blob   bool           // a blob's body will come
-	login  bool           // it is for the endpoint's token server
-	from   string         // path of the repository that a blob is to be taken from
-	write  *payload       // what a request of a push sends; nil: it reads
+	method   string
+	repo     string // as the Ref has it; with an empty tail: none
+	tail     string // "manifests/latest", "blobs/sha256:…"; empty: the base of the API
+	params   string // of the URL, encoded
+	accept   string
+	span     string         // the Range asked for; empty: everything
+	off      int64          // where that begins
+	known    content.Digest // If-None-Match
+	blob     bool           // a blob's body will come
+	login    bool           // it is for the endpoint's token server
+	attached bool           // it is for what belongs to an image, see forAttached
+	from     string         // path of the repository that a blob is to be taken from
+	write    *payload       // what a request of a push sends; nil: it reads
 }
 
 // ask limits q to the wanted range of a blob.
@@ -103,9 +104,10 @@ type response struct {
 	secrets []Secret // that it may repeat
 	lines   lines    // that its body comes by
 
-	at      *endpoint  // that was asked, or whose token server was
-	who     credential // as whom; set where the answer is the endpoint's own
-	counted bool       // what was asked counts as a pull
+	at       *endpoint  // that was asked, or whose token server was
+	who      credential // as whom; set where the answer is the endpoint's own
+	question question
+	counted  bool // what was asked counts as a pull
 
 	reasonRead bool   // code and text are read
 	code, text string // see refusalReason
@@ -179,7 +181,7 @@ func (c *registryClient) transmit(ctx context.Context, e *endpoint, q query, u *
 	}
 	r := &response{
 		host: clean(originOf(u).String(), secrets...), foreign: !own && !q.login, secrets: secrets,
-		lines: c.lines, at: e, counted: q.counted(),
+		lines: c.lines, at: e, counted: q.counted(), question: c.questionOf(q, !own && !q.login),
 	}
 	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	c.count.requests.Add(1)

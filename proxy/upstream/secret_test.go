@@ -86,6 +86,9 @@ func TestCVE_2025_48374_SecretsStayOutOfErrorsAndLogs(t *testing.T) {
 				return
 			}
 			w.Header().Set("Content-Encoding", canary)
+			if strings.Contains(r.URL.Path, "/blobs/") { // only their digest says that they are wrong
+				w.WriteHeader(400)
+			}
 			fmt.Fprint(w, "x")
 		},
 		"limit": func(w http.ResponseWriter, r *http.Request) {

@@ -254,7 +254,8 @@ func (c Config) RegistryConfigs() []upstream.Config {
 			continue
 		}
 		conf := upstream.Config{
-			Name: name, DockerConfig: u.DockerConfig, Guests: c.Callers(name), Realms: u.Realm, RedirectHosts: u.RedirectHosts,
+			DeniedIsMissing: u.DeniedIsMissing,
+			Name:            name, DockerConfig: u.DockerConfig, Guests: c.Callers(name), Realms: u.Realm, RedirectHosts: u.RedirectHosts,
 			CAFile: u.CAFile, CertFile: u.CertFile, KeyFile: u.KeyFile, InsecureSkipVerify: u.InsecureSkipVerify,
 			Offline: u.Offline, Fetches: u.Fetches, Connections: u.Connections, Limit: int64(u.Limit),
 			Reserve: int(u.Reserve), Requests: upstream.Pace(u.Requests), CredentialsTogether: u.Together,
