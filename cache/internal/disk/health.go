@@ -35,14 +35,16 @@ const (
 // other files leave nearly nothing. Before the scan has finished, the store's own files count as others.
 func (d *Store) adjustBudget() {
 	free, total, err := d.FS.Space(d.Root)
-	if err != nil || time.Now().Before(d.reclaimUntil) && free >= total/leastUsable {
+	if err != nil {
 		return
 	}
 	wanted := d.configured
 	if wanted <= 0 {
 		wanted = total / 100 * defaultShare
 	}
-	if !time.Now().Before(d.reclaimUntil) && d.Index.setBudget(wanted, free-total/minFreeShare) {
+	more, now := free-total/minFreeShare, d.Sums()
+	mayChange := !time.Now().Before(d.reclaimUntil) || now.Used+more > now.Budget
+	if mayChange && d.Index.setBudget(wanted, more) {
 		d.reclaimUntil = time.Now().Add(reclaimTime)
 	}
 	wanted = min(wanted, total)

@@ -171,7 +171,7 @@ func TestShareOfCacheStays(t *testing.T) {
 			t.Errorf("%d MiB of 20 are left: %v", s.DiskBytes>>20, err)
 		}
 		d.others.Store(0)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(20 * time.Second)
 		if err := w.store.Health(); err != nil {
 			t.Error(err)
 		}

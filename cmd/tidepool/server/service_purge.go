@@ -84,7 +84,11 @@ func (w *imageService) purgeDeleted(ctx context.Context, o admin.PurgeOrder) (Pu
 			repos[at.Repository()] = true
 		}
 	}
-	p, err := w.store.PurgeDeleted(ctx, func(repo content.Ref) bool { return len(repos) == 0 || repos[repo] }, o.DryRun)
+	in := func(repo content.Ref) bool { return len(repos) == 0 || repos[repo] }
+	p, err := w.store.PurgeDeleted(ctx, in, true) // on a full disk, content is evicted with its pin, and would not be counted
+	if err == nil && !o.DryRun {
+		_, err = w.store.PurgeDeleted(ctx, in, false)
+	}
 	answer := Purged{Schema: Schema, DryRun: o.DryRun, Images: []PurgedImage{{Image: "deleted images", Things: p.Things, Bytes: p.Bytes}}}
 	if err != nil || o.Here {
 		return answer, err
