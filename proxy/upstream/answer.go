@@ -38,15 +38,6 @@ func (c *registryClient) checkResponse(q query, r *response) error {
 	return nil
 }
 
-// encodingOf returns the content encoding that an answer claims; empty: none. None is ever asked for, and storages repeat what a file was
-// uploaded with. So the bytes are taken as they are, and their digest decides.
-func encodingOf(header http.Header) string {
-	if enc := header.Get("Content-Encoding"); !strings.EqualFold(enc, "identity") {
-		return enc
-	}
-	return ""
-}
-
 // endsBefore reports whether a 416 says that the content ends at off or before.
 func endsBefore(header http.Header, off int64) bool {
 	_, _, total, ok := contentRange(header.Get("Content-Range"))

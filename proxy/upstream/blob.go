@@ -40,6 +40,9 @@ func (c *registryClient) statBlob(ctx context.Context, e *endpoint, ref content.
 	if err == nil {
 		size := r.ContentLength
 		r.drop()
+		if e.isDoubtful(r) {
+			return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: -1}}, nil // it may be the size of other bytes
+		}
 		if size > 0 || size == 0 && ref.Digest.Names(nil) {
 			return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: size}}, nil
 		}
@@ -128,8 +131,21 @@ func (b *blobRanges) query() query {
 	return query{method: http.MethodGet, repo: b.ref.Repo, tail: "blobs/" + b.ref.Digest.String(), blob: true}
 }
 
-// request sends q to the storage server, or else to the registry.
+// request returns the answer to q.
 func (b *blobRanges) request(ctx context.Context, q query) (*response, error) {
+	r, err := b.send(ctx, q)
+	if err != nil || !b.e.isDoubtful(r) {
+		return r, err
+	}
+	r.drop()
+	if err := b.checkLabel(ctx); err != nil {
+		return nil, err
+	}
+	return b.send(ctx, q)
+}
+
+// send sends q to the storage server, or else to the registry.
+func (b *blobRanges) send(ctx context.Context, q query) (*response, error) {
 	if u := b.storage.Load(); u != nil {
 		r, err := b.client.roundTrip(ctx, b.e, q, u, "", nil)
 		switch {

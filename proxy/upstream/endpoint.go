@@ -68,12 +68,13 @@ func (e *endpoint) scope(q query) string {
 
 // learned is what an endpoint's answers have taught about it, beside its rate. The gate's mutex guards it.
 type learned struct {
-	content  bool              // it has sent some
-	heads    bool              // it has answered one for a manifest
-	oneRange bool              // it ignores a request for several ranges
-	http2    bool              // it refuses to speak HTTP/1.1
-	login    challenge         // that it last asked for
-	repos    map[string]string // what its token server calls repositories, where that differs
+	mislabels bool              // it claims content encodings that it does not apply
+	content   bool              // it has sent some
+	heads     bool              // it has answered one for a manifest
+	oneRange  bool              // it ignores a request for several ranges
+	http2     bool              // it refuses to speak HTTP/1.1
+	login     challenge         // that it last asked for
+	repos     map[string]string // what its token server calls repositories, where that differs
 }
 
 // maxNames is how many repositories with another name are kept.

@@ -199,8 +199,8 @@ func (c *registryClient) document(ctx context.Context, e *endpoint, q query, lim
 		}
 		b, err := c.readAll(r, limit)
 		doc, broke = &document{r.Header, b}, faultOf(err).cause != nil
-		if enc := encodingOf(r.Header); err == nil && enc != "" && !json.Valid(b) {
-			err = refused(content.ErrUnavailable, "%s answered with the content encoding %q, which was not asked for", r.host, r.clean(enc))
+		if err == nil && encodingOf(r.Header) != "" && !json.Valid(b) {
+			err = encodingError(r)
 		}
 		return 0, err
 	})

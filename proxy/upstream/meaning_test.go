@@ -53,8 +53,8 @@ func reading(ref func(*origintest.Image) content.Ref, imageToo bool) func(*testi
 func signatureOf(i *origintest.Image) content.Ref {
 	return tagRef(content.AttachedTags(i.Top.Digest)[1])
 }
-func listOf(i *origintest.Image) content.Ref { return referrersRef(i.Top.Digest) }
-func layerOf(i *origintest.Image) content.Ref     { return blobRef(i.Blobs[0].Digest) }
+func listOf(i *origintest.Image) content.Ref  { return referrersRef(i.Top.Digest) }
+func layerOf(i *origintest.Image) content.Ref { return blobRef(i.Blobs[0].Digest) }
 
 var oddQuestions = map[string]oddQuestion{
 	"tag":                  {"uuddmmulur", "uummmmulur", reading(func(*origintest.Image) content.Ref { return tagRef("1") }, true)},

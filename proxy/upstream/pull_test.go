@@ -266,6 +266,7 @@ func TestBlobAnswersRefused(t *testing.T) {
 			r.Header("Content-Range", "").Header("Content-Type", "multipart/byteranges; boundary=x")
 		}, part, cache.ErrUnavailable},
 		"416":            {func(r *origintest.Rule) { r.Status(416) }, part, cache.ErrUnavailable},
+		"gzip":           {func(r *origintest.Rule) { r.Gzip().Times(2) }, cache.Whole, cache.ErrUnavailable},
 		"cut":            {func(r *origintest.Rule) { r.CutAt(1000) }, cache.Whole, io.ErrUnexpectedEOF},
 		"cut part":       {func(r *origintest.Rule) { r.CutAt(100) }, part, io.ErrUnexpectedEOF},
 		"cut, no length": {func(r *origintest.Rule) { r.NoLength().CutAt(1000) }, cache.Whole, io.ErrUnexpectedEOF},

@@ -104,7 +104,15 @@ func TestWrongContentEncoding(t *testing.T) {
 			o := origintest.New()
 			image := o.PutImage(repo, "1", origintest.Spec{})
 			o.When().Header("Content-Encoding", label)
-			inBubble(t, o).pulls("1", image)
+			w := inBubble(t, o)
+			w.pulls("1", image)
+			for seed := range uint64(2) {
+				large := o.PutBlob(repo, origintest.Synthetic(seed, 1<<20))
+				w.head(blobPath(large.Digest())).is(t, 200)
+				if err := w.fetch(t.Context(), o.PutBlob(repo, origintest.Synthetic(10+seed, 1<<20)), 500<<10, 1000); err != nil {
+					t.Error(err)
+				}
+			}
 		})
 	}
 	bubble(t, "encoded", func(t *testing.T) {
