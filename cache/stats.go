@@ -3,6 +3,7 @@ package cache
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 )
 
 // counters are the values that Stats reads.
@@ -41,7 +42,7 @@ func (c *Cache) Stats() Stats {
 	d := c.disk.Sums()
 	s.DiskBytes, s.DiskBudget, s.DiskEntries, s.Evicted = d.Used, d.Budget, d.Entries, d.Evicted
 	s.PinnedBytes, s.HotCopyBytes = d.Pinned, d.HotCopies
-	s.Flights = c.downloads.Running()
+	s.Flights, s.DiskFailedSince = c.downloads.Running(), c.disk.FailedSince()
 	return s
 }
 
@@ -81,6 +82,8 @@ type Stats struct {
 	Scanned      bool  // the scan at the start has finished, so DiskBytes is exact
 	DiskFailed   bool  // new content is not stored, because the disk is full or cannot be written
 	MemoryBytes  int64
+
+	DiskFailedSince time.Time // zero: it has not
 
 	// What rules for new images do. The second number is what one with dry_run would do.
 	RefusedNew, RefusedUnsigned [2]uint64 // requests

@@ -1168,6 +1168,7 @@ components:
             deleted_bytes: {type: integer, format: int64, minimum: 0, description: "Of pinned_bytes, deleted images (push.untagged). A push takes their space."}
             scanned: {type: boolean, description: "False while it is being read over after the start, and used_bytes grows."}
             error: {type: string, description: "What is wrong with it, where something is: content is served all the same."}
+            error_since: {type: string, format: date-time, description: When it became full or could not be written.}
         memory:
           type: object
           additionalProperties: false
@@ -1235,6 +1236,7 @@ components:
         circuit: {type: string, enum: [closed, half-open, open]}
         circuit_until: {type: string, format: date-time, description: When an open circuit will be half-open.}
         error: {type: string, description: The last failure of an endpoint that is not up.}
+        failing_since: {type: string, format: date-time, description: The first of its failures in a row.}
         pace:
           type: object
           description: How many requests are let out at most, where that is bounded.

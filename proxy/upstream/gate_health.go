@@ -22,6 +22,7 @@ import (
 // answered meanwhile. An endpoint that has failed is asked after the others.
 type health struct {
 	fails     int           // in a row
+	since     time.Time     // the first of them
 	failed    time.Time     // the last of them
 	retry     time.Time     // until then other endpoints are asked first
 	why       string        // the last failure; empty: a request was answered since
@@ -147,7 +148,9 @@ func (h *health) fail(began, now time.Time, why string, silent bool) {
 	if began.Before(h.failed) && (h.opened > 0 || !silent) {
 		return // one trouble, however many it has struck
 	}
-	h.fails++
+	if h.fails++; h.fails == 1 {
+		h.since = now
+	}
 	h.failed, h.retry = now, now.Add(jittered(doubled(firstPause, longPause, h.fails)))
 	if silent || h.fails >= patience || h.opened > 0 {
 		h.opened++
@@ -178,7 +181,7 @@ func (g *gate) state(now time.Time) state {
 	defer g.mu.Unlock()
 	h := &g.health
 	works := h.opened == 0 && (h.why == "" || now.Sub(h.told) >= recently)
-	s := state{EndpointStats{Up: works, Circuit: "closed", Error: h.why}, !now.Before(h.retry), h.failed}
+	s := state{EndpointStats{Up: works, Circuit: "closed", Error: h.why, Since: h.since}, !now.Before(h.retry), h.failed}
 	switch {
 	case h.opened > 0 && now.Before(h.trialFrom):
 		s.Circuit, s.first, s.Until = "open", false, h.trialFrom

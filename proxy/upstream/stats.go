@@ -32,6 +32,7 @@ type EndpointStats struct {
 	Circuit  string    // closed, open (nobody is let through to it) or half-open (one is)
 	Until    time.Time // of an open one: when it will be half-open
 	Error    string    // the last failure of an endpoint that is not up
+	Since    time.Time // of the first of its failures in a row
 	Pace     Pace      // that is kept to at present, configured or learned; zero: none
 	Quiet    time.Time // until then it is sent nothing; zero: it is
 	Accounts []AccountStats

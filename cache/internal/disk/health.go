@@ -67,7 +67,21 @@ func (d *Store) record(problem *atomic.Pointer[error], err error) (changed bool)
 	if err == nil {
 		now = nil
 	}
-	return (problem.Swap(now) == nil) != (now == nil)
+	changed = (problem.Swap(now) == nil) != (now == nil)
+	if d.Health() == nil {
+		d.failedSince.Store(nil)
+	} else {
+		d.failedSince.CompareAndSwap(nil, new(time.Now()))
+	}
+	return changed
+}
+
+// FailedSince returns since when Health reports an error; zero: it does not.
+func (d *Store) FailedSince() time.Time {
+	if since := d.failedSince.Load(); since != nil {
+		return *since
+	}
+	return time.Time{}
 }
 
 // Failed records the error of a write, and returns it. Until a probe succeeds, nothing else is written, and blobs are passed

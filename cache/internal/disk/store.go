@@ -64,8 +64,9 @@ type Store struct {
 	// a file is removed only if there is no record. So the removal of an old file never deletes a new one with the same name.
 	names [256]sync.Mutex
 
-	writeError atomic.Pointer[error] // the last failed write; nil after a later one has succeeded
-	full       atomic.Pointer[error] // other files leave nearly no space; otherwise nil
+	writeError  atomic.Pointer[error] // the last failed write; nil after a later one has succeeded
+	full        atomic.Pointer[error] // other files leave nearly no space; otherwise nil
+	failedSince atomic.Pointer[time.Time]
 }
 
 // In returns the path of name in the store's directory.

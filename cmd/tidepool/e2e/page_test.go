@@ -47,7 +47,7 @@ func TestPage(t *testing.T) {
 		chromedp.WaitVisible(`//td[text()="user puller"]`),
 		chromedp.WaitVisible(`//*[contains(text(), "registry.k8s.io")]`),
 		chromedp.Poll[chromedp.Void](`document.getElementById("traffic").naturalWidth > 0`)))
-	shots(t, ctx)
+	shots(t, ctx, "well")
 
 	// Orders by keyboard: pin one image, purge another one after the question.
 	must(t, chromedp.Do(ctx,
@@ -83,7 +83,7 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-func shots(t *testing.T, ctx context.Context) {
+func shots(t *testing.T, ctx context.Context, name string) {
 	dir := os.Getenv("TIDEPOOL_SHOTS")
 	if dir == "" {
 		return
@@ -97,7 +97,7 @@ func shots(t *testing.T, ctx context.Context) {
 			must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 900)))
 			png, err := chromedp.Run(ctx, chromedp.FullScreenshot(100))
 			must(t, err)
-			must(t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.png", colours, width)), png, 0o600))
+			must(t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%s-%d.png", name, colours, width)), png, 0o600))
 		}
 	}
 }

@@ -89,6 +89,8 @@ type TierStatus struct {
 	Deleted  int64  `json:"deleted_bytes,omitempty"`
 	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
 	Error    string `json:"error,omitempty"`   // what is wrong with it
+
+	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
 }
 
 type UpstreamStatus struct {
@@ -114,6 +116,7 @@ type EndpointStatus struct {
 	Circuit  string          `json:"circuit"` // closed, half-open, open
 	Until    time.Time       `json:"circuit_until,omitzero"`
 	Error    string          `json:"error,omitempty"`
+	Since    time.Time       `json:"failing_since,omitzero"`
 	Pace     *PaceStatus     `json:"pace,omitempty"`
 	Quiet    time.Time       `json:"quiet_until,omitzero"` // the registry limits requests of every kind: none is sent until then
 	Accounts []AccountStatus `json:"accounts,omitempty"`
@@ -157,7 +160,7 @@ func (r *Server) status(ctx context.Context) Status {
 		Cluster: r.cluster.status(ctx), Logins: r.logins(now),
 		Saved: saved(r.saved.Report()), Downloads: store.Flights,
 		Disk: TierStatus{Used: store.DiskBytes, Budget: store.DiskBudget, Entries: &store.DiskEntries, Scanned: &store.Scanned,
-			Pinned: &store.PinnedBytes, Error: trouble},
+			Pinned: &store.PinnedBytes, Error: trouble, Since: store.DiskFailedSince.UTC()},
 		Memory:    TierStatus{Used: store.MemoryBytes, Budget: int64(r.cfg.Memory)},
 		Upstreams: []UpstreamStatus{}, // an empty list, not null
 	}
@@ -198,6 +201,9 @@ func statusOf(s upstream.Stats, configured bool) UpstreamStatus {
 	}
 	for _, e := range s.Endpoints {
 		one := EndpointStatus{URL: e.URL, Up: e.Up, Circuit: e.Circuit, Until: e.Until.UTC(), Error: e.Error, Quiet: e.Quiet.UTC()}
+		if !e.Up {
+			one.Since = e.Since.UTC()
+		}
 		if e.Pace.Requests > 0 {
 			one.Pace = &PaceStatus{e.Pace.Requests, e.Pace.Window.Seconds()}
 		}

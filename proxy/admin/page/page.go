@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-//go:embed index.html page.css page.js
+//go:embed index.html page.css *.js
 var files embed.FS
 
 // Routes serves the page at / and what it needs below /page/. charts returns a chart as SVG, by its name; "": there is none.

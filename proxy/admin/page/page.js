@@ -1,26 +1,7 @@
-// The page shows what the admin API says. All text goes into the page as text, never as HTML.
+// The page shows what the admin API says.
 
-const at = id => document.getElementById(id);
-
-function element(tag, options = {}, ...children) {
-  const e = document.createElement(tag);
-  for (const [key, value] of Object.entries(options)) {
-    if (key === "class") e.className = value; else e[key] = value;
-  }
-  e.append(...children.filter(c => c !== null && c !== undefined));
-  return e;
-}
-
-function size(bytes) {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-  let i = 0;
-  for (; bytes >= 1024 && i < units.length - 1; i++) bytes /= 1024;
-  return bytes.toFixed(bytes < 10 && i > 0 ? 1 : 0) + " " + units[i];
-}
-
-const count = n => n.toLocaleString("en");
-const time = text => text ? new Date(text).toLocaleString([], {dateStyle: "short", timeStyle: "short"}) : "";
-const share = (part, whole) => whole > 0 ? (100 * part / whole).toFixed(1) + " %" : "–";
+import {at, count, element, share, size, time} from "/page/text.js";
+import {showAttention, shownOfAKind} from "/page/attention.js";
 
 // table fills a table. Columns whose title ends in # have numbers.
 function table(id, columns, rows, empty) {
@@ -81,14 +62,27 @@ function state(u) {
   return element("span", {class: bad ? "bad" : ""}, [...new Set(lines)].join("; "));
 }
 
+// known has what the cards and the marks of images are made of. Each part is read at its own pace.
+const known = {status: null, health: "", recalls: [], failures: [], waitsSince: new Map()};
+
+// readWaitsSince finds out since when the first waiting images are known.
+async function readWaitsSince(waiting) {
+  for (const x of waiting.slice(0, shownOfAKind).filter(x => !known.waitsSince.has(x.image + x.newest))) {
+    const doc = await read("/api/v1/history?image=" + encodeURIComponent(x.image)).catch(() => ({places: []}));
+    known.waitsSince.set(x.image + x.newest, doc.places.flatMap(p => p.was).find(v => v.digest === x.newest)?.since);
+  }
+}
+
 async function showStatus() {
-  const [s, running, health] = await Promise.all([read("/api/v1/status"), read("/api/v1/downloads?here=false"), ask("/healthz?verbose")]);
+  const [s, running, health, recalls] = await Promise.all(
+    [read("/api/v1/status"), read("/api/v1/downloads?here=false"), ask("/healthz?verbose"), read("/api/v1/recalls")]);
   at("version").textContent = s.version;
-  const wrong = health.split("\n").filter(line => line.startsWith("[-]") || line.startsWith("[~]")).map(line => line.slice(4));
-  at("state").textContent = wrong.length ? "has problems" : "works";
-  at("state").className = wrong.length ? "bad" : "";
-  at("problems").hidden = wrong.length === 0;
-  at("problems").querySelector("ul").replaceChildren(...wrong.map(line => element("li", {}, line)));
+  s.waiting?.sort((a, b) => Boolean(a.served) - Boolean(b.served)); // those with a refusal first
+  await readWaitsSince(s.waiting ?? []);
+  const marked = () => JSON.stringify([known.status?.waiting, known.recalls]), before = marked();
+  Object.assign(known, {status: s, health, recalls: recalls.images});
+  showAttention(known);
+  if (marked() !== before) showImages().catch(() => {}); // its own turn reports errors
 
   const h = s.hits, answers = h.memory + h.disk + h.flight + h.peer + h.upstream;
   const here = s.cluster ? " at " + s.cluster.self : "";
@@ -115,6 +109,8 @@ async function showStatus() {
   at("waiting").hidden = !s.waiting;
   table("waits", ["Image", "Served from", "Clients get"], (s.waiting ?? []).map(x =>
     [x.image, x.from ? time(x.from) : "after tidepool admit", x.dry_run ? "the new one (dry run)" : x.served ? "the last one before it" : element("span", {class: "bad"}, "a refusal")]), "");
+  at("recalled").hidden = known.recalls.length === 0;
+  table("recalls", ["Image", "Recalled", "Because"], known.recalls.map(r => [r.image, time(r.recalled) + (r.by ? " by " + r.by : ""), r.because]), "");
   at("cluster").hidden = !s.cluster;
   if (s.cluster) {
     const lost = (s.cluster.lost ?? []).map(m => [m.name, element("span", {class: "bad"}, "lost since " + time(m.since)), "", "", ""]);
@@ -155,6 +151,13 @@ function orders(i) {
   return i.pushed ? "pushed" : element("span", {}, pin, " ", purge);
 }
 
+// mark says that clients do not get a stored image.
+function mark(i) {
+  if (known.recalls.some(r => r.digest === i.digest)) return element("span", {class: "mark bad"}, "recalled");
+  if (known.status?.waiting?.some(x => x.image === i.image && !x.dry_run)) return element("span", {class: "mark notice"}, "new image waits");
+  return null;
+}
+
 // shown is as many images as a person reads; more are found by a search.
 const shown = 200;
 
@@ -164,7 +167,7 @@ async function showImages() {
   if (search !== at("search").value) return; // a later answer is on its way
   const held = i => i.whole ? "whole" : (i.platforms ?? []).join(", ") || "in part";
   table("images", ["Image", "Stored", "Size#", "Last pull", "Kept"],
-    doc.images.map(i => [i.image, held(i), size(i.size_bytes), time(i.last_pull), orders(i)]), "No such image is stored.");
+    doc.images.map(i => [i.image, element("span", {}, held(i), mark(i)), size(i.size_bytes), time(i.last_pull), orders(i)]), "No such image is stored.");
   at("more").textContent = [doc.more ? `These are the first ${shown} images: search for others.` : "",
     doc.silent ? `${doc.silent.join(", ")} did not answer: what only they have is not listed.` : ""].join(" ").trim();
 }
@@ -191,7 +194,7 @@ function worth() {
 const duration = seconds => seconds < 120 ? `${Math.round(seconds)} s` : seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${count(Math.round(seconds / 3600))} h`;
 
 async function showHistory() {
-  const [saved, failed, traffic] = await Promise.all(["saved", "failures", "report"].map(name => read(`/api/v1/${name}?here=false`)));
+  const [saved, traffic] = await Promise.all(["saved", "report"].map(name => read(`/api/v1/${name}?here=false`)));
   report = traffic;
   const rows = all => (all ?? []).slice(0, 10).map(r => [r.name, count(r.spent_pulls), count(r.saved.pulls), size(r.saved.bytes)]);
   at("logins").hidden = !report.users?.some(u => u.name !== "no login");
@@ -201,8 +204,13 @@ async function showHistory() {
     .map(r => [r.name, count(r.spent_pulls_30_days), count(r.last_30_days.pulls), size(r.last_30_days.bytes)]);
   table("repositories", ["Repository", "Pulls spent#", "Pulls saved#", "Bytes saved#"], most(saved.repositories), "Nothing was pulled yet.");
   table("clients", ["Network", "Pulls spent#", "Pulls saved#", "Bytes saved#"], most(saved.clients), "Nothing was pulled yet.");
-  table("failures", ["Time", "Image", "Status#", "Reason", "Client"],
-    failed.failures.slice(0, 50).map(f => [time(f.time), f.image ?? "", String(f.status), f.reason, f.client_network + (f.member ? " at " + f.member : "")]), "None since the start.");
+}
+
+async function showFailures() {
+  known.failures = (await read("/api/v1/failures?here=false")).failures;
+  if (known.status) showAttention(known);
+  table("failures", ["Image", "Time", "Status#", "Reason", "Client"], known.failures.slice(0, 50).map(f =>
+    [f.image ?? "", time(f.time), String(f.status), f.reason, f.client_network + (f.member ? " at " + f.member : "")]), "None since the start.");
 }
 
 async function showSetup() {
@@ -237,5 +245,6 @@ at("search").addEventListener("input", () => { clearTimeout(typed); typed = setT
 await repeat(showDays, 30);
 repeat(showHistory, 30);
 repeat(showStatus, 2);
+repeat(showFailures, 10);
 repeat(showSetup, 300);
 repeat(showImages, 30);
