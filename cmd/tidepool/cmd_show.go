@@ -31,7 +31,7 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 		Args:    single("say which image: tidepool show alpine:3"),
 	}
 	asJSON := output(cmd)
-	registry := addRegistryFlags(cmd, "from", "`URL` of the registry that has the image under its full name (default: the tidepool of --server)", "admin")
+	registry := addRegistryFlags(cmd, "from", "`URL` of the registry that has the image under its full name (default: that of --server)", "admin")
 	registry.addAdminFlags(cmd)
 	sbom := cmd.Flags().Bool("sbom", false, "print the image's SBOM")
 	platform := cmd.Flags().String("platform", "linux/"+runtime.GOARCH, "`OS/ARCH` of the SBOM")

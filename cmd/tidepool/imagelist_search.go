@@ -114,8 +114,8 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 		case value.Kind == yaml.ScalarNode && (key == "data" || key == "env" || key == "environment") && below != "image":
 			s.setting(value.Line, below, value.Value)
 			s.inText(value.Line+1, value.Value, taggedImage.MatchString) // a file in a ConfigMap
-		case value.Kind == yaml.ScalarNode && key == "images" && below != "name" && !strings.HasPrefix(value.Value, "sha256:"): // as charts name theirs: images: {proxy: IMAGE}
-			s.setting(value.Line, "image", value.Value)
+		case value.Kind == yaml.ScalarNode && key == "images" && below != "name" && !strings.HasPrefix(value.Value, "sha256:"):
+			s.setting(value.Line, "image", value.Value) // as charts name theirs: images: {proxy: IMAGE}
 		case value.Kind == yaml.MappingNode && key == "images" && scalars(value)["repository"] != "":
 			s.node(value, "image")
 		case below == "names" && key != "images" && key != "": // of something else

@@ -39,7 +39,8 @@ func (r *registryFlags) find(ctx context.Context, cfg config.Loaded, texts []str
 }
 
 // findEach is find with a result for each text.
-func (r *registryFlags) findEach(ctx context.Context, cfg config.Loaded, texts []string, newest int, push bool) (*upstream.Registries, []choice, error) {
+func (r *registryFlags) findEach(ctx context.Context, cfg config.Loaded, texts []string, newest int,
+	push bool) (*upstream.Registries, []choice, error) {
 	name := r.imageNames(ctx, cfg)
 	var all []choice
 	var registries []string

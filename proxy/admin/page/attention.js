@@ -29,10 +29,10 @@ function upstreams(s, now) {
   for (const u of s.upstreams) {
     const down = u.endpoints.filter(e => e.state === "down"), all = down.length === u.endpoints.length;
     for (const e of down) {
-      const next = e.circuit_until ? "Next try: with the first pull after " + new Date(e.circuit_until).toLocaleTimeString() + "." : "Next try: with the next pull.";
+      const next = e.circuit_until ? "the first pull after " + new Date(e.circuit_until).toLocaleTimeString() : "the next pull";
       cards.push({part: "upstream " + u.name, title: all && down.length === 1 ? `${u.name} is down` : `${e.url} of ${u.name} is down`, notice: !all,
-        when: since(e.failing_since, now) + " " + next, why: e.error,
-        advice: (all ? "Stored images are still served, new ones are not." : "Its other endpoints are asked.") + " To find the cause, run on the server:",
+        when: `${since(e.failing_since, now)} Next try: with ${next}.`, why: e.error,
+        advice: (all ? "Stored images are still served, new ones are not." : "Its other endpoints are asked.") + " To find the cause, run:",
         command: "tidepool doctor"});
     }
   }
@@ -59,7 +59,8 @@ function members(s, now) {
   return [
     ...missing.map(m => ({part: "pushed images", title: `Member ${m.name} is missing`, when: since(m.since, now),
       why: pushes.refused ? "Pushes and deletions are refused: " + pushes.refused : "Pushes go on without it.",
-      advice: `Start it again. At ${time(m.until)} it counts as lost. If it will not come back, say so now:`, command: "tidepool ring --lost " + word(m.name)})),
+      advice: `Start it again. At ${time(m.until)} it counts as lost. If it will not come back, say so now:`,
+      command: "tidepool ring --lost " + word(m.name)})),
     ...lost.map(m => ({title: `Member ${m.name} is lost`, when: since(m.since, now),
       why: "It stopped answering without leaving the cluster. The others serve its share, and fetch again what only it had.",
       advice: "Start it again, or check the network between the members. This shows who is there:", command: "tidepool ring"})),
@@ -123,7 +124,8 @@ export function showAttention({status: s, health, recalls, failures: failed, wai
     ...first(failures(failed, now, hasCard), "images failed"), ...first(recalled(recalls, now), "images are recalled")];
   const problems = all.filter(c => !c.notice), notices = all.filter(c => c.notice);
   const sum = cards => cards.reduce((n, c) => n + (c.counts ?? 1), 0);
-  at("state").textContent = [problems.length ? several(sum(problems), "problem") : "works", ...notices.length ? [several(sum(notices), "notice")] : []].join(", ");
+  at("state").textContent = [problems.length ? several(sum(problems), "problem") : "works",
+    ...notices.length ? [several(sum(notices), "notice")] : []].join(", ");
   at("state").className = problems.length ? "bad" : "";
   at("attention").hidden = all.length === 0;
   const list = at("attention").querySelector("ul"), items = [...problems, ...notices].map(card);

@@ -14,10 +14,12 @@ check() {
     problem "containerd does not read these files: add config_path = \"$dir\" to $config below $table, and restart containerd"
   elif [ "${release%%.*}" != 1 ] && [ "$release" != 2.0 ] &&
     ! has '(discard_unpacked_layers|use_local_image_pull|image_pull_with_sync_fs) *= *true|disable_snapshot_annotations *= *false'; then
-    problem "containerd 2.1 and later do not read these files if config_path has several directories: make it \"$dir\" in $config, and restart containerd"
+    problem "containerd 2.1 and later do not read these files if config_path has several directories:" \
+      "make it \"$dir\" in $config, and restart containerd"
   fi
   if has "snapshotter *= *[\"']soci[\"']" &&
     sed -n '/parallel_pull_unpack]/,/^ *\[/p' /etc/soci-snapshotter-grpc/config.toml 2>/dev/null | grep -Eq '^ *enable *= *true'; then
-    problem "layers do not come through tidepool: SOCI's parallel mode fetches them from the registry itself; turn it off, or write $host:$port/ before images' names"
+    problem "layers do not come through tidepool: SOCI's parallel mode fetches them from the registry itself;" \
+      "turn it off, or write $host:$port/ before images' names"
   fi
 }
