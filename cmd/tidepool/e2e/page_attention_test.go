@@ -26,7 +26,7 @@ func TestPageBeginsWithWhatIsWrong(t *testing.T) {
 	}{
 		{"down", registryDown, "problem", []string{"docker.io is down", "Since ", "Next try", "tidepool doctor"}, `//h3[contains(., "library/new:1: 1 request failed")]`},
 		{"full", diskFull, "1 problem", []string{"The disk is full", "Since ", "Free space"}, "//h1"},
-		{"lost", memberLost, "1 problem", []string{"Member ", "Since ", "Start it again", "tidepool ring"}, "//h1"},
+		{"lost", memberLost, "problem", []string{"Member ", "Since ", "Start it again", "tidepool ring --lost "}, "//h1"},
 		{"waiting", imageWaits, "works, 1 notice", []string{"docker.io/library/app:1 waits", "Since ", "served from", "tidepool admit docker.io/library/app:1"},
 			`//table[@id="images"]//span[text()="new image waits"]`},
 		{"recalled", imageRecalled, "works, 1 notice", []string{"is recalled", "Since ", "<b>GHSA-1</b>", "tidepool recall"},
