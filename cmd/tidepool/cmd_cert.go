@@ -27,7 +27,7 @@ The certificate is signed by an authority of your own, which is created once and
 client has to trust it only once. Whoever has its key, ca.key, can impersonate any server to these clients: keep it private.
 
 An existing certificate is kept. With --renew it is replaced by a new one for the HOSTs given, which a running server
-reads by itself.`,
+reads by itself. The key stays, so the lines that were handed out to set up clients go on working. --new-key replaces it too.`,
 		Example: `  tidepool cert tidepool.corp 10.0.0.7
   tidepool cert --renew tidepool.corp 10.0.0.7
   tidepool cert --dir ./tls localhost 127.0.0.1 ::1`,
@@ -40,7 +40,8 @@ reads by itself.`,
 	}
 	load, asJSON := settings(cmd, "listen"), output(cmd)
 	dir := cmd.Flags().String("dir", "", "`DIR` for the authority and the certificates (default: tidepool/tls in the user's configuration directory)")
-	renew := cmd.Flags().Bool("renew", false, "replace the certificate if there is one")
+	renew := cmd.Flags().Bool("renew", false, "replace the certificate if there is one, and keep its key")
+	newKey := cmd.Flags().Bool("new-key", false, "replace the certificate and its key")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		hosts, err := localca.Hosts(args)
 		if err != nil {
@@ -54,7 +55,12 @@ reads by itself.`,
 		if err != nil {
 			return err
 		}
-		issued, err := localca.Issue(at, hosts, *renew)
+		var issued localca.Issued
+		if *newKey {
+			issued, err = localca.Replace(at, hosts)
+		} else {
+			issued, err = localca.Issue(at, hosts, *renew)
+		}
 		if err != nil {
 			return fmt.Errorf("there is no new certificate: %w", err)
 		}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -99,6 +100,11 @@ func (a *Authority) Sign(hosts []string, validity time.Duration) (*tls.Certifica
 	if err != nil {
 		return nil, err
 	}
+	return a.SignKey(key, hosts, validity)
+}
+
+// SignKey is Sign for a key that the server has already.
+func (a *Authority) SignKey(key crypto.Signer, hosts []string, validity time.Duration) (*tls.Certificate, error) {
 	until := time.Now().Add(validity)
 	if until.After(a.cert.NotAfter) {
 		until = a.cert.NotAfter
@@ -114,7 +120,7 @@ func (a *Authority) Sign(hosts []string, validity time.Duration) (*tls.Certifica
 			leaf.DNSNames = append(leaf.DNSNames, host)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, leaf, a.cert, &key.PublicKey, a.key)
+	der, err := x509.CreateCertificate(rand.Reader, leaf, a.cert, key.Public(), a.key)
 	if err != nil {
 		return nil, err
 	}

@@ -30,8 +30,16 @@ type Issued struct {
 }
 
 // Issue returns the certificate for a server that clients reach by hosts, which are as Hosts returns them. The authority
-// in dir signs it; there is a new one if dir has none. An existing certificate stays, unless renew is set.
+// in dir signs it; there is a new one if dir has none. An existing certificate stays, unless renew is set. Its key stays
+// even then, because clients may know the server by it.
 func Issue(dir string, hosts []string, renew bool) (Issued, error) {
+	return issueIn(dir, hosts, renew, false)
+}
+
+// Replace is Issue for a new certificate with a new key.
+func Replace(dir string, hosts []string) (Issued, error) { return issueIn(dir, hosts, true, true) }
+
+func issueIn(dir string, hosts []string, renew, newKey bool) (Issued, error) {
 	own := filepath.Join(dir, dirName(hosts[0]))
 	if err := os.MkdirAll(own, 0o700); err != nil {
 		return Issued{}, unwritable(err)
@@ -54,7 +62,7 @@ func Issue(dir string, hosts []string, renew bool) (Issued, error) {
 		return Issued{}, fmt.Errorf("%w, or replace both with --renew", err)
 	}
 	if !there || renew {
-		err := i.sign(ca, hosts)
+		err := i.sign(ca, hosts, newKey)
 		return i, err
 	}
 	if err := i.keep(hosts); err != nil {
@@ -107,12 +115,12 @@ func (p *Pair) authority() (*access.Authority, error) {
 }
 
 // sign writes a new certificate for the server.
-func (i *Issued) sign(ca *access.Authority, hosts []string) error {
-	c, err := ca.Sign(hosts, validity)
+func (i *Issued) sign(ca *access.Authority, hosts []string, newKey bool) error {
+	key, keyText, err := i.Server.signer(newKey)
 	if err != nil {
 		return err
 	}
-	key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
+	c, err := ca.SignKey(key, hosts, validity)
 	if err != nil {
 		return err
 	}
@@ -122,8 +130,7 @@ func (i *Issued) sign(ca *access.Authority, hosts []string) error {
 		return err
 	}
 	leaf := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Certificate[0]})
-	return i.Server.write(append(leaf, authority...), // so the server knows what its clients have to trust
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	return i.Server.write(append(leaf, authority...), keyText) // with the authority, so the server knows what its clients have to trust
 }
 
 // keep reads the server's certificate, and returns why it cannot be used for hosts.

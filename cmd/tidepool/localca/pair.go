@@ -1,6 +1,13 @@
 package localca
 
 import (
+	"cmp"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -42,11 +49,44 @@ func (p *Pair) read() (cert, key []byte, err error) {
 	return cert, key, err
 }
 
-// write replaces both files.
+// signer returns the key of the pair. If there is none, or isNew, it returns a new one, with the text for its file.
+func (p *Pair) signer(isNew bool) (key crypto.Signer, text []byte, err error) {
+	text, err = os.ReadFile(p.Key)
+	if !isNew && !errors.Is(err, fs.ErrNotExist) {
+		if err == nil {
+			key, err = parseKey(text)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("the key %s cannot be kept: %w: replace it with --new-key", p.Key, err)
+		}
+		return key, nil, nil
+	}
+	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+		return nil, nil, err
+	}
+	text, err = x509.MarshalPKCS8PrivateKey(key)
+	return key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: text}), err
+}
+
+func parseKey(text []byte) (crypto.Signer, error) {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return nil, errors.New("it is not in PEM")
+	}
+	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	if key, ok := parsed.(crypto.Signer); ok {
+		return key, nil
+	}
+	return nil, cmp.Or(err, errors.New("it cannot sign"))
+}
+
+// write replaces the certificate, and the key unless that is nil.
 func (p *Pair) write(cert, key []byte) error {
 	p.Created = true
-	if err := system.ReplaceFile(p.Key, key, 0o600, nil); err != nil {
-		return unwritable(err)
+	if key != nil {
+		if err := system.ReplaceFile(p.Key, key, 0o600, nil); err != nil {
+			return unwritable(err)
+		}
 	}
 	if err := system.ReplaceFile(p.Cert, cert, 0o644, nil); err != nil {
 		return unwritable(err)
