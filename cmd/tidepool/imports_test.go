@@ -122,9 +122,9 @@ var importRules = []importRule{
 	{"cmd/tidepool/doctor", []string{
 		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/server", "cmd/tidepool/setup",
 		"proxy/access", "proxy/upstream",
-	}, []string{"github.com/dustin/go-humanize"},
+	}, []string{"github.com/dustin/go-humanize", "github.com/tufanbarisyildirim/gonginx"},
 		"it looks, and changes nothing"},
-	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile"}, []string{
+	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile", "cmd/tidepool/config"}, []string{
 		"go.yaml.in/yaml/v4", "github.com/BurntSushi/toml", "github.com/tufanbarisyildirim/gonginx",
 	},
 		"it turns text into text, and reads no files"},

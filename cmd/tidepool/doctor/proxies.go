@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -12,22 +13,8 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
-// proxyPrograms are reverse proxies that do not say on their own whose request they pass on. Others, as Caddy, Traefik and Apache, do.
-var proxyPrograms = []struct {
-	name  string
-	files []string // patterns
-	tells *regexp.Regexp
-	line  string
-}{
-	{"nginx", []string{"etc/nginx/*.conf", "etc/nginx/conf.d/*", "etc/nginx/sites-enabled/*"},
-		regexp.MustCompile(`(?mi)^[^#\n]*(proxy_set_header\s+X-Forwarded-For|include\s+\S*proxy_params)`), "proxy_set_header X-Forwarded-For " +
-			"$proxy_add_x_forwarded_for;"},
-	{"haproxy", []string{"etc/haproxy/*.cfg", "etc/haproxy/conf.d/*"},
-		regexp.MustCompile(`(?mi)^\s*(option\s+forwardfor|http-request\s+(set|add)-header\s+X-Forwarded-For)`), "option forwardfor"},
-}
-
 // proxies finds reverse proxies on this machine that hide whose requests they pass on. Without rules, or by a rule for this machine's address,
-// programs here may do more than others, and whoever reaches such a proxy looks like one of them.
+// programs here may do more than others, and whoever reaches such a proxy looks like one of them. Caddy, Traefik and Apache always say it.
 func (e Examination) proxies() (found []Finding) {
 	isLocal := func(w access.Who) bool { return strings.HasPrefix(string(w), "network:127.") || w == "network:::1" }
 	byRule := slices.ContainsFunc(e.Config.Door.Rules, func(p config.Permission) bool { return len(p.May) > 0 && slices.ContainsFunc(p.Who, isLocal) })
@@ -43,30 +30,84 @@ func (e Examination) proxies() (found []Finding) {
 	if len(ports) == 0 {
 		return nil
 	}
-	passes := regexp.MustCompile(`(?m)^[^#\n]*(127\.0\.0\.\d+|localhost|\[::1\]):(` + strings.Join(ports, "|") + `)\b`)
-	for _, program := range proxyPrograms {
-		files := map[string]string{}
-		var all strings.Builder
-		for _, pattern := range program.files {
-			names, _ := filepath.Glob(filepath.Join(e.Root, pattern)) // the patterns are valid
-			for _, name := range names {
-				if text, err := os.ReadFile(name); err == nil {
-					files[name] = string(text)
-					all.Write(text)
-				}
-			}
-		}
-		for name, text := range files {
-			if !strings.Contains(text, "proxy_pass") {
-				text += all.String() // another file has what is sent to this address
-			}
-			if passes.MatchString(files[name]) && !program.tells.MatchString(text) {
-				found = append(found, problem("proxy "+program.name, "add this to "+name+": "+program.line,
-					"whoever reaches it may do without a login what programs on this machine may, such as push: "+
-						"it does not say that a request comes from another machine"))
-				break
-			}
+	ours := regexp.MustCompile(`(127\.\d+\.\d+\.\d+|localhost|\[::1\]|0\.0\.0\.0):(` + strings.Join(ports, "|") + `)\b`)
+	for _, program := range []struct {
+		name     string
+		remedies []string
+	}{{"nginx", nginxHiding(e.Root, ours)}, {"haproxy", haproxyHiding(e.Root, ours)}} {
+		if len(program.remedies) > 0 {
+			found = append(found, problem("proxy "+program.name, strings.Join(program.remedies, "; "),
+				"whoever reaches it may do without a login what programs on this machine may, such as push: "+
+					"it does not say that a request comes from another machine"))
 		}
 	}
 	return found
+}
+
+// passesBytes is the remedy for a proxy that does not read requests.
+const passesBytes = "%s passes on connections, not requests: write access.rules that do not trust this machine's address"
+
+// haproxySection is a part of HAProxy's configuration.
+type haproxySection struct {
+	kind, name, file string
+	tells, isTCP     bool // with what it has of the defaults before it
+	isOurs           bool
+	backends         []string
+}
+
+var haproxyTells = regexp.MustCompile(`(?i)^(option forward(for|ed)|http-request (set|add)-header (X-Forwarded-|X-Real-IP|Forwarded))`)
+
+// haproxyHiding returns what to do about each backend that leads to one of our addresses and hides its clients.
+func haproxyHiding(root string, ours *regexp.Regexp) (remedies []string) {
+	sections := haproxySections(root, ours)
+	for _, s := range sections {
+		frontends := slices.DeleteFunc(slices.Clone(sections), func(f *haproxySection) bool { return !slices.Contains(f.backends, s.name) })
+		allTell := len(frontends) > 0 && !slices.ContainsFunc(frontends, func(f *haproxySection) bool { return !f.tells })
+		where := fmt.Sprintf("%s %s in %s", s.kind, s.name, s.file)
+		switch {
+		case s.isOurs && s.isTCP:
+			remedies = append(remedies, fmt.Sprintf(passesBytes, where))
+		case s.isOurs && !s.tells && !allTell:
+			remedies = append(remedies, "add this to "+where+": option forwardfor")
+		}
+	}
+	return remedies
+}
+
+func haproxySections(root string, ours *regexp.Regexp) (all []*haproxySection) {
+	defaults := &haproxySection{}
+	s := defaults
+	for _, file := range globIn(root, "etc/haproxy/*.cfg", "etc/haproxy/conf.d/*") {
+		text, _ := os.ReadFile(file) // what cannot be read is not judged
+		for line := range strings.Lines(string(text)) {
+			line, _, _ = strings.Cut(line, "#")
+			words := append(strings.Fields(line), "", "")
+			switch words[0] {
+			case "defaults":
+				defaults = &haproxySection{}
+				s = defaults
+			case "frontend", "backend", "listen":
+				s = &haproxySection{kind: words[0], name: words[1], file: file, tells: defaults.tells, isTCP: defaults.isTCP}
+				all = append(all, s)
+			case "mode":
+				s.isTCP = words[1] == "tcp"
+			case "server":
+				s.isOurs = s.isOurs || ours.MatchString(words[2])
+			case "use_backend", "default_backend":
+				s.backends = append(s.backends, words[1])
+			default:
+				s.tells = s.tells || haproxyTells.MatchString(strings.Join(words, " "))
+			}
+		}
+	}
+	return all
+}
+
+// globIn returns the files below root that match some patterns.
+func globIn(root string, patterns ...string) (all []string) {
+	for _, pattern := range patterns {
+		names, _ := filepath.Glob(filepath.Join(root, pattern)) // a pattern that is not valid matches nothing
+		all = append(all, names...)
+	}
+	return all
 }
