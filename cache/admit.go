@@ -25,6 +25,8 @@ import (
 type AdmitRule struct {
 	admission.Rule
 	SignedBy []signature.Signer // one of them must have signed the image; none: nobody must
+
+	SignaturesIn Ref // a repository that may have the signatures too; zero: none
 }
 
 // HeldTag is a tag that gives an earlier digest than its registry, or none.

@@ -16,14 +16,16 @@ import (
 )
 
 // A rule may ask for a signature. It is checked before clients get the manifest, and before they get a blob that only unsigned images
-// need. The signatures come from the image's own registry, and are stored like other content.
+// need. The signatures come from the image's own repository, or one that the rule names, and are stored like other content.
 
 const (
 	// unsignedFor is how long an image is taken for unsigned: its signature follows it by seconds.
 	unsignedFor = time.Minute
-	// maxSignatures is how many manifests are read to find a signature, and maxSignature the size of one.
-	maxSignatures, maxSignature = 50, 4 << 20
-	signedHint                  = "signed\x00"
+	// maxSignatures is how many manifests are read to find a signature: an image may have a report of a scanner for each day of years.
+	maxSignatures = 1000
+	// maxParents is for how many images with a blob a signature is looked for, and maxSignature the size of one.
+	maxParents, maxSignature = 50, 4 << 20
+	signedHint               = "signed\x00"
 )
 
 // checkSigned returns an error if a manifest or a blob has no signature that its rule asks for.
@@ -74,7 +76,7 @@ func (c *Cache) parentsIn(req Request) (all []Digest) {
 		for _, d := range level {
 			for _, parent := range c.ParentsOf(d) {
 				at := req.Ref.Repository().At(parent)
-				if len(all) < maxSignatures && !slices.Contains(all, parent) && c.isInRepository(req.For(at)) {
+				if len(all) < maxParents && !slices.Contains(all, parent) && c.isInRepository(req.For(at)) {
 					all, next = append(all, parent), append(next, parent)
 				}
 			}
@@ -84,57 +86,80 @@ func (c *Cache) parentsIn(req Request) (all []Digest) {
 	return all
 }
 
-// findSignature looks for the signature of a manifest: in the list of what refers to it, which may be under a tag, and under the tag of
-// older versions of cosign. The error is ErrUnsigned if there is none.
+// findSignature looks for the signature of a manifest. The error is ErrUnsigned if there is none.
 func (c *Cache) findSignature(ctx context.Context, req Request, rule *AdmitRule) error {
 	unsigned := fmt.Errorf("%s: %w", req.Ref, unsignedError(rule))
 	if c.unsigned.isActive(req) {
 		return unsigned
 	}
-	d := req.Ref.Digest
-	req.Asking = true // a new image was not signed a moment ago
+	places := []Request{req}
+	switch other := rule.SignaturesIn.At(req.Ref.Digest); other.Registry {
+	case "":
+	case req.Ref.Registry:
+		places = []Request{req.For(other), req}
+	default: // without the client's login, which is for the image's registry
+		places = []Request{Request{Ref: other}.WithUrgency(req.Urgency()), req}
+	}
 	var failed error
-	note := func(err error) {
-		if err != nil && !content.IsAbsent(err) && !errors.Is(err, ErrUnsupported) {
-			failed = errors.Join(failed, err)
-		}
-	}
-	var found []Ref
-	for _, list := range []Ref{
-		{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindReferrers, Digest: d},
-		{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindManifest, Tag: d.Algorithm() + "-" + d.Hex()},
-	} {
-		open := c.findManifest
-		if list.Kind == KindReferrers {
-			open = c.openList
-		}
-		a, err := open(ctx, req.For(list))
-		if note(err); err != nil {
-			continue
-		}
-		for _, one := range listedIn(a.doc.Data) {
-			if at := req.Ref.At(one); !slices.Contains(found, at) {
-				found = append(found, at)
-			}
-		}
-	}
-	found = append(found, Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindManifest, Tag: d.Algorithm() + "-" + d.Hex() + ".sig"})
-	for _, at := range found[max(0, len(found)-maxSignatures):] {
-		a, err := c.findManifest(ctx, req.For(at))
-		if note(err); err != nil {
-			continue
-		}
-		by, err := c.signerOf(ctx, req, a.doc, rule)
-		if note(err); by != nil {
-			c.LeaveHint(signedKey(d, by), "yes")
+	for _, place := range places {
+		by, err := c.findSigner(ctx, place, rule)
+		if by != nil {
+			c.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
 			return nil
 		}
+		failed = errors.Join(failed, err)
 	}
 	if failed != nil {
 		return fmt.Errorf("%s: cannot find out whether it is signed: %w", req.Ref, failed)
 	}
 	c.unsigned.begin(req, unsignedFor)
 	return unsigned
+}
+
+// findSigner returns who has signed a digest, by what one repository has: under the tag of older versions of cosign, or in the list of what
+// refers to the digest, which may be under a tag too.
+func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (by signature.Signer, failed error) {
+	req.Asking = true // a new image was not signed a moment ago
+	note := func(err error) {
+		if err != nil && !content.IsAbsent(err) && !errors.Is(err, ErrUnsupported) {
+			failed = errors.Join(failed, err)
+		}
+	}
+	d := req.Ref.Digest
+	tag := func(ending string) Ref {
+		return Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindManifest, Tag: d.Algorithm() + "-" + d.Hex() + ending}
+	}
+	var listed []Digest
+	list := func(a answer, err error) {
+		if note(err); err == nil {
+			listed = append(listed, listedIn(a.doc.Data)...)
+		}
+	}
+	list(c.openList(ctx, req.For(Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindReferrers, Digest: d})))
+	list(c.findManifest(ctx, req.For(tag(""))))
+	found := []Ref{tag(".sig")}
+	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest
+		next := i / 2
+		if i%2 == 1 {
+			next = len(listed) - 1 - next
+		}
+		if at := req.Ref.At(listed[next]); !slices.Contains(found, at) {
+			found = append(found, at)
+		}
+	}
+	for _, at := range found {
+		a, err := c.findManifest(ctx, req.For(at))
+		if err == nil {
+			by, err = c.signerOf(ctx, req, a.doc, rule)
+		}
+		if note(err); by != nil {
+			return by, nil
+		}
+		if errors.Is(err, content.ErrLimited) || ctx.Err() != nil { // a thousand more requests would fail too
+			break
+		}
+	}
+	return nil, failed
 }
 
 // listedIn returns the manifests of an index that may have signatures, whatever types it gives them: those of cosign 3 are wrong.
@@ -157,14 +182,15 @@ func listedIn(index []byte) (all []Digest) {
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
 func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *AdmitRule) (signature.Signer, error) {
 	var m struct {
-		Layers []struct {
+		Annotations map[string]string `json:"annotations"`
+		Layers      []struct {
 			MediaType   string            `json:"mediaType"`
 			Digest      Digest            `json:"digest"`
 			Size        int64             `json:"size"`
 			Annotations map[string]string `json:"annotations"`
 		} `json:"layers"`
 	}
-	if json.Unmarshal(doc.Data, &m) != nil {
+	if json.Unmarshal(doc.Data, &m) != nil || !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
 	}
 	var failed error

@@ -239,6 +239,8 @@ push:
 # - age: how long an image must have been known here; a tag gives the last one before it. forever: only what tidepool admit has admitted
 # - if_none: whether a tag without such an image gives one (serve) or not (refuse); unset: only new tags are refused
 # - signed_by: one of whom must have signed the image: a public key, or a workflow or an account that an issuer knows
+# - repository, owner: whose pipeline must have run the workflow that is the subject
+# - signatures_in: the repository that has the signatures, if it is not that of the image
 # - sigstore_root_file: whom to trust for issuers, as for cosign verify --trusted-root
 # - dry_run: only tell what would be different
 admit:
@@ -248,6 +250,11 @@ admit:
 #    - {on: [docker.io/**, ghcr.io/**], age: 3d, if_none: serve, dry_run: true}
 #    - {on: gcr.io/distroless/*, signed_by: [{key_file: /etc/tidepool/distroless.pub}]}
 #    - {on: quay.io/cilium/*, signed_by: [{issuer: https://token.actions.githubusercontent.com, subject: https://github.com/cilium/*}]}
+#    - on: quay.io/acme/*
+#      signatures_in: quay.io/acme/signatures
+#      signed_by:
+#        - {issuer: https://token.actions.githubusercontent.com, repository: https://github.com/acme/app}
+#        - {issuer: https://gitlab.com, owner: https://gitlab.com/acme}
 
 # URLs that receive events by POST (docs/operations.md). events: tag.moved, image.pushed, pull.refused, limit.low, disk.failed,
 # member.lost, image.held; all by default. The token in token_file is sent with them.

@@ -1,11 +1,12 @@
 package signature
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
 
-const github = "https://token.actions.githubusercontent.com"
+const github, google = "https://token.actions.githubusercontent.com", "https://accounts.google.com"
 
 // TestSubjects checks which subjects of certificates a pattern matches. Who may push can give a branch the name of a workflow.
 func TestSubjects(t *testing.T) {
@@ -49,9 +50,57 @@ func TestWrongIdentities(t *testing.T) {
 		{github, "https://*/acme/app", "name the owner"},
 		{github, "repo:acme/app:ref:refs/heads/main", "name the owner"},
 		{"https://gitlab.com", "https://gitlab.com/acme", "name the owner"},
+		{"https://agent.buildkite.com", "https://buildkite.com/*", "name the owner"},
+		{"https://oidc.codefresh.io", "https://g.codefresh.io/ac*", "name the owner"},
+		{google, "*@gmail.com", "everybody can have"},
+		{google, "release-*@GMail.com", "everybody can have"},
+		{google, "ann@*", "everybody can have"},
+		{google, "*acme.com", "everybody can have"},
+		{google, "*@acme.com*", "everybody can have"},
+		{google, "*@*acme.com", "everybody can have"},
+		{google, "*@*.co.uk", "everybody can have"},
+		{google, "ci@*.iam.gserviceaccount.com", "everybody can have"},
+		{"https://github.com/login/oauth", "*@users.noreply.github.com", "everybody can have"},
 	} {
 		if _, err := NewIdentity(x[0], x[1], &Roots{}); err == nil || !strings.Contains(err.Error(), x[2]) {
 			t.Errorf("%q: %v", x, err)
+		}
+	}
+}
+
+// TestSources checks which repositories may have made a signature.
+func TestSources(t *testing.T) {
+	const app = "https://github.com/acme/app"
+	for _, x := range []struct {
+		who     Who
+		yes, no []string
+	}{
+		{Who{Issuer: github, Subject: "https://github.com/acme/*"}, []string{app, "https://github.com/Acme/b"}, []string{"", "https://github.com/acme-2/app"}},
+		{Who{Issuer: github, Subject: "https://github.com/tools/*", Repository: "acme/app"}, []string{app}, []string{app + "2", "https://github.com/tools/a"}},
+		{Who{Issuer: github, Owner: "https://github.com/acme/"}, []string{app}, []string{"https://github.com/eve/acme"}},
+		{Who{Issuer: "https://gitlab.com", Subject: "https://gitlab.com/acme/*"}, []string{"https://gitlab.com/acme/team/a"}, []string{app}},
+		{Who{Issuer: "https://git.corp", Owner: "https://git.corp/a/b"}, []string{"https://git.corp/a/b/c"}, []string{"https://git.corp/a/c"}},
+		{Who{Issuer: "https://agent.buildkite.com", Subject: "https://buildkite.com/acme/*"}, []string{""}, nil},
+		{Who{Issuer: google, Subject: "*@*.acme.com"}, []string{""}, nil},
+		{Who{Issuer: google, Subject: "*@acme.iam.gserviceaccount.com"}, []string{""}, nil},
+		{Who{Issuer: google, Subject: "ann@gmail.com"}, []string{""}, nil},
+	} {
+		by, err := NewIdentityOf(x.who, &Roots{})
+		if err != nil {
+			t.Fatalf("%+v: %v", x.who, err)
+		}
+		for _, repository := range append(x.yes, x.no...) {
+			if err := by.checkSource(repository); (err == nil) != slices.Contains(x.yes, repository) {
+				t.Errorf("%+v, %q: %v", x.who, repository, err)
+			}
+		}
+	}
+	for _, w := range []Who{
+		{Issuer: github, Repository: "acme"}, {Issuer: github, Owner: "*"}, {Issuer: github, Owner: "https://github.com/"}, {Issuer: google, Owner: app},
+		{Issuer: github, Repository: app, Owner: "acme"}, {Issuer: "https://git.corp", Owner: "acme"}, {Owner: app},
+	} {
+		if _, err := NewIdentityOf(w, &Roots{}); err == nil {
+			t.Errorf("%+v is taken", w)
 		}
 	}
 }

@@ -113,7 +113,8 @@ func (k *Key) Check(image content.Digest, s Signature) error {
 
 var errOtherKey = errors.New("another key has signed it")
 
-// verify checks a value by each hash that cosign takes: since version 2.6, a longer one for longer keys, and Ed25519ph.
+// verify checks a value by each hash that cosign takes: since version 2.6, a longer one for longer keys, and Ed25519ph. RSA keys
+// in a cloud's key service have a hash and a padding of their own, which their public key does not tell.
 func (k *Key) verify(text, value []byte) error {
 	short, middle, long, ok := sha256.Sum256(text), sha512.Sum384(text), sha512.Sum512(text), false
 	switch public := k.public.(type) {
@@ -122,7 +123,9 @@ func (k *Key) verify(text, value []byte) error {
 	case ed25519.PublicKey:
 		ok = ed25519.Verify(public, text, value) || ed25519.VerifyWithOptions(public, long[:], value, &ed25519.Options{Hash: crypto.SHA512}) == nil
 	case *rsa.PublicKey:
-		ok = rsa.VerifyPKCS1v15(public, crypto.SHA256, short[:], value) == nil
+		for hash, sum := range map[crypto.Hash][]byte{crypto.SHA256: short[:], crypto.SHA384: middle[:], crypto.SHA512: long[:]} {
+			ok = ok || rsa.VerifyPKCS1v15(public, hash, sum, value) == nil || rsa.VerifyPSS(public, hash, sum, value, nil) == nil
+		}
 	}
 	if !ok {
 		return errOtherKey

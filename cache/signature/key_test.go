@@ -1,6 +1,7 @@
 package signature
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -51,7 +52,8 @@ func TestKeys(t *testing.T) {
 		{curve(elliptic.P384()), []crypto.SignerOpts{crypto.SHA256, crypto.SHA384}},
 		{curve(elliptic.P521()), []crypto.SignerOpts{crypto.SHA256, crypto.SHA512}},
 		{edwards, []crypto.SignerOpts{crypto.Hash(0), crypto.SHA512}},
-		{must[*rsa.PrivateKey](t)(rsa.GenerateKey(rand.Reader, 2048)), []crypto.SignerOpts{crypto.SHA256}},
+		{must[*rsa.PrivateKey](t)(rsa.GenerateKey(rand.Reader, 2048)), []crypto.SignerOpts{crypto.SHA256, crypto.SHA384, crypto.SHA512,
+			&rsa.PSSOptions{Hash: crypto.SHA256}, &rsa.PSSOptions{Hash: crypto.SHA512, SaltLength: rsa.PSSSaltLengthEqualsHash}}},
 	} {
 		by := must[*Key](t)(ParseKey("a.pub", publicPEM(t, x.key)))
 		for _, hash := range x.hashes {
@@ -92,4 +94,33 @@ func TestKeyFiles(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, x.want)
 		}
 	}
+}
+
+// FuzzSignatures checks that nothing counts as a signature but what the key has signed, and that any file is a key or an error.
+func FuzzSignatures(f *testing.F) {
+	key, image := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), content.Sum([]byte("image"))
+	der, _ := x509.MarshalPKIXPublicKey(key.Public())
+	file := pem.EncodeToMemory(&pem.Block{Type: typeKey, Bytes: der})
+	by, err := ParseKey("a.pub", file)
+	if err != nil {
+		f.Fatal(err)
+	}
+	simple := fmt.Appendf(nil, `{"critical":{"image":{"docker-manifest-digest":%q}}}`, image)
+	statement := fmt.Appendf(nil, `{"predicateType":%q,"subject":[{"digest":{"sha256":%q}}]}`, predicateSigned, image.Hex())
+	b64 := base64.StdEncoding.EncodeToString
+	value := ed25519.Sign(key, fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(typeStatement), typeStatement, len(statement), statement))
+	f.Add(simple, b64(ed25519.Sign(key, simple)))
+	f.Add(fmt.Appendf(nil, `{"dsseEnvelope":{"payloadType":%q,"payload":%q,"signatures":[{"sig":%q}]}}`, typeStatement, b64(statement), b64(value)), "")
+	f.Add(statement, "=")
+	f.Add(file, "")
+	f.Fuzz(func(t *testing.T, data []byte, value string) {
+		_, _ = ParseKey("a.pub", data)
+		_, _ = CheckSimple(data, image), CheckStatement(typeStatement, data, image)
+		for _, kind := range []string{TypeSimple, TypeBundlePrefix} {
+			s := Signature{MediaType: kind, Data: data, Annotations: map[string]string{AnnotationValue: value}}
+			if by.Check(content.Sum(nil), s) == nil || kind == TypeSimple && by.Check(image, s) == nil && !bytes.Equal(data, simple) {
+				t.Errorf("it counts as %s", kind)
+			}
+		}
+	})
 }

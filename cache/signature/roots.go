@@ -55,7 +55,7 @@ func verifyWith(verifier *verify.Verifier, by *Identity, image content.Digest, s
 		}
 		sum, _ := hex.DecodeString(content.Sum(s.Data).Hex())
 		policy := verify.NewPolicy(verify.WithArtifactDigest("sha256", sum), verify.WithCertificateIdentity(who))
-		if _, err = verifier.Verify(signed, policy); err != nil {
+		if err := verifyBundle(verifier, by, signed, policy); err != nil {
 			return err
 		}
 		return CheckSimple(s.Data, image)
@@ -73,8 +73,22 @@ func verifyWith(verifier *verify.Verifier, by *Identity, image content.Digest, s
 		return err
 	}
 	policy := verify.NewPolicy(verify.WithArtifactDigest(image.Algorithm(), sum), verify.WithCertificateIdentity(who))
-	if _, err = verifier.Verify(&signed, policy); err != nil {
+	if err := verifyBundle(verifier, by, &signed, policy); err != nil {
 		return err
 	}
 	return CheckStatement(envelope.GetPayloadType(), envelope.GetPayload(), image)
+}
+
+// verifyBundle checks a signature, and for which repository its certificate was made. Early ones of GitHub have that in another field.
+func verifyBundle(verifier *verify.Verifier, by *Identity, signed *bundle.Bundle, policy verify.PolicyBuilder) error {
+	result, err := verifier.Verify(signed, policy)
+	if err != nil {
+		return err
+	}
+	fields := result.Signature.Certificate // the policy asks for one
+	repository := fields.SourceRepositoryURI
+	if repository == "" && fields.GithubWorkflowRepository != "" {
+		repository = gitHub + fields.GithubWorkflowRepository
+	}
+	return by.checkSource(repository)
 }

@@ -3,6 +3,8 @@
 package signature_test
 
 import (
+	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +47,8 @@ func TestIdentity(t *testing.T) {
 		"without a time stamp":        {signaturetest.Signer{NoTime: true}, "simple"}, // where the log signs its time
 		"another issuer":              {signaturetest.Signer{Issuer: "https://accounts.google.com"}, "issuer"},
 		"another subject":             {signaturetest.Signer{Subject: strings.Replace(release, "acme", "acme-2", 1)}, "SAN"},
+		"called by a stranger":        {signaturetest.Signer{Repository: "https://github.com/eve/app"}, "for the repository"},
+		"of no repository":            {signaturetest.Signer{NoRepository: true}, "for the repository"},
 		"another Sigstore":            {signaturetest.Signer{Sigstore: signaturetest.New(t)}, "log"},
 		"without an entry":            {signaturetest.Signer{NoEntry: true}, "not enough verified log entries"},
 		"after the certificate":       {signaturetest.Signer{Late: time.Hour}, "outside certificate validity"},
@@ -109,4 +113,43 @@ func TestPublicSigstore(t *testing.T) {
 			t.Errorf("%s: %v, want %q", subject, err, want)
 		}
 	}
+}
+
+// TestIdentityOfAPerson checks a certificate without a repository, with an entry of Rekor 2.
+func TestIdentityOfAPerson(t *testing.T) {
+	ours, image := signaturetest.New(t), content.Sum([]byte("image"))
+	ann := signaturetest.Signer{Sigstore: ours, Issuer: "https://accounts.google.com", Subject: "ann@acme.com"}
+	roots, err := signature.ParseRoots(ours.Root(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	by, err := signature.NewIdentity(ann.Issuer, "*@acme.com", roots)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(by.Check(image, ann.Bundle(image, signaturetest.Predicate)), by.Check(image, ann.Simple(image))); err != nil {
+		t.Error(err)
+	}
+}
+
+// FuzzCertificates checks that nothing that is made of a signature counts for another image.
+func FuzzCertificates(f *testing.F) {
+	ours, image := signaturetest.New(f), content.Sum([]byte("image"))
+	roots, err := signature.ParseRoots(ours.Root(false))
+	if err != nil {
+		f.Fatal(err)
+	}
+	by, _ := signature.NewIdentity(github, release, roots)
+	signer := signaturetest.Signer{Sigstore: ours, Issuer: github, Subject: release}
+	for _, s := range []signature.Signature{signer.Bundle(image, signaturetest.Predicate), signer.Simple(image)} {
+		annotations, _ := json.Marshal(s.Annotations)
+		f.Add(s.MediaType, s.Data, annotations)
+	}
+	f.Fuzz(func(t *testing.T, kind string, data, annotations []byte) {
+		s := signature.Signature{MediaType: kind, Data: data}
+		_ = json.Unmarshal(annotations, &s.Annotations)
+		if by.Check(content.Sum(nil), s) == nil {
+			t.Error("it counts")
+		}
+	})
 }

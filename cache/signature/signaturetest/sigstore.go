@@ -3,6 +3,8 @@
 package signaturetest
 
 import (
+	"crypto/ecdsa"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -14,7 +16,6 @@ import (
 	protobundle "github.com/sigstore/protobuf-specs/gen/pb-go/bundle/v1"
 	protocommon "github.com/sigstore/protobuf-specs/gen/pb-go/common/v1"
 	protodsse "github.com/sigstore/protobuf-specs/gen/pb-go/dsse"
-	protorekor "github.com/sigstore/protobuf-specs/gen/pb-go/rekor/v1"
 	"github.com/sigstore/sigstore-go/pkg/root"
 	"github.com/sigstore/sigstore-go/pkg/testing/ca"
 	"github.com/sigstore/sigstore-go/pkg/tlog"
@@ -28,6 +29,10 @@ import (
 type Sigstore struct {
 	t       testing.TB
 	virtual *ca.VirtualSigstore
+
+	// The virtual one cannot write a repository into a certificate, so pipelines have an authority of their own.
+	authority *x509.Certificate
+	key       *ecdsa.PrivateKey
 }
 
 // New returns a Sigstore with keys of its own.
@@ -35,7 +40,9 @@ func New(t testing.TB) Sigstore {
 	t.Helper()
 	virtual, err := ca.NewVirtualSigstore()
 	must(t, err)
-	return Sigstore{t, virtual}
+	authority, key, err := ca.GenerateRootCa()
+	must(t, err)
+	return Sigstore{t, virtual, authority, key}
 }
 
 func must(t testing.TB, err error) {
@@ -52,7 +59,8 @@ func (s Sigstore) Root(withCertificateLog bool) []byte {
 	if withCertificateLog {
 		certificateLogs = withRawIDs(s.virtual.CTLogs())
 	}
-	trusted, err := root.NewTrustedRoot(root.TrustedRootMediaType01, s.virtual.FulcioCertificateAuthorities(), certificateLogs,
+	pipelines := &root.FulcioCertificateAuthority{Root: s.authority, ValidityPeriodStart: s.authority.NotBefore, ValidityPeriodEnd: s.authority.NotAfter}
+	trusted, err := root.NewTrustedRoot(root.TrustedRootMediaType01, append(s.virtual.FulcioCertificateAuthorities(), pipelines), certificateLogs,
 		s.virtual.TimestampingAuthorities(), withRawIDs(s.virtual.RekorLogs()))
 	must(s.t, err)
 	text, err := trusted.MarshalJSON()
@@ -73,6 +81,8 @@ func withRawIDs(logs map[string]*root.TransparencyLog) map[string]*root.Transpar
 type Signer struct {
 	Sigstore
 	Issuer, Subject string
+	Repository      string // the URL of that whose pipeline signs; "": the one in the subject
+	NoRepository    bool   // the certificate names none, as that of a person
 
 	NoEntry, NoTime bool          // leave out the entry of the log, and the time stamp
 	Late            time.Duration // when the signature comes into the log
@@ -87,18 +97,15 @@ func (s Signer) Bundle(image content.Digest, predicate string) signature.Signatu
 	statement, err := json.Marshal(map[string]any{"_type": "https://in-toto.io/Statement/v1", "predicateType": predicate,
 		"subject": []any{map[string]any{"digest": map[string]string{image.Algorithm(): image.Hex()}}}})
 	must(s.t, err)
-	signed, err := s.virtual.AttestAtTimeHashedRekordV2(s.Subject, s.Issuer, statement, time.Now().Add(s.Late))
-	must(s.t, err)
-	parts, err := signed.SignatureContent()
-	must(s.t, err)
+	signed := s.attest(statement)
 	const kind = "application/vnd.dev.sigstore.bundle.v0.3+json"
 	text, err := protojson.Marshal(&protobundle.Bundle{
 		MediaType: kind,
 		VerificationMaterial: &protobundle.VerificationMaterial{
-			Content:     &protobundle.VerificationMaterial_Certificate{Certificate: &protocommon.X509Certificate{RawBytes: s.certificate(signed)}},
-			TlogEntries: s.entries(signed), TimestampVerificationData: &protobundle.TimestampVerificationData{Rfc3161Timestamps: s.stamps(signed)}},
-		Content: &protobundle.Bundle_DsseEnvelope{DsseEnvelope: &protodsse.Envelope{PayloadType: "application/vnd.in-toto+json", Payload: statement,
-			Signatures: []*protodsse.Signature{{Sig: parts.Signature()}}}},
+			Content:     &protobundle.VerificationMaterial_Certificate{Certificate: &protocommon.X509Certificate{RawBytes: signed.certificate}},
+			TlogEntries: signed.entries, TimestampVerificationData: &protobundle.TimestampVerificationData{Rfc3161Timestamps: signed.stamps}},
+		Content: &protobundle.Bundle_DsseEnvelope{DsseEnvelope: &protodsse.Envelope{PayloadType: typeStatement, Payload: statement,
+			Signatures: []*protodsse.Signature{{Sig: signed.value}}}},
 	})
 	must(s.t, err)
 	return signature.Signature{MediaType: kind, Data: text}
@@ -110,59 +117,25 @@ func (s Signer) Simple(image content.Digest) signature.Signature {
 	text, err := json.Marshal(map[string]any{"critical": map[string]any{"image": map[string]string{"docker-manifest-digest": image.String()},
 		"type": "cosign container image signature"}})
 	must(s.t, err)
-	signed, err := s.virtual.SignAtTime(s.Subject, s.Issuer, text, time.Now().Add(s.Late))
-	must(s.t, err)
-	parts, err := signed.SignatureContent()
-	must(s.t, err)
+	signed := s.sign(text)
 	annotations := map[string]string{
-		signature.AnnotationValue:         base64.StdEncoding.EncodeToString(parts.Signature()),
-		"dev.sigstore.cosign/certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.certificate(signed)})),
+		signature.AnnotationValue:         base64.StdEncoding.EncodeToString(signed.value),
+		"dev.sigstore.cosign/certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed.certificate})),
 	}
 	annotate := func(key string, value any) {
 		text, err := json.Marshal(value)
 		must(s.t, err)
 		annotations[key] = string(text)
 	}
-	for _, entry := range s.entries(signed) {
+	for _, entry := range signed.entries {
 		payload := tlog.RekorPayload{Body: entry.CanonicalizedBody, IntegratedTime: entry.IntegratedTime, LogIndex: entry.LogIndex,
 			LogID: hex.EncodeToString(entry.LogId.KeyId)}
 		promise, err := s.virtual.RekorSignPayload(payload)
 		must(s.t, err)
 		annotate("dev.sigstore.cosign/bundle", map[string]any{"SignedEntryTimestamp": promise, "Payload": payload})
 	}
-	for _, stamp := range s.stamps(signed) {
+	for _, stamp := range signed.stamps {
 		annotate("dev.sigstore.cosign/rfc3161timestamp", map[string]any{"SignedRFC3161Timestamp": stamp.SignedTimestamp})
 	}
 	return signature.Signature{MediaType: signature.TypeSimple, Data: text, Annotations: annotations}
-}
-
-func (s Signer) certificate(signed *ca.TestEntity) []byte {
-	s.t.Helper()
-	proof, err := signed.VerificationContent()
-	must(s.t, err)
-	return proof.Certificate().Raw
-}
-
-func (s Signer) entries(signed *ca.TestEntity) (all []*protorekor.TransparencyLogEntry) {
-	s.t.Helper()
-	entries, err := signed.TlogEntries()
-	must(s.t, err)
-	for _, entry := range entries {
-		if !s.NoEntry {
-			all = append(all, entry.TransparencyLogEntry())
-		}
-	}
-	return all
-}
-
-func (s Signer) stamps(signed *ca.TestEntity) (all []*protocommon.RFC3161SignedTimestamp) {
-	s.t.Helper()
-	stamps, err := signed.Timestamps()
-	must(s.t, err)
-	for _, stamp := range stamps {
-		if !s.NoTime {
-			all = append(all, &protocommon.RFC3161SignedTimestamp{SignedTimestamp: stamp})
-		}
-	}
-	return all
 }

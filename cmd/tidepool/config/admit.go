@@ -25,18 +25,21 @@ type Admit struct {
 
 // AdmitRule says which images of some repositories clients get.
 type AdmitRule struct {
-	On     []Glob   `yaml:"on" doc:"repositories, with their registry: docker.io/**"`
-	Age    Duration `yaml:"age" doc:"how long an image must have been known here: 3d; forever: only what tidepool admit has admitted"`
-	IfNone IfNone   `yaml:"if_none" doc:"whether a tag without an image of that age gives one (serve) or not (refuse); unset: only new tags are refused"`
-	Signed []Signer `yaml:"signed_by" doc:"who must have signed an image; one of them is enough"`
-	DryRun bool     `yaml:"dry_run" doc:"only tell what would be different"`
+	On           []Glob   `yaml:"on" doc:"repositories, with their registry: docker.io/**"`
+	Age          Duration `yaml:"age" doc:"how long an image must have been known here: 3d; forever: only what tidepool admit has admitted"`
+	IfNone       IfNone   `yaml:"if_none" doc:"whether a tag without an image of that age gives one (serve) or not (refuse); unset: only new tags are refused"`
+	Signed       []Signer `yaml:"signed_by" doc:"who must have signed an image; one of them is enough"`
+	SignaturesIn string   `yaml:"signatures_in" doc:"repository that has the signatures, as COSIGN_REPOSITORY names it: ghcr.io/acme/signatures"`
+	DryRun       bool     `yaml:"dry_run" doc:"only tell what would be different"`
 }
 
 // Signer is one who signs images.
 type Signer struct {
-	KeyFile string `yaml:"key_file" doc:"PEM file of the public key, as cosign writes it"`
-	Issuer  string `yaml:"issuer" doc:"who has checked the signer's login, without a key: https://token.actions.githubusercontent.com"`
-	Subject string `yaml:"subject" doc:"workflow or account that this issuer knows; * stands for any text: https://github.com/acme/*"`
+	KeyFile    string `yaml:"key_file" doc:"PEM file of the public key, as cosign writes it"`
+	Issuer     string `yaml:"issuer" doc:"who has checked the signer's login, without a key: https://token.actions.githubusercontent.com"`
+	Subject    string `yaml:"subject" doc:"workflow or account that this issuer knows; * stands for any text: https://github.com/acme/*"`
+	Repository string `yaml:"repository" doc:"source repository whose pipeline must have signed: https://github.com/acme/app"`
+	Owner      string `yaml:"owner" doc:"or the owner of that repository: https://github.com/acme (default: the one in the subject)"`
 }
 
 // checks reports whether a rule checks anything. Others are exceptions from those behind them.
@@ -55,7 +58,7 @@ func (r AdmitRule) signers(roots func() (*signature.Roots, error)) (all []signat
 }
 
 func (s Signer) signer(roots func() (*signature.Roots, error)) (signature.Signer, error) {
-	byName := s.Issuer != "" || s.Subject != ""
+	byName := s.Issuer+s.Subject+s.Repository+s.Owner != ""
 	switch {
 	case s.KeyFile != "" && byName:
 		return nil, errors.New(": write key_file and issuer as two signers, each between { and }")
@@ -63,7 +66,8 @@ func (s Signer) signer(roots func() (*signature.Roots, error)) (signature.Signer
 		trusted, err := roots()
 		if err == nil {
 			var one *signature.Identity
-			if one, err = signature.NewIdentity(s.Issuer, s.Subject, trusted); err == nil {
+			who := signature.Who{Issuer: s.Issuer, Subject: s.Subject, Repository: s.Repository, Owner: s.Owner}
+			if one, err = signature.NewIdentityOf(who, trusted); err == nil {
 				return one, nil
 			}
 		}
@@ -137,6 +141,9 @@ func (c Config) AdmitRules() (func(repo content.Ref) *cache.AdmitRule, error) {
 			return nil, fmt.Errorf("%s.%w", name, err)
 		}
 		all[i].rule = &cache.AdmitRule{SignedBy: signers}
+		if registry, repo, ok := strings.Cut(r.SignaturesIn, "/"); ok {
+			all[i].rule.SignaturesIn = content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}
+		}
 		all[i].rule.Name, all[i].rule.Age, all[i].rule.Refuse, all[i].rule.DryRun = name, time.Duration(r.Age), r.IfNone == Refuse, r.DryRun
 		all[i].rule.RefuseNewTags = r.IfNone == ""
 	}
@@ -190,7 +197,10 @@ func (l *loader) checkAdmit() {
 			l.wrong(key, "say what is checked, as age: 3d")
 		}
 		if _, err := r.signers(roots); err != nil {
-			l.wrong(key, "%v", err)
+			l.wrong(key, "%w", err)
+		}
+		if why := l.whyNoSignatures(r); why != "" {
+			l.wrong(key+".signatures_in", "%s", why)
 		}
 		for j, g := range r.On {
 			if why := l.unreachable(g); why != "" {
@@ -201,6 +211,22 @@ func (l *loader) checkAdmit() {
 			l.wrong(key, "this rule is never used: rule %d matches everything that it matches", j+1)
 		}
 	}
+}
+
+// whyNoSignatures returns why signatures cannot be looked for where a rule says; "": they can.
+func (l *loader) whyNoSignatures(r AdmitRule) string {
+	registry, repo, _ := strings.Cut(r.SignaturesIn, "/")
+	switch {
+	case r.SignaturesIn == "":
+		return ""
+	case len(r.Signed) == 0:
+		return "say whose signatures these are, with signed_by"
+	case strings.Contains(registry, "*") || !content.ValidRepo(repo):
+		return "write one repository with its registry, as ghcr.io/acme/signatures"
+	case l.Hosted(registry):
+		return fmt.Sprintf("%s is hosted here: name a repository of an upstream registry", registry)
+	}
+	return l.unreachable(Glob(r.SignaturesIn))
 }
 
 // coverAll reports whether each pattern of some is covered by one of all.

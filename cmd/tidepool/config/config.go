@@ -34,7 +34,7 @@ type Config struct {
 	AnyUpstream     bool                 `yaml:"any_upstream" doc:"pull from registries that are not configured too, but never from private addresses"`
 	WellKnown       bool                 `yaml:"well_known" doc:"use docker.io, ghcr.io, quay.io and other public registries without listing them"`
 	Offline         bool                 `yaml:"offline" doc:"open no connection to upstreams: serve only stored content"`
-	Connections     int                  `yaml:"connections_per_client" doc:"open connections of one client address, or IPv6 /64; 0: no limit"`
+	Connections     int                  `yaml:"connections_per_client" doc:"open connections of one client address, or of a stranger's IPv6 /64; 0: no limit"`
 	ShutdownDelay   Duration             `yaml:"shutdown_delay" doc:"how long to accept new requests after SIGTERM, while /readyz answers 503"`
 	Drain           Duration             `yaml:"drain" doc:"how long running requests may take to finish, after SIGTERM and shutdown_delay"`
 	Log             Log                  `yaml:"log"`
@@ -142,6 +142,9 @@ type TagRule struct {
 	Lists        Bound     `yaml:"lists" doc:"how long lists of tags and referrers are served without asking (default: as a tag)"`
 	OnDelete     OnDelete  `yaml:"on_delete" doc:"what happens to a tag that is deleted upstream: follow (it is deleted here) or keep"`
 }
+
+// IsWellKnown reports whether a registry is an upstream without being configured.
+func IsWellKnown(registry string) bool { return slices.Contains(wellKnown, registry) }
 
 // wellKnown are the registries that need no configuration.
 var wellKnown = []string{

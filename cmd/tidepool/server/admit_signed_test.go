@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -249,4 +250,51 @@ func TestSignatureAmongStatements(t *testing.T) {
 		}
 		w.pulls("1", image)
 	})
+}
+
+// TestSignatureInAListWithoutAnnotations checks that a signature is found wherever it is among reports that the list does not tell from it.
+func TestSignatureInAListWithoutAnnotations(t *testing.T) {
+	for _, x := range []struct{ before, after, reads int }{{0, 49, 1}, {0, 120, 1}, {120, 0, 2}, {60, 60, 121}} {
+		bubble(t, fmt.Sprint(x), func(t *testing.T) {
+			o, key := origintest.New(), newSigner(t, "a.pub")
+			w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', signed_by: [{key_file: " + key.file + "}]}]}"})
+			image := o.PutImage(repo, "1", origintest.Spec{})
+			d := image.Top.Digest
+			key.tag(o, content.Sum(nil), d)
+			signed := w.get(manifestPath("sha256-" + content.Sum(nil).Hex() + ".sig")).body
+			var list []desc
+			for n := range x.before + x.after {
+				report := manifestOf(desc{"annotations": desc{"day": fmt.Sprint(n)}})
+				o.PutManifest(repo, "", imageType, origintest.Bytes(report))
+				list = append(list, descOf(imageType, report))
+			}
+			o.PutManifest(repo, "sha256-"+d.Hex(), indexType, origintest.Bytes(indexOf(nil, slices.Insert(list, x.before, descOf(imageType, signed))...)))
+			o.Forget()
+			w.pulls("1", image)
+			if n := o.Count(origintest.Manifest, origintest.GET); n > x.reads+4 {
+				t.Errorf("%d manifests were read", n)
+			}
+		})
+	}
+}
+
+// TestSignaturesInAnotherRepository checks signatures where COSIGN_REPOSITORY puts them, at the image's registry and at another one.
+func TestSignaturesInAnotherRepository(t *testing.T) {
+	for _, registry := range []string{"docker.io", "ghcr.io"} {
+		bubble(t, registry, func(t *testing.T) {
+			o, key := origintest.New(), newSigner(t, "a.pub")
+			w := inBubble(t, o, plan{registries: map[string]string{"docker.io": "http://hub.test", "ghcr.io": "http://hub.test"},
+				file: "admit: {rules: [{on: '**', signatures_in: " + registry + "/" + repo + ", signed_by: [{key_file: " + key.file + "}]}]}"})
+			var digests []content.Digest
+			for seed := range uint64(3) {
+				digests = append(digests, o.PutImage("acme/app", fmt.Sprint(seed), origintest.Spec{Seed: seed}).Top.Digest)
+			}
+			key.tag(o, digests[0], digests[0])
+			key.bundle(o, digests[1], digests[1], signedPredicate)
+			key.tag(o, digests[2], digests[0])
+			w.get(at("acme/app", "0")).is(t, http.StatusOK)
+			w.get(at("acme/app", "1")).is(t, http.StatusOK)
+			w.isRefused(t, "not signed", at("acme/app", "2"))
+		})
+	}
 }

@@ -85,6 +85,7 @@ func TestImagesSignedWithoutKey(t *testing.T) {
 				}{
 					"another issuer":    {wrong(func(s *signaturetest.Signer) { s.Issuer = "https://accounts.google.com" }), itself},
 					"another subject":   {wrong(func(s *signaturetest.Signer) { s.Subject = strings.Replace(release, "acme", "acme-2", 1) }), itself},
+					"another caller":    {wrong(func(s *signaturetest.Signer) { s.Repository = "https://github.com/eve/app" }), itself},
 					"another root":      {wrong(func(s *signaturetest.Signer) { s.Sigstore = signaturetest.New(t) }), itself},
 					"another digest":    {right, func(content.Digest) content.Digest { return image.Top.Digest }},
 					"too late":          {wrong(func(s *signaturetest.Signer) { s.NoTime, s.Late = true, time.Hour }), itself},
