@@ -49,9 +49,9 @@ func Server(h http.Handler, log *zap.Logger) *http.Server {
 	return s
 }
 
-// Limit returns a listener that closes connections beyond perClient per client address; 0: no limit. An IPv6 client is
-// counted by its /64, because it can use all addresses in it. TCP connections stay TCP connections, so that sendfile
-// works. log gets a warning about closed connections at most once a minute. log is optional.
+// Limit returns a listener that closes connections beyond perClient per client address; 0: no limit. See clientOf for IPv6.
+// TCP connections stay TCP connections, so that sendfile works. log gets a warning about closed connections at most once a minute.
+// log is optional.
 func Limit(l net.Listener, perClient int, log *zap.Logger) net.Listener {
 	if log == nil {
 		log = zap.NewNop()
@@ -84,7 +84,7 @@ func (l *limited) Accept() (net.Conn, error) {
 		if l.maxPerClient <= 0 {
 			return &limitedConn{TCPConn: tcp, release: func() {}}, nil
 		}
-		client := access.NetworkOf(tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
+		client := clientOf(tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), tcp.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
 		if l.acquire(client) {
 			return &limitedConn{TCPConn: tcp, release: sync.OnceFunc(func() { l.release(client) })}, nil
 		}
@@ -95,6 +95,17 @@ func (l *limited) Accept() (net.Conn, error) {
 				"raise connections_per_client", zap.Stringer("client", client), zap.Int("most", l.maxPerClient))
 		})
 	}
+}
+
+// clientOf returns the network by which a client is counted. A stranger with IPv6 can use all addresses of a /64. But a private /64, or
+// that of the server, is a network of many machines, which are counted one by one.
+func clientOf(client, server netip.Addr) netip.Prefix {
+	client = client.Unmap().WithZone("")
+	network := access.NetworkOf(client)
+	if client.IsPrivate() || client.IsLinkLocalUnicast() || network == access.NetworkOf(server) {
+		return netip.PrefixFrom(client, client.BitLen())
+	}
+	return network
 }
 
 func (l *limited) acquire(client netip.Prefix) bool {

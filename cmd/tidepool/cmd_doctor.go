@@ -41,7 +41,7 @@ The exit code is 1 if there is a problem.`,
 		if err != nil {
 			found = faultsFound(err)
 		} else {
-			found = append([]doctor.Finding{{Part: "configuration"}}, examine(cfg, args).Run(cmd.Context())...)
+			found = append(warningsFound(cfg), examine(cfg, args).Run(cmd.Context())...)
 		}
 		if *asJSON {
 			err = printJSON(cmd.OutOrStdout(), struct {
@@ -105,6 +105,17 @@ func faultsFound(err error) (found []doctor.Finding) {
 	}
 	for _, f := range faults {
 		found = append(found, doctor.Finding{Part: "configuration", Problem: f.Error(), Remedy: remedy})
+	}
+	return found
+}
+
+// warningsFound returns the warnings of a valid configuration, or that it is well.
+func warningsFound(cfg config.Loaded) (found []doctor.Finding) {
+	for _, w := range cfg.Warnings {
+		found = append(found, doctor.Finding{Part: "configuration", Problem: w, Remedy: "change it, unless it is meant", Mild: true})
+	}
+	if len(found) == 0 {
+		return []doctor.Finding{{Part: "configuration"}}
 	}
 	return found
 }

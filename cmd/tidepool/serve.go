@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	stdlog "log"
 	"os"
 	"os/signal"
@@ -39,7 +40,7 @@ func serveCmd() *cobra.Command {
 		cfg, err := load()
 		if err != nil {
 			warn(cmd, cfg.Warnings)
-			return err
+			return startError(err, cfg.Missing)
 		}
 		log, lines, level := logger(cfg.Log, cmd.ErrOrStderr())
 		defer lines.Close()
@@ -59,11 +60,20 @@ func serveCmd() *cobra.Command {
 	return cmd
 }
 
+// startError returns why a server does not start. A file or a volume that is missing may be there a moment later, so that is not a
+// wrong configuration, after whose exit code systemd does not try again.
+func startError(err error, isMissing bool) error {
+	if isMissing {
+		return errors.New(worded(err))
+	}
+	return err
+}
+
 // serve runs until ctx ends, and then stops in good order.
 func serve(ctx context.Context, cfg config.Config, log *zap.Logger, w server.Environment, out io.Writer, again *reloader) error {
 	r, err := server.Start(ctx, cfg, log, w)
 	if err != nil {
-		return err
+		return startError(err, errors.Is(err, fs.ErrNotExist))
 	}
 	greeting := logwriter.New(out, func(uint64) []byte { return nil }) // who does not read it must not keep us from ending
 	defer greeting.Close()

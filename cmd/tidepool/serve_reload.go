@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -19,19 +21,39 @@ type reloader struct {
 	load     func() (config.Loaded, error)
 	log      *zap.Logger
 	hangups  chan os.Signal
-	terminal bool         // the server ends with the terminal that it was started in
-	file     string       // to be watched; "": none
-	seen     system.State // of the file when it was last read
+	terminal bool       // the server ends with the terminal that it was started in
+	file     string     // from which the configuration in force was read; "": none
+	watch    *fileWatch // nil: a change of the file is not looked for
 }
 
-// lookEvery is how often the file is looked at. Kubernetes takes a minute to change it.
-const lookEvery = 10 * time.Second
+// fileWatch notices that a file has changed and is stable again. One that is still written may be valid, and lack its end.
+type fileWatch struct {
+	read, last system.State // when the file was last read, and at the last look
+	same       int          // for how many looks it has been as at the last one
+}
+
+const (
+	lookEvery = time.Second
+	// stableLooks is for how many looks a changed file must stay the same. Kubernetes takes a minute to change it.
+	stableLooks = 5
+)
+
+// isDue takes a look at the file, and reports whether it should be read.
+func (w *fileWatch) isDue(now system.State) bool {
+	if now != w.last {
+		w.last, w.same = now, 0
+		return false
+	}
+	w.same++
+	return now != w.read && w.same >= stableLooks
+}
 
 // newReloader takes SIGHUP from now on. A process that was started by nohup goes on when its terminal is closed.
 func newReloader(load func() (config.Loaded, error), cfg config.Loaded, log *zap.Logger) *reloader {
 	r := &reloader{load: load, log: log, hangups: make(chan os.Signal, 1), terminal: hasTerminal() && !signal.Ignored(syscall.SIGHUP)}
-	if cfg.ReloadOnChange {
-		r.file, r.seen = cfg.File, system.Look(cfg.File)
+	r.file = cfg.File
+	if cfg.ReloadOnChange && cfg.File != "" {
+		r.watch = &fileWatch{read: system.Look(cfg.File)}
 	}
 	signal.Notify(r.hangups, syscall.SIGHUP)
 	return r
@@ -50,14 +72,16 @@ func hasTerminal() bool {
 // run reloads the configuration of s upon each signal until ctx ends. A terminal that is closed sends the same signal: then
 // it returns, and the server should stop.
 func (r *reloader) run(ctx context.Context, s *server.Server) (closed bool) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	var look <-chan time.Time
+	if r.watch != nil {
+		look = time.Tick(lookEvery)
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-look.C:
-			if r.file != "" && system.Look(r.file) != r.seen {
+		case <-look:
+			if r.watch.isDue(system.Look(r.file)) {
 				r.reload(s)
 			}
 			continue
@@ -71,9 +95,34 @@ func (r *reloader) run(ctx context.Context, s *server.Server) (closed bool) {
 	}
 }
 
-func (r *reloader) reload(s *server.Server) {
-	r.seen = system.Look(r.file) // before it is read, so that a change in between is noticed
+// read reads the configuration. The file of the running one must not be gone: then another file, or the defaults, would take its place.
+func (r *reloader) read() (config.Loaded, error) {
+	if r.file == "stdin" {
+		return config.Loaded{}, errors.New("it was read from stdin, which cannot be read again: restart tidepool, or give it a file")
+	}
+	before := system.Look(r.file) // before it is read, so that a change in between is noticed
+	if r.watch != nil {
+		r.watch.read = before
+	}
 	cfg, err := r.load()
+	if err != nil || r.file == "" {
+		return cfg, err
+	}
+	if cfg.File != r.file {
+		f, err := os.Open(r.file)
+		if err != nil {
+			return cfg, fmt.Errorf("%w: restore the file, or restart tidepool if that is meant", err)
+		}
+		return cfg, f.Close()
+	}
+	if system.Look(r.file) != before {
+		return cfg, fmt.Errorf("%s has changed while it was read: reload when it is written", r.file)
+	}
+	return cfg, nil
+}
+
+func (r *reloader) reload(s *server.Server) {
+	cfg, err := r.read()
 	for _, w := range cfg.Warnings {
 		r.log.Warn(w)
 	}
@@ -87,6 +136,7 @@ func (r *reloader) reload(s *server.Server) {
 		r.log.Error("the configuration was not reloaded; the last one stays in force", zap.Error(err))
 		return
 	}
+	r.file = cfg.File
 	r.log.Info("configuration reloaded", zap.String("config", cfg.File))
 	if len(waiting) > 0 {
 		r.log.Warn("some keys have new values that take effect at the next start only", zap.Strings("keys", waiting))

@@ -1,10 +1,12 @@
 package access
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -49,7 +51,7 @@ func Forwarded(trusted []Network, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		r = r.WithContext(content.WithClient(r.Context(), client.String()))
+		r = r.WithContext(context.WithValue(content.WithClient(r.Context(), client.String()), namedByProxy{}, true))
 		r.RemoteAddr, r.Header = net.JoinHostPort(client.String(), "0"), r.Header.Clone()
 		for _, header := range forwardingHeaders {
 			delete(r.Header, header)
@@ -58,8 +60,50 @@ func Forwarded(trusted []Network, next http.Handler) http.Handler {
 	})
 }
 
-// forwardingHeaders tell that a proxy passed a request on.
+// forwardingHeaders name the client of a proxy.
 var forwardingHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}
+
+// namedByProxy is in the context of a request whose client a trusted proxy has named.
+type namedByProxy struct{}
+
+// AddressOf returns the address of a request's client. It is not valid if a proxy passed the request on that is not trusted: then the
+// address is the proxy's, and says nothing about the client. A request by way of another tidepool has Via, and counts as that
+// tidepool's own; but over loopback, anything may be behind it.
+func AddressOf(r *http.Request) netip.Addr {
+	at, err := netip.ParseAddrPort(r.RemoteAddr)
+	address := plain(at.Addr())
+	if err != nil || address.IsLoopback() && len(r.Header["Via"]) > 0 {
+		return netip.Addr{}
+	}
+	for name := range r.Header {
+		if (strings.HasPrefix(name, "X-Forwarded-") || slices.Contains(forwardingHeaders, name)) && !isNamedByProxy(r) {
+			return netip.Addr{}
+		}
+	}
+	return address
+}
+
+func isNamedByProxy(r *http.Request) bool { return r.Context().Value(namedByProxy{}) != nil }
+
+// AddressOf is like the function of this name. It also finds a proxy on this machine that passes on only the name that its client has used.
+func (g *Guard) AddressOf(r *http.Request) netip.Addr {
+	address := AddressOf(r)
+	if address.IsLoopback() && len(g.o.Hosts) > 0 && !g.isOwnName(r.Host) && !isNamedByProxy(r) {
+		return netip.Addr{}
+	}
+	return address
+}
+
+// isOwnName reports whether programs on this machine may reach it by a host, which may have a port.
+func (g *Guard) isOwnName(host string) bool {
+	host = strings.ToLower(host)
+	name := strings.TrimSuffix((&url.URL{Host: host}).Hostname(), ".")
+	if address, err := netip.ParseAddr(name); err == nil && (address.IsLoopback() || address.IsUnspecified()) {
+		return true
+	}
+	return name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") || strings.EqualFold(name, g.hostName) ||
+		slices.Contains(g.o.Hosts, name) || slices.Contains(g.o.Hosts, host)
+}
 
 // clientIn returns the last address that no trusted proxy has: what stands before it, the client may have written itself. Other machines
 // cannot have a client at an address of loopback: that would be this machine's, which may do more.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,8 @@ type GuardOptions struct {
 	Open                  bool         // everybody may push and delete while there are no rules
 	Loopback              bool         // the listener has an address of loopback, so only this machine reaches it
 	URL                   string       // where clients reach this server; "": as each request says
+	// Hosts are the names by which programs on this machine may reach it, in lower case, see Guard.AddressOf; none: any name.
+	Hosts []string
 	// Keys returns the keys for the tokens that the token endpoint issues. The first one signs, and all are accepted.
 	// It must not be nil if clients can log in.
 	Keys func() [][]byte
@@ -34,6 +37,7 @@ type Guard struct {
 	byAddress bool // a rule is about networks
 	files     *logins
 	passwords *passwords
+	hostName  string // of this machine
 }
 
 // question is what a decision depends on.
@@ -59,6 +63,8 @@ func NewGuard(o GuardOptions) (*Guard, error) {
 		o.Log = zap.NewNop()
 	}
 	g := &Guard{o: o, passwords: newPasswords()}
+	g.hostName, _ = os.Hostname() // without it, the other names are left
+	deniesGroups := false
 	for i, p := range o.Rules {
 		one, err := p.compile(fmt.Sprintf("access.rules[%d]", i))
 		if err != nil {
@@ -66,9 +72,10 @@ func NewGuard(o GuardOptions) (*Guard, error) {
 		}
 		g.rules = append(g.rules, one)
 		g.byAddress = g.byAddress || slices.ContainsFunc(p.Who, func(w Who) bool { return w.Kind() == "network" })
+		deniesGroups = deniesGroups || one.denies && slices.ContainsFunc(p.Who, func(w Who) bool { return w.Kind() == "group" })
 	}
 	var err error
-	if g.files, err = openLogins(o.Users, o.Groups, o.Tokens, o.Log); err != nil {
+	if g.files, err = openLogins(o.Users, o.Groups, o.Tokens, deniesGroups, o.Log); err != nil {
 		return nil, err
 	}
 	g.logNarrowTokens()
@@ -184,6 +191,9 @@ func (g *Guard) Explain(d Decision, id *Identity, action Action, repository stri
 		return "there are no rules (access.rules)"
 	case d.By != "":
 		return d.By + " in tidepool's configuration refuses it"
+	case len(g.rules) == 0 && g.o.Loopback && !id.Address.IsValid():
+		return "the request came by a proxy, or by a name that is not this machine's, so it takes a user's login " +
+			"(access.htpasswd in tidepool's configuration), or access.open: true"
 	case len(g.rules) == 0:
 		return "without rules this takes a user's login (access.htpasswd in tidepool's configuration), or access.open: true"
 	}

@@ -2,7 +2,6 @@ package access
 
 import (
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -73,24 +72,4 @@ func (id *Identity) String() string {
 	default:
 		return fmt.Sprintf("the client with the %s %s", strings.ReplaceAll(by, "_", " "), truncate(name))
 	}
-}
-
-// AddressOf returns the address of a request's client. It is not valid if a proxy passed the request on: then the address
-// is the proxy's, and says nothing about the client. A request by way of another tidepool has Via, and counts as that
-// tidepool's own; but over loopback, anything may be behind it.
-func AddressOf(r *http.Request) netip.Addr {
-	at, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil {
-		return netip.Addr{}
-	}
-	address := plain(at.Addr())
-	for _, header := range forwardingHeaders {
-		if len(r.Header[header]) > 0 {
-			return netip.Addr{}
-		}
-	}
-	if address.IsLoopback() && len(r.Header["Via"]) > 0 {
-		return netip.Addr{}
-	}
-	return address
 }

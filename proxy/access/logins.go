@@ -43,12 +43,20 @@ type knownLogins struct {
 	decisions *lru.Cache[question, Decision]
 }
 
-// openLogins reads the files; "": there is none. It fails only if one cannot be read as a whole.
-func openLogins(users, groups, tokens string, log *zap.Logger) (l *logins, err error) {
+// openLogins reads the files; "": there is none. It fails only if one cannot be read as a whole. deniesGroups says that a rule
+// refuses something to a group.
+func openLogins(users, groups, tokens string, deniesGroups bool, log *zap.Logger) (l *logins, err error) {
 	l = &logins{}
 	var errs [3]error
 	l.users, errs[0] = openAccounts(users, accounts.ParseUsers, log)
-	l.groups, errs[1] = openAccounts(groups, accounts.ParseGroups, log)
+	l.groups, errs[1] = openAccounts(groups, func(text []byte) (accounts.Groups, error) {
+		all, err := accounts.ParseGroups(text)
+		if len(text) == 0 && deniesGroups { // its members would be let in by the rules behind that one
+			err = accounts.Faults{{Line: 1, Err: errors.New("the file has 0 bytes, as after a write that failed, so each user may be in each group: " +
+				"restore it, or write a comment into it")}}
+		}
+		return all, err
+	}, log)
 	l.tokens, errs[2] = openAccounts(tokens, accounts.ParseTokens, log)
 	return l, errors.Join(errs[:]...)
 }

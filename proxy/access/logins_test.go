@@ -133,7 +133,7 @@ func TestUnreadableFileKeepsItsContent(t *testing.T) {
 	if all := f.g.Troubles(); len(all) != 2 || !all[0].Stale || !all[1].Stale {
 		t.Errorf("troubles: %v", all)
 	}
-	f.write("groups", "")
+	f.write("groups", "# none\n")
 	f.write("users", "eve:HASH\n")
 	f.expect("with both files again", map[string]bool{"bob": false, "eve": true})
 	if all := f.g.Troubles(); len(all) != 0 {

@@ -57,11 +57,11 @@ func (l *loader) wrong(key, format string, args ...any) {
 			return
 		}
 	}
-	at, what := l.place(key), fmt.Sprintf(format, args...)
+	at, what := l.place(key), fmt.Errorf(format, args...)
 	if !at.means(key) {
-		what = l.written(key) + ": " + what
+		what = fmt.Errorf("%s: %w", l.written(key), what)
 	}
-	l.fault(at, "%s", what)
+	l.fault(at, "%w", what)
 }
 
 // within reports whether key is outer or a part of it.
@@ -229,10 +229,10 @@ func (l *loader) checkRegistries() {
 	for _, one := range flat(err) {
 		var fault *upstream.ConfigError
 		if !errors.As(one, &fault) {
-			l.wrong("upstreams", "%v", one)
+			l.wrong("upstreams", "%w", one)
 			continue
 		}
-		l.wrong(strings.TrimSuffix("upstreams."+fault.Registry+"."+fault.Key, "."), "%v", fault.Err)
+		l.wrong(strings.TrimSuffix("upstreams."+fault.Registry+"."+fault.Key, "."), "%w", fault.Err)
 	}
 }
 

@@ -108,7 +108,7 @@ func (l *loader) checkAzure(key string, a Azure) {
 	}
 	for name, file := range map[string]string{"secret_file": a.SecretFile, "certificate_file": a.CertificateFile} {
 		if _, err := os.Stat(file); file != "" && err != nil {
-			l.wrong(key+"."+name, "%v", err)
+			l.wrong(key+"."+name, "%w", err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (l *loader) checkTLSFiles() {
 	name, err := p.NameIn()
 	switch {
 	case err != nil:
-		l.wrong("cluster.tls_cert", "%v", err)
+		l.wrong("cluster.tls_cert", "%w", err)
 		l.bad = append(l.bad, "cluster.tls_cert")
 	case l.Cluster.Name != "" && l.Cluster.Name != name:
 		l.wrong("cluster.name", "the certificate in cluster.tls_cert is of %q: leave the name out, or get a certificate for %q", name, l.Cluster.Name)
@@ -91,7 +91,7 @@ func (l *loader) checkCluster() {
 		l.wrong("cluster.bind", "members need a secret that nobody else has: "+
 			"say cluster.secret_file (--cluster-secret-file), a file with one of at least 16 bytes, as from openssl rand -hex 32")
 	} else if _, err := cluster.ReadSecrets(c.SecretFile); err != nil {
-		l.wrong("cluster.secret_file", "%v", err)
+		l.wrong("cluster.secret_file", "%w", err)
 		l.bad = append(l.bad, "cluster.secret_file")
 	}
 	l.checkTLSFiles()
@@ -109,11 +109,11 @@ func (l *loader) checkCluster() {
 	}
 	if c.Name != "" {
 		if err := cluster.CheckName(c.Name); err != nil {
-			l.wrong("cluster.name", "%v", err)
+			l.wrong("cluster.name", "%w", err)
 		}
 	}
 	if err := cluster.CheckLabel(c.Label); err != nil {
-		l.wrong("cluster.label", "%v", err)
+		l.wrong("cluster.label", "%w", err)
 	}
 	if c.PeerListen == Off {
 		l.wrong("cluster.peer_listen", "the other members fetch from this one, so it must listen for them")
@@ -127,7 +127,7 @@ func (l *loader) checkCluster() {
 	l.checkClusterAddresses()
 	if c.Advertise != "" {
 		if err := cluster.CheckAdvertise(c.Advertise); err != nil {
-			l.wrong("cluster.advertise", "%v", err)
+			l.wrong("cluster.advertise", "%w", err)
 		}
 	}
 }

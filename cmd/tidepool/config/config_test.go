@@ -504,3 +504,34 @@ func TestDiskOfAnotherMachine(t *testing.T) {
 		}
 	}
 }
+
+// TestFileOfNoBytes checks that what a failed write or a failed command leaves is not taken for the defaults.
+func TestFileOfNoBytes(t *testing.T) {
+	home := t.TempDir()
+	file := filepath.Join(home, "tidepool", "config.yaml")
+	if err := errors.Join(os.Mkdir(filepath.Dir(file), 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, in := range []config.Inputs{{File: file}, {Env: []string{"XDG_CONFIG_HOME=" + home}}} {
+		if l, err := config.Load(in); err == nil || !strings.Contains(err.Error(), "has 0 bytes") || l.Missing {
+			t.Errorf("%+v: %v", in, err)
+		}
+	}
+	if _, err := load(t, strings.Repeat("\x00", 4096), config.Inputs{}); err == nil {
+		t.Error("a file of zeros is taken")
+	}
+	if _, err := config.Load(config.Inputs{File: os.DevNull}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCertificateIsNotDroppedByAReload(t *testing.T) {
+	running := config.Default()
+	running.Door.TLSCert, running.Door.ClientCA = "tls.crt", "ca.crt"
+	if err := config.Default().CheckAfter(running); err == nil || !strings.Contains(err.Error(), "no access.tls_cert and no access.client_ca") {
+		t.Error(err)
+	}
+	if err := running.CheckAfter(config.Default()); err != nil {
+		t.Error(err)
+	}
+}

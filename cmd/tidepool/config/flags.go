@@ -142,7 +142,7 @@ func (l *loader) say(s Setting, values []string, at Origin) {
 	}
 	for _, text := range values {
 		if err := set(v, text); err != nil {
-			l.fault(at, "%v", err)
+			l.fault(at, "%w", err)
 			l.bad = append(l.bad, s.Key)
 		}
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -75,6 +76,7 @@ type Loaded struct {
 	Config
 	File     string   // that was read; empty: none
 	Warnings []string // what was passed over
+	Missing  bool     // there are faults, and each is a file that does not exist; it may a moment later
 
 	origins map[string]Origin
 }
@@ -85,7 +87,7 @@ const (
 	maxValues = 100_000
 )
 
-// Load reads and checks the configuration. The error is Faults; Loaded then has only Warnings and File.
+// Load reads and checks the configuration. The error is Faults; Loaded then has only Warnings, File and Missing.
 func Load(in Inputs) (Loaded, error) {
 	l := loader{env: environment(in.Env), Loaded: Loaded{Config: Default(), origins: map[string]Origin{}}}
 	whole := l.readFile(in)
@@ -112,19 +114,24 @@ func Load(in Inputs) (Loaded, error) {
 		}
 		return a.At.Column - b.At.Column
 	})
-	return Loaded{File: l.File, Warnings: l.Warnings}, l.faults
+	return Loaded{File: l.File, Warnings: l.Warnings, Missing: l.missing == len(l.faults)}, l.faults
 }
 
 // loader is a configuration that is being read.
 type loader struct {
 	Loaded
-	env    map[string]string
-	faults Faults
-	bad    []string // the keys whose values could not be read
+	env     map[string]string
+	faults  Faults
+	bad     []string // the keys whose values could not be read
+	missing int      // how many faults are files that do not exist
 }
 
 func (l *loader) fault(at Origin, format string, args ...any) {
-	l.faults = append(l.faults, Fault{at, fmt.Sprintf(format, args...)})
+	err := fmt.Errorf(format, args...)
+	if errors.Is(err, fs.ErrNotExist) {
+		l.missing++
+	}
+	l.faults = append(l.faults, Fault{at, err.Error()})
 }
 
 // readFile reports whether the file could be parsed, even if values are wrong.
@@ -137,7 +144,7 @@ func (l *loader) readFile(in Inputs) bool {
 		l.fault(Origin{File: name, Line: line.Line, Column: 1}, "%s", line.What)
 		return false
 	case err != nil:
-		l.fault(at, "%v", err)
+		l.fault(at, "%w", err)
 		return false
 	}
 	d := decoder{file: name, origins: l.origins, access: map[string]int{}, left: maxValues}
@@ -221,13 +228,18 @@ func usual(env map[string]string) []string {
 	return append(names, "/etc/tidepool/config.yaml")
 }
 
+// readNamed refuses a file of 0 bytes: that is what a full disk or a failed command leaves, and the defaults let everybody in.
 func readNamed(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return readAll(f)
+	in := bufio.NewReader(f)
+	if _, err := in.Peek(1); errors.Is(err, io.EOF) && name != os.DevNull {
+		return nil, fmt.Errorf("%s has 0 bytes, as after a write that failed: restore it, or write {} into it for the defaults", name)
+	}
+	return readAll(in)
 }
 
 func readAll(r io.Reader) ([]byte, error) {

@@ -1,7 +1,10 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 )
 
 // fixed are the keys that take effect only at a start. Each key below one of them does too.
@@ -24,4 +27,21 @@ func (c Config) Over(started Config) (now Config, waiting []string) {
 		}
 	}
 	return now, waiting
+}
+
+// protections are the keys without which a server lets in or serves more than with any value of them.
+var protections = []string{"access.rules", "access.htpasswd", "access.tls_cert", "access.client_ca", "admit.rules", "push.rules"}
+
+// CheckAfter returns an error if c lacks a protection that a running server has. That is how a file looks that was cut off.
+func (c Config) CheckAfter(running Config) error {
+	has := func(c *Config, key string) bool {
+		_, v, _ := lookup(reflect.ValueOf(c).Elem(), key)
+		return v.Len() > 0
+	}
+	lost := slices.DeleteFunc(slices.Clone(protections), func(key string) bool { return has(&c, key) || !has(&running, key) })
+	if len(lost) == 0 {
+		return nil
+	}
+	return fmt.Errorf("it has no %s any more: restore the file if it was cut off, or restart tidepool if that is meant",
+		strings.Join(lost, " and no "))
 }

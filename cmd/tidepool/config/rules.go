@@ -21,6 +21,7 @@ type Permission struct {
 func (c Config) Guard() access.GuardOptions {
 	d := c.Door
 	o := access.GuardOptions{Users: d.Htpasswd, Groups: d.Groups, Tokens: d.Tokens, Open: d.Open, Loopback: !c.Listen.Public()}
+	o.Hosts = slices.Concat([]string{"localhost"}, slices.Collect(maps.Keys(c.Hosts)), slices.Collect(maps.Keys(c.Forward())))
 	if d.URL.Host != "" {
 		o.URL = d.URL.String()
 	}

@@ -22,7 +22,12 @@ func (l *loader) warnRules() {
 		l.warn("access.rules", errors.New("these allow nobody anything, and what matches no rule is refused: "+
 			"add {who: anyone, may: [pull]} as the last one"))
 		return
-	case l.Admin != Off && !allows(access.Admin):
+	}
+	if l.Door.Tokens == "" && !allowsPulls(rules) {
+		l.warn("access.rules", errors.New("nobody may pull anything: the first rule that fits decides, and what fits none is refused. "+
+			"Put a rule with may: [pull] before those that deny all pulls"))
+	}
+	if l.Door.Tokens == "" && l.Admin != Off && !allows(access.Admin) {
 		l.warn("access.rules", errors.New(`no rule allows admin, so commands such as tidepool status are refused on this machine too: `+
 			`add {who: "network:127.0.0.1", may: [admin]}`))
 	}
@@ -31,6 +36,25 @@ func (l *loader) warnRules() {
 			l.warn(fmt.Sprintf("access.rules[%d]", i), errors.New("nobody can push there, because "+l.whyNoPush(p.On)))
 		}
 	}
+}
+
+// allowsPulls reports whether a rule allows some pull that no rule before it denies.
+func allowsPulls(rules []Permission) bool {
+	for i, p := range rules {
+		if !slices.Contains(p.May, access.Pull) {
+			continue
+		}
+		for _, who := range p.Who {
+			pulls := Permission{Who: []access.Who{who}, May: []access.Action{access.Pull}, On: p.On}
+			if len(p.On) == 0 {
+				pulls.On = []Glob{"**"}
+			}
+			if !slices.ContainsFunc(rules[:i], func(before Permission) bool { return before.covers(pulls) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // takesPushes reports whether a registry that one of the patterns names takes pushes; no patterns: any registry.

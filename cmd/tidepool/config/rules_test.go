@@ -65,6 +65,11 @@ func TestIdleRules(t *testing.T) {
 	const admin = ", {who: 'network:127.0.0.1', may: admin}]}\n"
 	for yaml, want := range map[string]string{
 		"access: {rules: [{who: anyone, deny: pull, on: 'quay.io/**'}]}":                                                          "these allow nobody anything",
+		"access: {rules: [{who: anyone, may: admin}]}":                                                                            "nobody may pull",
+		"access: {rules: [{who: anyone, deny: pull}, {who: anyone, may: [pull, admin]}]}":                                         "nobody may pull",
+		"access: {rules: [{who: anyone, deny: pull, on: '**'}, {who: anyone, may: pull}" + admin:                                  "nobody may pull",
+		"access: {rules: [{who: anyone, deny: pull, on: 'quay.io/**'}, {who: anyone, may: pull}" + admin:                          "",
+		"access: {rules: [{who: 'network:10.0.0.0/8', may: pull}, {who: anyone, deny: pull}" + admin:                              "",
 		"access: {rules: [{who: anyone, may: pull}]}":                                                                             "no rule allows admin",
 		"admin: off\naccess: {rules: [{who: anyone, may: pull}]}":                                                                 "",
 		"access: {rules: [{who: anyone, may: [pull, push], on: 'ghcr.io/acme/**'}" + admin:                                        "access.rules[0]: nobody can push there, because ghcr.io is only pulled from: set upstreams.ghcr.io.push: true",

@@ -1,8 +1,10 @@
 package convert_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -216,4 +218,29 @@ func FuzzConvert(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestBlockedRegistries checks that the rule for what registries.conf blocks is valid, and that there is none where none is needed.
+func TestBlockedRegistries(t *testing.T) {
+	for prefix, want := range map[string]string{
+		"evil.example":             "",
+		"index.docker.io":          "",
+		"quay.io/team/app:1":       "",
+		"*.corp":                   `["*.corp/**"]`,
+		"docker.io/team":           `["docker.io/team/**"]`,
+		"docker.io/library/alpine": `["docker.io/library/alpine", "docker.io/library/alpine/**"]`,
+		"registry.corp/team":       `["registry.corp/team", "registry.corp/team/**"]`,
+	} {
+		out, err := convert.Convert("registries.conf", fmt.Appendf(nil, "[[registry]]\nprefix = %q\nblocked = true\n[[registry]]\nlocation = 'registry.corp'\n", prefix))
+		if err != nil {
+			t.Fatal(err)
+		}
+		rule := regexp.MustCompile(`access: \{.*`).FindString(string(out))
+		if !strings.Contains(rule, want) || want == "" && rule != "" {
+			t.Errorf("%s: %s", prefix, out)
+		}
+		if l, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(string(out) + rule)}); err != nil || len(l.Warnings) > 0 {
+			t.Errorf("%s: %v, %q", prefix, err, l.Warnings)
+		}
+	}
 }

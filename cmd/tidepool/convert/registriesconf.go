@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/BurntSushi/toml"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
 // registriesFile is a registries.conf of podman, skopeo and CRI-O (containers-registries.conf(5)).
@@ -51,14 +53,14 @@ func (d *document) registriesConf(text string) error {
 		}
 		d.note("short names are looked for at %s only; several registries as one are a virtual upstream (docs/upstreams.md)", f.Search[0])
 	}
-	var blocked []string // patterns
+	var blocked []string
 	for _, r := range f.Registries {
 		prefix := cmp.Or(r.Prefix, r.Location)
 		location := cmp.Or(r.Location, prefix)
 		host, inside, _ := strings.Cut(prefix, "/")
 		switch {
 		case r.Blocked:
-			blocked = append(blocked, strconv.Quote(strings.TrimSuffix(prefix, "/")+"/**"))
+			blocked = append(blocked, strings.TrimSuffix(prefix, "/"))
 			continue
 		case strings.HasPrefix(prefix, "*."):
 			d.note("%s: list each registry under upstreams", prefix)
@@ -77,10 +79,7 @@ func (d *document) registriesConf(text string) error {
 			return err
 		}
 	}
-	if len(blocked) > 0 { // what matches no rule is refused, so all else has to be allowed
-		d.note("blocked registries are refused by access: {rules: [{who: anyone, deny: [pull], on: [%s]}, {who: anyone, may: [pull]}, "+
-			"{who: \"network:127.0.0.1\", may: [admin]}]}", strings.Join(blocked, ", "))
-	}
+	d.block(blocked)
 	if len(f.Aliases) > 0 {
 		d.note("aliases: clients go on to resolve short names themselves")
 	}
@@ -88,6 +87,28 @@ func (d *document) registriesConf(text string) error {
 		d.note("%s: no counterpart", key)
 	}
 	return nil
+}
+
+// block says which rule refuses what has one of some prefixes. A registry that is no upstream needs none.
+func (d *document) block(prefixes []string) {
+	var patterns []string
+	for _, prefix := range prefixes {
+		host, inside, _ := strings.Cut(prefix, "/")
+		switch {
+		case !strings.HasPrefix(host, "*.") && d.Upstreams[host] == nil && !config.IsWellKnown(host):
+			d.note("%s is blocked, and needs no rule: %s is no upstream", prefix, host)
+		case strings.ContainsAny(inside, ":@"):
+			d.note("%s is blocked, and rules are about whole repositories: tidepool recall refuses one image", prefix)
+		case inside == "" || config.Library(host) && !strings.Contains(inside, "/"): // no repository has this name
+			patterns = append(patterns, strconv.Quote(prefix+"/**"))
+		default:
+			patterns = append(patterns, strconv.Quote(prefix), strconv.Quote(prefix+"/**"))
+		}
+	}
+	if len(patterns) > 0 { // what matches no rule is refused, so all else has to be allowed
+		d.note("blocked registries are refused by access: {rules: [{who: anyone, deny: [pull], on: [%s]}, {who: anyone, may: [pull]}, "+
+			"{who: \"network:127.0.0.1\", may: [admin]}]}", strings.Join(patterns, ", "))
+	}
 }
 
 // places gives a registry its mirrors and its own address, in this order.

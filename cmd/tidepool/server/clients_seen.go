@@ -174,7 +174,7 @@ const memberClientsPath = "/clients" // GET: memberClients
 // who may use the admin API by the rules, and without rules for this machine only.
 func (r *Server) missingClients(l *live) func(*http.Request) (any, error) {
 	return func(req *http.Request) (any, error) {
-		if !l.guard.HasRules() && !access.AddressOf(req).IsLoopback() {
+		if !l.guard.HasRules() && !l.guard.AddressOf(req).IsLoopback() {
 			return nil, errors.New("the addresses of clients are shown on this machine only, because there are no access.rules")
 		}
 		all := r.seen.report()

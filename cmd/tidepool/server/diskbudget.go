@@ -32,10 +32,15 @@ func checkVolume(cfg config.Config) error {
 	if err == nil || cache.IsStore(cfg.Data) {
 		return nil
 	}
-	return ConfigError{fmt.Errorf("disk: %w, and nothing is stored there yet: if %s is a volume of its own, mount it; "+
+	return ConfigError{notMounted{fmt.Errorf("disk: %w, and nothing is stored there yet: if %s is a volume of its own, mount it; "+
 		"otherwise write less, or overcommit: true if it grows",
-		err, cfg.Data)}
+		err, cfg.Data)}}
 }
+
+// notMounted counts as a file that does not exist.
+type notMounted struct{ error }
+
+func (notMounted) Is(target error) bool { return target == fs.ErrNotExist }
 
 // freeFor returns how many bytes were free for the store in dir when it was first used.
 func freeFor(dir string) int64 {

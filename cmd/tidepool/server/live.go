@@ -188,8 +188,11 @@ func (r *Server) Reload(cfg config.Config) (waiting []string, err error) {
 		return nil, errors.New("the server stops")
 	}
 	old := r.live.Load()
-	cfg, waiting = cfg.Over(r.cfg)
-	l, err := r.prepare(cfg, old.registries.Ledger())
+	var l *live
+	if err = cfg.CheckAfter(old.cfg); err == nil {
+		cfg, waiting = cfg.Over(r.cfg)
+		l, err = r.prepare(cfg, old.registries.Ledger())
+	}
 	if err != nil {
 		r.Refuse(err)
 		return nil, fmt.Errorf("the new configuration cannot be used: %w", err)

@@ -107,3 +107,35 @@ func TestCountersAfterReload(t *testing.T) {
 		}
 	})
 }
+
+// TestReloadOpensNothing checks that a configuration that was cut off is not applied, wherever it ends, and that health says so.
+func TestReloadOpensNothing(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		o, users := origintest.New(), filepath.Join(t.TempDir(), "users")
+		o.PutImage(repo, "1", origintest.Spec{})
+		if err := os.WriteFile(users, []byte("# nobody so far\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		parts := []string{"upstreams: {apps.corp: {type: hosted}}\n", "push: {rules: [{on: 'apps.corp/**', immutable: true}]}\n",
+			"admit: {rules: [{on: 'quay.io/**', age: 3d}]}\n",
+			"access:\n  htpasswd: " + users + "\n", "  rules: [{who: 'user:ann', may: [pull, admin]}]\n"}
+		w := inBubble(t, o, plan{file: strings.Join(parts, "")})
+		for i, lost := range []string{"push.rules", "admit.rules", "access.htpasswd", "access.rules"} {
+			w.plan.file = strings.Join(parts[:i+1], "")
+			if _, err := w.Reload(w.configuration()); err == nil || !strings.Contains(err.Error(), "no "+lost+" any more") {
+				t.Errorf("without %s: %v", lost, err)
+			}
+			w.get(manifestPath("1")).is(t, http.StatusUnauthorized)
+			w.admin("/api/v1/status").is(t, http.StatusUnauthorized)
+			if health := w.admin("/healthz?verbose"); !strings.Contains(string(health.body), "[~] configuration") {
+				t.Errorf("%s", health.body)
+			}
+		}
+		w.plan.file = strings.Join(parts[:4], "") + "  rules: [{who: anyone, may: [pull]}]\n"
+		if _, err := w.Reload(w.configuration()); err != nil {
+			t.Error(err)
+		}
+		w.get(manifestPath("1")).is(t, http.StatusOK)
+	})
+}

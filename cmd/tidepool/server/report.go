@@ -41,7 +41,7 @@ func (r *Server) report(l *live) func(*http.Request) (any, error) {
 		}
 		doc := Report{Traffic: r.saved.Traffic(days), Price: float64(l.cfg.Uplink.Price)}
 		isMember := req.Context().Value(hereKey{}) != nil
-		if !isMember && !l.guard.HasRules() && !access.AddressOf(req).IsLoopback() {
+		if !isMember && !l.guard.HasRules() && !l.guard.AddressOf(req).IsLoopback() {
 			doc.Users = nil
 			return doc, nil
 		}
