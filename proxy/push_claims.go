@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -91,6 +92,8 @@ func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err err
 			return false, nil
 		case err == nil || a.headerSent:
 			return true, nil
+		case errors.Is(err, content.ErrRecalled):
+			return true, err
 		}
 	}
 	return false, nil

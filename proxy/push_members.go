@@ -119,6 +119,8 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 			missing = fmt.Errorf("%s: %w", a.ask.ref, content.ErrNotFound)
 		case err == nil || a.headerSent:
 			return nil
+		case errors.Is(err, content.ErrRecalled):
+			return err
 		default:
 			silent = err
 		}
@@ -130,6 +132,7 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 }
 
 // passTo has a member answer the request. An answer for whose status withheld returns true is not sent. It may be nil.
+// Neither is an image that is recalled here, and the error says so: the member may not know that yet, or run a version without recalls.
 func (h *Handler) passTo(a *response, member string, withheld func(status int) bool) (missed bool, err error) {
 	defer func() {
 		if v := recover(); v != nil && v != http.ErrAbortHandler {
@@ -143,13 +146,36 @@ func (h *Handler) passTo(a *response, member string, withheld func(status int) b
 	r := a.r.Clone(a.r.Context())
 	r.Header.Set("X-Request-Id", a.id)
 	r.Header.Set(clientHeader, a.client())
-	answer := &passedAnswer{a: a, withheld: withheld}
+	var recalled error
+	answer := &passedAnswer{a: a, withheld: func(status int) bool {
+		recalled = h.checkRecalled(a, status)
+		return recalled != nil || withheld != nil && withheld(status)
+	}}
 	err = h.Pushes.Members.Forward(member, answer, r)
 	if !a.headerSent {
 		clear(a.w.Header())
 		maps.Copy(a.w.Header(), before)
 	}
+	if recalled != nil {
+		return false, recalled
+	}
 	return answer.missed, err
+}
+
+// checkRecalled returns an error if another member answers a pull with content that is recalled here.
+func (h *Handler) checkRecalled(a *response, status int) error {
+	store, ok := h.Store.(interface{ Recalled(content.Ref) error })
+	if !ok || status >= http.StatusBadRequest || a.r.Method != http.MethodGet && a.r.Method != http.MethodHead {
+		return nil
+	}
+	ref := a.ask.ref
+	if d, err := content.ParseDigest(a.w.Header().Get("Docker-Content-Digest")); err == nil && ref.Tag != "" {
+		ref.Digest = d
+	}
+	if ref.Kind != content.KindManifest && ref.Kind != content.KindBlob {
+		return nil
+	}
+	return store.Recalled(ref)
 }
 
 // passedAnswer writes another member's answer as the own one.
@@ -166,7 +192,7 @@ func (p *passedAnswer) WriteHeader(status int) {
 		p.a.w.WriteHeader(status)
 		return
 	}
-	if p.missed = p.withheld != nil && p.withheld(status); p.missed {
+	if p.missed = p.withheld(status); p.missed {
 		return
 	}
 	p.a.status = status

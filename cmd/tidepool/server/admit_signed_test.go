@@ -255,7 +255,7 @@ func TestSignatureAmongStatements(t *testing.T) {
 // TestSignatureInAListWithoutAnnotations checks that a signature is found wherever it is among reports that the list does not tell from it.
 func TestSignatureInAListWithoutAnnotations(t *testing.T) {
 	for _, x := range []struct{ before, after, reads int }{{0, 49, 1}, {0, 120, 1}, {120, 0, 2}, {60, 60, 121}} {
-		bubble(t, fmt.Sprint(x), func(t *testing.T) {
+		bubble(t, fmt.Sprint(x.before, " and ", x.after), func(t *testing.T) {
 			o, key := origintest.New(), newSigner(t, "a.pub")
 			w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', signed_by: [{key_file: " + key.file + "}]}]}"})
 			image := o.PutImage(repo, "1", origintest.Spec{})

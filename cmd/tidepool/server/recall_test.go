@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -224,6 +225,25 @@ func TestRecallOfOnePlatform(t *testing.T) {
 		o.PutManifest(repo, "3", indexType, origintest.Bytes(indexOf(nil, entry(bad.Variants[0].Manifest.Content, "amd64"), entry(other.Content, "arm64"))))
 		w.isRecalled(t, manifestPath("3"))
 	})
+}
+
+// TestOwnListCountsFirst checks that a member refuses pushed images by its own list, although the members that have them would serve them.
+func TestOwnListCountsFirst(t *testing.T) {
+	t.Parallel()
+	all := membersOf(t, origintest.New(), 2, "access: {open: true}\nupstreams: {"+apps+": {type: hosted}}")
+	for _, w := range all {
+		w.Server.lists.Close() // as if the other one ran a version without recalls
+	}
+	for i := range 8 {
+		name := fmt.Sprint(apps, "/app", i)
+		digest := content.Sum(all[0].image(name, "1", name)).String()
+		if _, err := all[0].store.AddRecalls(cache.Recall{Digest: digest, Reason: "GHSA-1", At: time.Now()}); err != nil {
+			t.Fatal(err)
+		}
+		all[0].isRecalled(t, at(name, "1"), at(name, digest))
+		all[0].image(name, "2", "another")
+		all[0].get(at(name, "2")).is(t, http.StatusOK)
+	}
 }
 
 // TestStoppedMemberIsNamed checks that the list of who has pulled an image names a member that was stopped, also at one that has restarted since.
