@@ -250,11 +250,8 @@ admit:
 #    - {on: [docker.io/**, ghcr.io/**], age: 3d, if_none: serve, dry_run: true}
 #    - {on: gcr.io/distroless/*, signed_by: [{key_file: /etc/tidepool/distroless.pub}]}
 #    - {on: quay.io/cilium/*, signed_by: [{issuer: https://token.actions.githubusercontent.com, subject: https://github.com/cilium/*}]}
-#    - on: quay.io/acme/*
-#      signatures_in: quay.io/acme/signatures
-#      signed_by:
-#        - {issuer: https://token.actions.githubusercontent.com, repository: https://github.com/acme/app}
-#        - {issuer: https://gitlab.com, owner: https://gitlab.com/acme}
+#    - {on: quay.io/acme/*, signatures_in: quay.io/acme/signatures, signed_by: [{issuer: https://gitlab.com, owner: https://gitlab.com/acme}]}
+#    - {on: quay.io/tools/*, signed_by: [{issuer: https://token.actions.githubusercontent.com, repository: https://github.com/acme/tools}]}
 
 # URLs that receive events by POST (docs/operations.md). events: tag.moved, image.pushed, pull.refused, limit.low, disk.failed,
 # member.lost, image.held; all by default. The token in token_file is sent with them.
