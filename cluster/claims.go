@@ -169,7 +169,8 @@ type claim struct {
 	storing  lock // held while entries are decided or stored under the granted claim, and to grant another one
 	renewing lock // held while the replicas are asked to confirm the claim
 
-	grantedSum uint64 // of the versions here when the last claim was granted; guarded by storing
+	grantedSum uint64    // of the versions here when the last claim was granted; guarded by storing
+	used       time.Time // guarded by Claims.mu
 
 	mu      sync.Mutex           // guards the next fields; locked only briefly
 	granted uint64               // the highest number that this member has granted
@@ -178,7 +179,6 @@ type claim struct {
 	after   time.Time            // no entry is later, not even one that was only tried
 	held    *holding             // nil: this member is not the holder
 	until   time.Time            // the end of its own lease
-	used    time.Time
 }
 
 // holding is a claim that this member has got. It does not change.

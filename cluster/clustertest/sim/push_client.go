@@ -30,6 +30,9 @@ type Target interface {
 
 // Clients push, pull and delete images at the members of a cluster, simulated or real, and check that all answers are those of one registry.
 type Clients struct {
+	// Earlier leaves out what earlier versions answer otherwise even if nothing happens: If-Match, and deletions by digest.
+	Earlier bool
+
 	targets func() []Target
 	repos   []*repository
 	began   time.Time
@@ -148,7 +151,9 @@ func (c *Clients) Run(random *rand.Rand, pause time.Duration, stop <-chan struct
 		case <-stop:
 			return
 		case <-time.After(time.Duration(random.Int64N(int64(pause)))):
-			c.askAnything(random, action(random.IntN(int(actions))))
+			if what := action(random.IntN(int(actions))); !c.Earlier || what != pushIfMatch && what != deleteDigest {
+				c.askAnything(random, what)
+			}
 		}
 	}
 }

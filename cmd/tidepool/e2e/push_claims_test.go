@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -212,9 +213,10 @@ func TestLostMember(t *testing.T) {
 func TestUpgradeWithPushes(t *testing.T) {
 	for earlier := range strings.FieldsSeq(os.Getenv("TIDEPOOL_EARLIER")) {
 		t.Run(filepath.Base(earlier), func(t *testing.T) {
-			wrongBefore, _ := rollingRestart(t, earlier, earlier)
-			wrong, c := rollingRestart(t, earlier, "")
-			t.Logf("wrong answers: %d during a restart of the earlier version, %d during the upgrade", wrongBefore, wrong)
+			for _, m := range rollingRestart(t, earlier, earlier).members {
+				m.kill()
+			}
+			c := rollingRestart(t, earlier, "")
 			c.newClients("b")
 			c.during(func() { c.restartEach("") })
 			c.tryAll()
@@ -235,10 +237,11 @@ func (c *checked) restartEach(binary string) {
 	}
 }
 
-// rollingRestart starts members of one program, and each of them again as another. It returns the number of wrong answers meanwhile. After
+// rollingRestart starts members of one program, and each of them again as another. It logs how many answers were wrong meanwhile. After
 // an upgrade, all tags that were acknowledged before or during it must be there.
-func rollingRestart(t *testing.T, from, to string) (wrong int, c *checked) {
-	c = checkedCluster(t, 3, from)
+func rollingRestart(t *testing.T, from, to string) *checked {
+	c := checkedCluster(t, 3, from)
+	c.clients.Earlier = true
 	p := &pusher{t: t, members: c.members, client: &http.Client{Timeout: patience}, r: rand.New(rand.NewPCG(7, 7)),
 		tags: map[string]string{}, failed: map[int]int{}, lenient: true}
 	acknowledged := map[string]string{}
@@ -266,11 +269,10 @@ func rollingRestart(t *testing.T, from, to string) (wrong int, c *checked) {
 	c.during(func() { c.restartEach(to) })
 	close(done)
 	pushing.Wait()
+	r := c.clients.Result()
+	t.Logf("to %s: %d wrong, %d of %d requests refused", filepath.Base(cmp.Or(to, "this version")), len(r.Faults), r.Refused, r.Requests)
 	if to != "" {
-		for _, m := range c.members {
-			m.kill()
-		}
-		return len(c.clients.Result().Faults), c
+		return c
 	}
 	for name, digest := range acknowledged {
 		repo, tag, _ := strings.Cut(name, ":")
@@ -284,7 +286,7 @@ func rollingRestart(t *testing.T, from, to string) (wrong int, c *checked) {
 		}
 	}
 	t.Logf("all %d acknowledged images are there", len(acknowledged))
-	return len(c.clients.Result().Faults), c
+	return c
 }
 
 // download returns the body of the first answer that is no refusal.
