@@ -118,9 +118,11 @@ func (c *Copies) placeOf(v *View, p cache.Pin) (holders []Member, owner string, 
 		if c.Router.claims.Decides(p.Ref.Registry) {
 			return nil, "", false
 		}
-		// A member that leaves forgets nothing: the others may leave too, and the last one would have the only copy.
+		// A member that leaves forgets nothing: the others may leave too, and the last one would have the only copy. Nor does one during
+		// an upgrade: a repair has it forget later, when the owners are sure to keep their copies.
 		owners := c.ownersOf(v.Ring, p.Ref)
-		return without(owners, v.Self), p.Owner, isAmong(v.Ring.All(), v.Self) && !isAmong(owners, v.Self)
+		keeps := !isAmong(v.Ring.All(), v.Self) || c.Router.claims != nil && c.Router.claims.look().older
+		return without(owners, v.Self), p.Owner, !keeps && !isAmong(owners, v.Self)
 	}
 	if c.Router.alone(p.Ref) {
 		return nil, "", false
