@@ -27,7 +27,7 @@ type Admit struct {
 type AdmitRule struct {
 	On           []Glob   `yaml:"on" doc:"repositories, with their registry: docker.io/**"`
 	Age          Duration `yaml:"age" doc:"how long an image must have been known here: 3d; forever: only what tidepool admit has admitted"`
-	IfNone       IfNone   `yaml:"if_none" doc:"whether a tag without an image of that age gives one (serve) or not (refuse); unset: only new tags are refused"`
+	IfNone       IfNone   `yaml:"if_none" doc:"whether a tag without such an image gives one (serve) or not (refuse); unset: only new tags wait"`
 	Signed       []Signer `yaml:"signed_by" doc:"who must have signed an image; one of them is enough"`
 	SignaturesIn string   `yaml:"signatures_in" doc:"repository that has the signatures, as COSIGN_REPOSITORY names it: ghcr.io/acme/signatures"`
 	DryRun       bool     `yaml:"dry_run" doc:"only tell what would be different"`

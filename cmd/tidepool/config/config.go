@@ -34,7 +34,7 @@ type Config struct {
 	AnyUpstream     bool                 `yaml:"any_upstream" doc:"pull from registries that are not configured too, but never from private addresses"`
 	WellKnown       bool                 `yaml:"well_known" doc:"use docker.io, ghcr.io, quay.io and other public registries without listing them"`
 	Offline         bool                 `yaml:"offline" doc:"open no connection to upstreams: serve only stored content"`
-	Connections     int                  `yaml:"connections_per_client" doc:"open connections of one client address, or of a stranger's IPv6 /64; 0: no limit"`
+	Connections     int                  `yaml:"connections_per_client" doc:"open connections of one client address, or a foreign IPv6 /64; 0: no limit"`
 	ShutdownDelay   Duration             `yaml:"shutdown_delay" doc:"how long to accept new requests after SIGTERM, while /readyz answers 503"`
 	Drain           Duration             `yaml:"drain" doc:"how long running requests may take to finish, after SIGTERM and shutdown_delay"`
 	Log             Log                  `yaml:"log"`
