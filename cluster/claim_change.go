@@ -44,6 +44,7 @@ func (c *Claims) Change(ctx context.Context, repo content.Ref, decide func(cache
 		}
 		if err != nil && ch.copied {
 			ch.x.drop(ch.h) // the next claim learns what the replicas have
+			c.stored(repo, false)
 		}
 		ch.x.storing.release()
 	}
@@ -96,6 +97,7 @@ func (ch *change) copy(ctx context.Context, e cache.Entries) error {
 		case errors.Is(err, content.ErrNoRoom), err != nil && !inDoubt:
 			return err
 		case err != nil:
+			ch.stored(ch.x.repo, false) // a repair finds out, so that it does not take effect much later
 			return fmt.Errorf("it is not known whether another member has stored this change: %v: %w", err, content.ErrUnavailable)
 		}
 	}
