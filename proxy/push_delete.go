@@ -33,7 +33,8 @@ func (h *Handler) deleteEverywhere(ctx context.Context, a *response) error {
 		}
 	}
 	err := h.Pushes.Store.DeletePushed(ctx, ref)
-	if h.Pushes.Members == nil || a.r.Header.Get(copyHeader) != "" || h.claims(ref.Registry) != nil || err != nil && !errors.Is(err, content.ErrNotFound) {
+	tellsOthers := h.Pushes.Members != nil && a.r.Header.Get(copyHeader) == "" && h.claims(ref.Registry) == nil
+	if !tellsOthers || err != nil && !errors.Is(err, content.ErrNotFound) {
 		return err
 	}
 	members, ok := h.Pushes.Members.(deletingMembers)

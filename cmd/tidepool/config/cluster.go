@@ -12,7 +12,7 @@ import (
 // Cluster configures the cluster that this tidepool is a member of.
 type Cluster struct {
 	Bind         Address `yaml:"bind" doc:"address for gossip between members, UDP and TCP: host:port, or off"`
-	Advertise    string  `yaml:"advertise" doc:"address at which other members reach this one (default: that of cluster.bind, or this host's private one)"`
+	Advertise    string  `yaml:"advertise" doc:"address at which other members reach this one (default: cluster.bind, or this host's private one)"`
 	SecretFile   string  `yaml:"secret_file" doc:"file with the cluster's secrets, one a line, of 16 bytes or more; the first is used, all are accepted"`
 	TLSCert      string  `yaml:"tls_cert" doc:"PEM file of this member's certificate (default: one from the secret); its first DNS name is the member's"`
 	TLSKey       string  `yaml:"tls_key" doc:"PEM file of the key of this member's certificate"`
