@@ -86,6 +86,28 @@ func (b *Index) Reserve(n int64) bool {
 	return true
 }
 
+// Another program may take each byte that becomes free, until the disk is full. So a share of the cached content is never evicted for other
+// files: its registry may be down. b.mu must be held for the next four functions.
+
+// cached returns the size of the stored content without a pin.
+func (b *Index) cached() int64 { return b.storedBytes - b.pinnedBytes }
+
+// share returns how much of the cached content stays: half of the most that there was.
+func (b *Index) share() int64 {
+	return min(b.cached(), min(b.mostCached, max(0, b.configured-b.pinnedBytes))/2)
+}
+
+// fixed returns the bytes that no eviction can free now.
+func (b *Index) fixed() int64 { return max(b.used()-b.cached(), b.floor()) }
+
+// floor returns how many bytes stay in use while other files take a part of the budget; otherwise 0.
+func (b *Index) floor() int64 {
+	if b.budget >= b.configured || b.used() <= b.budget {
+		return 0
+	}
+	return b.used() - b.cached() + b.share()
+}
+
 // shortage returns how many pinned bytes must go so that n bytes can be reserved.
 func (b *Index) shortage(n int64) int64 {
 	b.mu.Lock()

@@ -216,6 +216,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 		return err
 	}
 	r.die()
+	_ = r.line.Close() // it does not fail. What is left of the process would acknowledge pushes that the copy does not have
 	if m.dark = dark; dark {
 		s.net.power(m.host(), false)
 		if s.o.Gossip {
