@@ -59,14 +59,6 @@ func InNetwork(t *testing.T, programs ...string) bool {
 	return false
 }
 
-// Arrange runs a program that changes something of the network that the test is in.
-func Arrange(t *testing.T, name string, args ...string) {
-	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-	}
-}
-
 // EndsWithUs has the kernel kill a program when the thread that started it ends.
 func EndsWithUs() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 

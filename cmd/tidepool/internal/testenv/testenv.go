@@ -3,6 +3,7 @@ package testenv
 
 import (
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -23,5 +24,13 @@ func NeedsLong(t *testing.T) {
 	t.Helper()
 	if !Long {
 		t.Skip("takes long: TIDEPOOL_LONG=1 runs it, as .ci/run long does")
+	}
+}
+
+// Arrange runs a program that changes something of the network that the test is in.
+func Arrange(t *testing.T, name string, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
 	}
 }
