@@ -151,6 +151,7 @@ func (s *Sim) randomEvent() error {
 		return s.jump(m)()
 	default:
 		if i := slices.IndexFunc(s.members, func(m *member) bool { return m.run == nil }); i >= 0 {
+			s.after.Wait() // see startAll
 			return s.restart(s.members[i])
 		}
 	}

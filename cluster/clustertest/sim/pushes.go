@@ -89,6 +89,7 @@ func (s *Sim) runPushes(event pushEvent) (counted PushResult, err error) {
 
 // startAll starts the members that do not run.
 func (s *Sim) startAll() error {
+	s.after.Wait() // what is left of a crashed one has its address for gossip
 	for _, m := range s.members {
 		if m.run == nil {
 			if err := s.restart(m); err != nil {
