@@ -61,6 +61,7 @@ type granter struct {
 	Member
 	grant
 	versions []cache.Version
+	answered time.Time // its leases count from then
 }
 
 func (a *attempt) run(ctx context.Context) (*holding, error) {
@@ -100,11 +101,12 @@ func (a *attempt) askAll(ctx context.Context) (err error) {
 	a.number = max(a.x.granted, a.x.refused, uint64(time.Now().UnixNano())) + 1 + rand.Uint64N(1<<20)
 	a.x.mu.Unlock()
 	members := a.reachable()
-	grants := make([]grant, len(members))
+	grants, answered := make([]grant, len(members)), make([]time.Time, len(members))
 	errs := each(members, func(i int, m Member) error {
 		if err := a.call(ctx, m, claimPath, requestOf(a.x.repo, a.number), &grants[i]); err != nil {
 			return err
 		}
+		answered[i] = time.Now()
 		if grants[i].Member.Name != m.Name {
 			return errInvalidRequest
 		}
@@ -118,7 +120,7 @@ func (a *attempt) askAll(ctx context.Context) (err error) {
 	for i, g := range grants {
 		switch {
 		case errs[i] == nil:
-			a.others, present[g.Member] = append(a.others, granter{Member: members[i], grant: g}), true
+			a.others, present[g.Member] = append(a.others, granter{Member: members[i], grant: g, answered: answered[i]}), true
 			outbid = a.x.noteGrant(g, a.number) || outbid
 		case !errors.Is(errs[i], errMember) || ctx.Err() != nil:
 			return errs[i]
@@ -130,7 +132,9 @@ func (a *attempt) askAll(ctx context.Context) (err error) {
 	if err := a.blocked(present); err != nil {
 		return err
 	}
-	if a.own.grant, a.own.versions, err = a.grant(ctx, a.x, a.number, a.Self()); err == nil && a.own.Granted != a.number {
+	a.own.grant, a.own.versions, err = a.grant(ctx, a.x, a.number, a.Self())
+	a.own.answered = time.Now()
+	if err == nil && a.own.Granted != a.number {
 		return errOutbid
 	}
 	return err
@@ -149,7 +153,8 @@ func (a *attempt) awaitLeases(ctx context.Context) error {
 	var longest time.Duration
 	missing := len(a.roster.Missing()) > 0
 	for _, g := range append([]granter{a.own}, a.others...) {
-		for name, left := range g.Leases {
+		for name, lease := range g.Leases {
+			left := time.Until(g.answered.Add(lease))
 			answered := name == a.Self() || slices.ContainsFunc(a.others, func(g granter) bool { return g.Name == name })
 			if left > longest && (name == "" && missing || name != "" && !answered && !a.roster.HasLeft(name)) {
 				longest = min(left, leaseTime)

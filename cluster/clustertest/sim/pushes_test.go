@@ -66,7 +66,7 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 		t.Errorf("nobody is missing, and %d requests were refused; one has waited for %v\n%s", r.Refused, r.Longest, r.Log)
 	case copies == 2 && (event == "kill" || event == "empty disk") && r.LastRefusal > 20*time.Second:
 		t.Errorf("a request was refused after %v\n%s", r.LastRefusal, r.Log)
-	case r.Longest > 3*time.Second && event != "cut in halves": // there a request may meet two silent members, one after the other
+	case r.Longest > 5*time.Second, r.Longest > 3*time.Second && !strings.HasPrefix(event, "cut"): // one that is cut off may try two others
 		t.Errorf("a request has waited for %v\n%s", r.Longest, r.Log)
 	}
 }
