@@ -39,6 +39,14 @@ func OldTags(tags []PushedTag, ruleOf func(tag content.Ref) PushRule, now time.T
 	return old
 }
 
+// Expired is OldTags for tags that all have this rule. Other programs call it as a method of cache.PushRule.
+func (r PushRule) Expired(tags []PushedTag, now time.Time) (expired []content.Ref) {
+	for _, t := range OldTags(tags, func(content.Ref) PushRule { return r }, now) {
+		expired = append(expired, t.Ref)
+	}
+	return expired
+}
+
 // expireTags deletes the old tags that nobody has pulled lately.
 func (s *Store) expireTags(ctx context.Context) {
 	s.eachRepository(nil, func(repo content.Ref, tags []PushedTag) {
