@@ -31,9 +31,9 @@ type admissions struct {
 	listings Group[Ref, struct{}]
 	unlisted pauses // repositories whose tags could not be listed
 
-	mu   sync.Mutex
-	held map[Ref]HeldTag
-	kept map[Ref]keptAnswer // what is not evicted, because tags give it that their registries have moved
+	mu       sync.Mutex
+	withheld map[Ref]HeldTag
+	kept     map[Ref]keptAnswer // what is not evicted, because tags give it that their registries have moved
 }
 
 type admitRules = func(repo Ref) *AdmitRule
@@ -43,14 +43,14 @@ func (c *Cache) openAdmissions() *admissions {
 	if err != nil {
 		c.log.Error("a part of the file that says since when images are known cannot be read", zap.Error(err))
 	}
-	return &admissions{history: h, begun: make(chan admitRules, 1), unlisted: newPauses(), held: map[Ref]HeldTag{}, kept: map[Ref]keptAnswer{}}
+	return &admissions{history: h, begun: make(chan admitRules, 1), unlisted: newPauses(), withheld: map[Ref]HeldTag{}, kept: map[Ref]keptAnswer{}}
 }
 
 const (
 	// admissionsSaved is how long changes are collected. If they are lost, the images are known since their next request.
 	admissionsSaved = time.Second
-	// askHeld is how often registries are asked for tags that have a rule, and inUse how long after their last request.
-	askHeld, inUse = 6 * time.Hour, 35 * 24 * time.Hour
+	// askRuledEvery is how often registries are asked for tags that have a rule, and inUse how long after their last request.
+	askRuledEvery, inUse = 6 * time.Hour, 35 * 24 * time.Hour
 	// forgetTags is how long a tag or a digest is remembered that no registry names and nobody asks for.
 	forgetTags = 200 * 24 * time.Hour
 )
@@ -69,7 +69,7 @@ func (c *Cache) saveAdmissions(ctx context.Context) {
 		select {
 		case <-changed:
 			_ = system.Sleep(ctx, admissionsSaved)
-		case <-time.After(askHeld):
+		case <-time.After(askRuledEvery):
 		case <-ctx.Done():
 		}
 	}
@@ -81,7 +81,7 @@ func (c *Cache) followTags(ctx context.Context) {
 		rules := c.o.Admit
 		select {
 		case rules = <-c.admissions.begun:
-		case <-time.After(askHeld / 6):
+		case <-time.After(askRuledEvery / 6):
 		case <-ctx.Done():
 			return
 		}
@@ -101,7 +101,7 @@ func (c *Cache) followOnce(ctx context.Context, rules admitRules) {
 		c.listTags(ctx, req, rule)
 		if ref.Tag == "" || now.Sub(c.Pulled(ref)) > inUse {
 			c.keepAnswer(ref, Digest{})
-		} else if now.Sub(last) >= askHeld {
+		} else if now.Sub(last) >= askRuledEvery {
 			_, _ = c.resolve(ctx, req) // the next round asks again
 		}
 	}
@@ -135,7 +135,7 @@ func (c *Cache) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 			a.unlisted.begin(list, time.Minute)
 		default:
 			c.log.Info("the registry does not list the tags of a repository, so new ones do not wait", zap.Stringer("repository", repo), zap.Error(err))
-			a.unlisted.begin(list, askHeld)
+			a.unlisted.begin(list, askRuledEvery)
 		}
 		return none, nil
 	})

@@ -84,11 +84,11 @@ func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a a
 	choice := h.Choose(req.Ref, rule.Rule, c.o.Now())
 	if !isOwner && slices.Index(choice.Digests, a.Digest) <= 0 { // the owner may know more, unless this one knows a better digest
 		if v, _ := h.Judge(req.Ref.At(a.Digest), rule.Rule, c.o.Now()); v == admission.Allowed {
-			c.notHeld(req.Ref)
+			c.endWithholding(req.Ref)
 			return a, nil
 		}
 	}
-	held := HeldTag{Ref: req.Ref, Newest: cmp.Or(choice.Newest, a.Digest), From: choice.From, Rule: rule.Name, DryRun: rule.DryRun}
+	withheld := HeldTag{Ref: req.Ref, Newest: cmp.Or(choice.Newest, a.Digest), From: choice.From, Rule: rule.Name, DryRun: rule.DryRun}
 	given, skipped, err := c.firstServable(ctx, req, choice.Digests, a)
 	if err != nil {
 		return a, err
@@ -100,11 +100,11 @@ func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a a
 	if skipped && given.exists() {
 		c.recordGiven(req.Ref.At(given.Digest), rule)
 	}
-	held.Served = given.Digest
-	if held.Served == held.Newest {
-		c.notHeld(req.Ref)
+	withheld.Served = given.Digest
+	if withheld.Served == withheld.Newest {
+		c.endWithholding(req.Ref)
 	} else {
-		c.reportHeld(held)
+		c.reportWithheld(withheld)
 	}
 	switch {
 	case rule.DryRun, !given.exists() && !isForClient(req):
@@ -112,7 +112,7 @@ func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a a
 	case given.exists():
 		return given, nil
 	}
-	return a, c.unlessDryRun(rule, heldError(req.Ref, choice.From))
+	return a, c.unlessDryRun(rule, withheldError(req.Ref, choice.From))
 }
 
 // firstServable returns a with the first of some digests of its tag that is neither recalled nor deleted at its registry; zero: none.
@@ -141,7 +141,7 @@ func (c *Cache) recordGiven(ref Ref, rule *AdmitRule) {
 	}
 }
 
-func heldError(ref Ref, from time.Time) error {
+func withheldError(ref Ref, from time.Time) error {
 	return fmt.Errorf("%s: %w", ref, &content.NewError{From: from})
 }
 
@@ -167,7 +167,7 @@ func (c *Cache) checkAdmitted(ctx context.Context, req Request, rule *AdmitRule)
 		verdict, from = c.judgeNew(req.Ref, rule)
 	}
 	if verdict == admission.Refused && !c.isAdmittedElsewhere(ctx, req.Ref) {
-		err = heldError(req.Ref, from)
+		err = withheldError(req.Ref, from)
 	} else {
 		err = c.checkSigned(ctx, req, rule)
 	}
@@ -208,7 +208,8 @@ func (c *Cache) judgeNew(ref Ref, rule *AdmitRule) (v admission.Verdict, from ti
 	parents := c.knownParents(h, ref)
 	for _, parent := range parents {
 		one, at := h.Judge(parent, rule.Rule, c.o.Now())
-		if v = max(v, one); from.IsZero() || at.Before(from) {
+		v = max(v, one)
+		if from.IsZero() || at.Before(from) {
 			from = at
 		}
 	}
@@ -337,7 +338,8 @@ func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error)
 		x.Newest = newest.Digest
 	}
 	served, refused := c.Stat(ctx, ref)
-	if x.Served, x.Refused = served.Digest, refused; refused != nil {
+	x.Served, x.Refused = served.Digest, refused
+	if refused != nil {
 		x.Served = Digest{}
 	}
 	rule := c.admitRule(ref)

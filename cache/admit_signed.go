@@ -131,7 +131,8 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 	}
 	var listed []Digest
 	list := func(a answer, err error) {
-		if note(err); err == nil {
+		note(err)
+		if err == nil {
 			listed = append(listed, listedIn(a.doc.Data)...)
 		}
 	}
@@ -152,7 +153,8 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 		if err == nil {
 			by, err = c.signerOf(ctx, req, a.doc, rule)
 		}
-		if note(err); by != nil {
+		note(err)
+		if by != nil {
 			return by, nil
 		}
 		if errors.Is(err, content.ErrLimited) || ctx.Err() != nil { // a thousand more requests would fail too

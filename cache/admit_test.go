@@ -116,7 +116,8 @@ func TestAgeOfImages(t *testing.T) {
 				image := 0
 				for hour := range one.days * 24 {
 					now := time.Duration(hour) * time.Hour
-					if next := int(now/one.moves)*2 + 2; one.bad(hour) {
+					next := int(now/one.moves)*2 + 2
+					if one.bad(hour) {
 						next = -1
 						if image != next {
 							x.push(next, true)

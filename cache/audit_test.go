@@ -32,10 +32,12 @@ func audit(d *disk.Store) error {
 		if !d.Has(k) || size != fi.Size() && !unfinished {
 			return fmt.Errorf("%s has %d bytes; its entry has %d (%v)", path, fi.Size(), size, d.Has(k))
 		}
-		if used += size; !unfinished && d.Pins(k.Digest) > 0 {
+		used += size
+		if !unfinished && d.Pins(k.Digest) > 0 {
 			pinned += size
 		}
-		if entries++; unfinished {
+		entries++
+		if unfinished {
 			_, err = os.Lstat(path + disk.MapSuffix)
 		}
 		return err

@@ -98,30 +98,36 @@ func TestLatePermission(t *testing.T) {
 		time.Sleep(time.Second)
 		p.record(req, time.Now(), ErrDenied)
 		time.Sleep(time.Second)
-		if p.record(req, began, nil); allows(req) {
+		p.record(req, began, nil)
+		if allows(req) {
 			t.Error("an answer to an older question undid a refusal")
 		}
-		if p.record(req, time.Now(), ErrUnchanged); !allows(req) {
+		p.record(req, time.Now(), ErrUnchanged)
+		if !allows(req) {
 			t.Error("a new yes is none")
 		}
 		for kind, want := range map[Kind]bool{KindBlob: true, KindManifest: true, KindTags: false, KindReferrers: false} {
-			if req.Ref.Kind = kind; allows(req) != want {
+			req.Ref.Kind = kind
+			if allows(req) != want {
 				t.Errorf("a yes to a manifest, asked for %s: %v", kind, !want)
 			}
 		}
 		time.Sleep(permissionTTL)
-		if req.Ref.Kind = KindManifest; allows(req) {
+		req.Ref.Kind = KindManifest
+		if allows(req) {
 			t.Error("it lasts for longer than it should")
 		}
 		req.Ref.Repo = "b"
-		if p.record(req, time.Now(), ErrUnavailable); allows(req) {
+		p.record(req, time.Now(), ErrUnavailable)
+		if allows(req) {
 			t.Error("no answer is a yes")
 		}
 		for _, kind := range []Kind{KindBlob, KindTags, KindReferrers} {
 			req.Ref.Kind = kind
 			p.record(req, time.Now(), nil)
 		}
-		if req.Ref.Kind = KindManifest; allows(req) {
+		req.Ref.Kind = KindManifest
+		if allows(req) {
 			t.Error("lists and blobs are a yes to manifests")
 		}
 	})

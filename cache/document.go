@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,9 +145,7 @@ func (c *Cache) receive(ctx context.Context, req Request, a Answer) (*document, 
 		limit = maxList
 	}
 	data, err := io.ReadAll(io.LimitReader(a.Body, limit+1))
-	if e := a.Body.Close(); err == nil {
-		err = e
-	}
+	err = cmp.Or(err, a.Body.Close())
 	c.stats.fetched.Add(uint64(len(data)))
 	switch {
 	case err != nil:

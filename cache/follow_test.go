@@ -58,7 +58,8 @@ func newPlan(in []byte) *plan {
 		p.options.Disk = pick(p, int64(100<<10), 1<<20)
 	}
 	disk := &faulty{}
-	if n := p.byte(); flags&16 > 0 {
+	n := p.byte()
+	if flags&16 > 0 {
 		disk.fault = func(a operation) error {
 			if a.n > n && a.writes() {
 				return unix.ENOSPC

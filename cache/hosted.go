@@ -37,7 +37,7 @@ type (
 const (
 	PushOwner   = hosted.PushOwner
 	UnusedOwner = hosted.UnusedOwner
-	HeldOwner   = hosted.HeldOwner
+	HeldOwner   = hosted.OverrideOwner
 
 	Waiting  = hosted.Waiting
 	Replaced = hosted.Replaced
@@ -197,7 +197,7 @@ func (c *Cache) Release(tag Ref) error { return c.ReleaseContext(context.Backgro
 
 // ReleaseContext is Release with a limit for the time that other members of the cluster take.
 func (c *Cache) ReleaseContext(ctx context.Context, tag Ref) error {
-	if _, held := c.hosted.Held(tag); held {
+	if _, overridden := c.hosted.Override(tag); overridden {
 		c.setTag(Request{Ref: tag}, nil) // the next pull asks the registry
 	}
 	return c.hosted.Release(ctx, tag)

@@ -190,7 +190,8 @@ func (c *Cache) stored(ref Ref, doc *document, counted map[Digest]bool, whole fu
 			continue
 		}
 		parts, n := c.stored(ref, child, counted, func(string) {})
-		if bytes += n; len(parts) == 0 {
+		bytes += n
+		if len(parts) == 0 {
 			whole(platform)
 		}
 		for _, m := range parts {

@@ -92,8 +92,11 @@ func TestPinnedStays(t *testing.T) {
 				}
 				if b, err := c.Open(t.Context(), tag, Whole); err != nil {
 					t.Errorf("private %v: %v", private, err)
-				} else if _ = b.Close(); !b.Stale() {
-					t.Error("nothing says that it is stale")
+				} else {
+					_ = b.Close()
+					if !b.Stale() {
+						t.Error("nothing says that it is stale")
+					}
 				}
 				time.Sleep(settleTime)
 			}

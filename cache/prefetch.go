@@ -48,7 +48,7 @@ func (c *Cache) prefetchLayers(ctx context.Context, req Request, image Digest) {
 // prefetch downloads a blob in the background, unless it is stored or being downloaded.
 func (c *Cache) prefetch(ctx context.Context, req Request) {
 	req.Client = ""
-	c.downloads.GoUnlessHeld(req.Ref, func() {
+	c.downloads.GoUnlessStored(req.Ref, func() {
 		requested := ctx
 		ctx, cancel := context.WithCancel(req.WithUrgency(Warming).Context(context.WithoutCancel(ctx)))
 		defer cancel()

@@ -240,7 +240,7 @@ func (c *Cache) execute(ctx context.Context, p *purge, dry bool) (done Purged, e
 			continue
 		}
 		done.Digests = append(done.Digests, d)
-		if n, held := c.discard(p, d, dry); held {
+		if n, stored := c.discard(p, d, dry); stored {
 			done.Things++
 			done.Bytes += n
 		}
@@ -332,13 +332,14 @@ func (c *Cache) forgetNames(p *purge) {
 }
 
 // discard deletes content from memory and disk, and returns its size.
-func (c *Cache) discard(p *purge, d Digest, dry bool) (bytes int64, held bool) {
+func (c *Cache) discard(p *purge, d Digest, dry bool) (bytes int64, stored bool) {
 	doc, inMemory := c.memory.get(d)
 	if inMemory {
 		bytes = doc.Size
 	}
 	onDisk := c.disk.Holds(d)
-	if size := c.disk.SizeOf(disk.Key{Digest: d}); onDisk {
+	size := c.disk.SizeOf(disk.Key{Digest: d})
+	if onDisk {
 		bytes = size
 	}
 	if dry {

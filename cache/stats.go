@@ -38,7 +38,7 @@ func (c *Cache) Stats() Stats {
 	for _, dryRun := range []int{0, 1} {
 		s.RefusedNew[dryRun], s.RefusedUnsigned[dryRun] = c.stats.refusedNew[dryRun].Load(), c.stats.refusedUnsigned[dryRun].Load()
 	}
-	s.HeldTags, s.RefusedTags = c.countHeld()
+	s.HeldTags, s.RefusedTags = c.countWithheld()
 	d := c.disk.Sums()
 	s.DiskBytes, s.DiskBudget, s.DiskEntries, s.Evicted = d.Used, d.Budget, d.Entries, d.Evicted
 	s.PinnedBytes, s.HotCopyBytes = d.Pinned, d.HotCopies
@@ -46,8 +46,8 @@ func (c *Cache) Stats() Stats {
 	return s
 }
 
-// countHeld returns how many tags give an earlier digest than their registries name, and how many give none. Each is counted by one member.
-func (c *Cache) countHeld() (earlier, none int) {
+// countWithheld returns how many tags give an earlier digest than their registries name, and how many give none. Each is counted by one member.
+func (c *Cache) countWithheld() (earlier, none int) {
 	for _, x := range c.HeldTags() {
 		switch {
 		case x.DryRun || !c.Keeps(x.Ref):

@@ -95,7 +95,8 @@ func (c *Cache) storedDocument(ref Ref, d Digest) (*document, Tier) {
 
 // documentBlob returns a Blob for content that is complete in memory.
 func (c *Cache) documentBlob(req Request, a answer) *Blob {
-	if a.Desc = a.doc.Desc; req.Ref.Kind == KindBlob { // whose requests are counted by openAny
+	a.Desc = a.doc.Desc
+	if req.Ref.Kind == KindBlob { // whose requests are counted by openAny
 		a.MediaType = "" // it may be there as a manifest
 	} else {
 		c.touch(req.Ref, a.doc)

@@ -125,7 +125,7 @@ func (c *Claims) send(ctx context.Context, x *claim, h *holding, e cache.Entries
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.held == h && h.copies >= c.o.Count {
+	if x.holding == h && h.copies >= c.o.Count {
 		x.until = later(x.until, sent.Add(leaseTime))
 	}
 	return true, nil

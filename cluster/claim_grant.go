@@ -23,7 +23,7 @@ func (c *Claims) grant(ctx context.Context, x *claim, number uint64, to string) 
 	defer x.storing.release()
 	x.mu.Lock()
 	if number > x.granted {
-		x.granted, x.held = number, nil
+		x.granted, x.holding = number, nil
 		x.lease(to)
 	}
 	g = grant{Granted: x.granted, After: x.after, Leases: map[string]time.Duration{}}

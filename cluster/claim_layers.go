@@ -38,7 +38,7 @@ func (c *Claims) findPart(ctx context.Context, q peerRequest, exists bool) (cont
 		if c.router.Remotes.clientOf(m).health.sentCorrupt(q.ref.Digest, time.Now()) {
 			continue
 		}
-		a, err := c.askHeld(ctx, m, q)
+		a, err := c.askStored(ctx, m, q)
 		if err == nil || ctx.Err() != nil {
 			return a, err
 		}
@@ -77,10 +77,11 @@ func (c *Claims) sources(ctx context.Context, ref content.Ref, all bool) (member
 	return members
 }
 
-// askHeld asks a member for stored content. Unlike a Router it waits for a slow member, because no registry has the content.
-func (c *Claims) askHeld(ctx context.Context, m Member, q peerRequest) (content.Answer, error) {
+// askStored asks a member for stored content. Unlike a Router it waits for a slow member, because no registry has the content.
+func (c *Claims) askStored(ctx context.Context, m Member, q peerRequest) (content.Answer, error) {
 	describe := q.resolve && q.ref.Kind == content.KindBlob
-	if q.want.HeldOnly, q.resolve = true, false; describe {
+	q.want.HeldOnly, q.resolve = true, false
+	if describe {
 		q.want.Off, q.want.N = 0, 0
 	}
 	ctx, w := c.watch(ctx, m)
@@ -127,7 +128,8 @@ func (c *Claims) serveLayers(ctx context.Context, x *claim, _ claimRequest, from
 func (c *Claims) fetchLayers(ctx context.Context, repo content.Ref, sender string) error {
 	for pins := range slices.Chunk(c.replica.Pins(repo), entriesAtOnce) {
 		release, err := c.replica.Receive(ctx, cache.Entries{Pins: pins}, c.fetcher(ctx, sender, false))
-		if release(); err != nil {
+		release()
+		if err != nil {
 			return err
 		}
 	}

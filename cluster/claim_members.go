@@ -38,21 +38,22 @@ func (c *Claims) serveRoster(body []byte, from string) (any, error) {
 	if err := json.Unmarshal(body, &doc); err != nil {
 		return nil, errInvalidRequest
 	}
-	if err := c.hear(doc, from); err != nil {
+	if err := c.mergeRoster(doc, from); err != nil {
 		return nil, err
 	}
 	return c.rosterDoc(doc.Records == nil && doc.Sum != c.roster.Sum()), nil
 }
 
-// hear merges what a member knows, durably.
-func (c *Claims) hear(doc rosterDoc, from string) error {
+// mergeRoster merges what a member knows, durably.
+func (c *Claims) mergeRoster(doc rosterDoc, from string) error {
 	records := append(doc.Records, doc.From)
 	if doc.From.Name != from || slices.ContainsFunc(records, func(r roster.Record) bool { return !isValidRecord(r) }) {
 		return errInvalidRequest
 	}
 	before := c.roster.Sum()
 	c.roster.Answered(doc.From.ID)
-	if c.roster.Merge(records...); c.roster.Sum() != before {
+	c.roster.Merge(records...)
+	if c.roster.Sum() != before {
 		signal(c.wake)
 	}
 	c.saveRoster()
@@ -79,7 +80,7 @@ func (c *Claims) greet(ctx context.Context, m Member) (draining bool, err error)
 		if err := c.call(ctx, m, rosterPath, c.rosterDoc(all), &doc); err != nil {
 			return false, err
 		}
-		if err := c.hear(doc, m.Name); err != nil || doc.Sum == c.roster.Sum() {
+		if err := c.mergeRoster(doc, m.Name); err != nil || doc.Sum == c.roster.Sum() {
 			return doc.Draining, err
 		}
 	}
@@ -150,7 +151,8 @@ func (c *Claims) followMembers(ctx context.Context) {
 			c.activate()
 			announced = true
 		}
-		if older := c.look().older; c.active.Load() {
+		older := c.look().older
+		if c.active.Load() {
 			if older {
 				_, _ = c.lowerCopies(1) // without claims, nobody knows how many there are
 			}

@@ -91,7 +91,7 @@ func (a *attempt) run(ctx context.Context) (*holding, error) {
 	if a.x.granted != a.number {
 		return nil, errOutbid
 	}
-	a.x.held, a.x.until = h, asked.Add(leaseTime)
+	a.x.holding, a.x.until = h, asked.Add(leaseTime)
 	return h, nil
 }
 
@@ -110,7 +110,8 @@ func (a *attempt) askAll(ctx context.Context) (err error) {
 		if grants[i].Member.Name != m.Name {
 			return errInvalidRequest
 		}
-		if a.roster.Answered(grants[i].Member); grants[i].Roster != a.roster.Sum() {
+		a.roster.Answered(grants[i].Member)
+		if grants[i].Roster != a.roster.Sum() {
 			_, err := a.greet(ctx, m) // it may know of members that this one does not know
 			return err
 		}

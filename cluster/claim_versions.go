@@ -15,7 +15,8 @@ func sumOf(versions []cache.Version) (sum uint64) {
 	var b []byte
 	for _, v := range versions {
 		b = append(append(append(b[:0], v.Owner...), v.Tag...), v.Digest.Key()...)
-		if b = binary.BigEndian.AppendUint64(b, uint64(v.At.UnixNano())); v.Removed {
+		b = binary.BigEndian.AppendUint64(b, uint64(v.At.UnixNano()))
+		if v.Removed {
 			b = append(b, 1)
 		}
 		sum += xxhash.Sum64(b)

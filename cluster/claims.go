@@ -177,7 +177,7 @@ type claim struct {
 	refused uint64               // the highest number that others had granted
 	leases  map[string]time.Time // until when members may answer because of this one
 	after   time.Time            // no entry is later, not even one that was only tried
-	held    *holding             // nil: this member is not the holder
+	holding *holding             // nil: this member is not the holder
 	until   time.Time            // the end of its own lease
 }
 
@@ -239,7 +239,7 @@ func (c *Claims) epoch() uint64 { return c.roster.Epoch() + c.older.Load() }
 // holding returns this member's claim, if it has one that still counts. leased reports whether it may answer without asking its replicas.
 func (c *Claims) holding(x *claim) (h *holding, leased bool) {
 	x.mu.Lock()
-	h, until := x.held, x.until
+	h, until := x.holding, x.until
 	x.mu.Unlock()
 	if h == nil {
 		return nil, false
@@ -255,8 +255,8 @@ func (c *Claims) holding(x *claim) (h *holding, leased bool) {
 func (x *claim) drop(h *holding) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.held == h {
-		x.held = nil
+	if x.holding == h {
+		x.holding = nil
 	}
 }
 

@@ -143,7 +143,8 @@ func (c *Comparison) compareWith(ctx context.Context, m Member, since time.Time)
 			return nil
 		}
 		last := list[len(list)-1].At
-		if since = last.Add(-1); list[0].At.Equal(last) { // otherwise, further ones may have the time of the last one
+		since = last.Add(-1)
+		if list[0].At.Equal(last) { // otherwise, further ones may have the time of the last one
 			since = last
 		}
 	}

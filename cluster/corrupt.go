@@ -49,8 +49,8 @@ func (r *Router) retryOtherHolders(ctx context.Context, v *View, q peerRequest, 
 		if m.Name == v.Self {
 			continue
 		}
-		if a, e := r.askHeld(ctx, m, q); e == nil {
-			r.count.held.Add(1)
+		if a, e := r.askStored(ctx, m, q); e == nil {
+			r.count.fromNonOwners.Add(1)
 			return a, nil
 		}
 	}

@@ -18,7 +18,8 @@ func TestHalfHeard(t *testing.T) {
 				c := newTown(t, w, 4)
 				few, all := map[string]Member{}, map[string]Member{}
 				for i, n := range c.nodes {
-					if all[n.Name] = n.Member; i < 3 {
+					all[n.Name] = n.Member
+					if i < 3 {
 						few[n.Name] = n.Member
 					}
 				}
@@ -29,7 +30,8 @@ func TestHalfHeard(t *testing.T) {
 				}
 				c.nodes[3].sees(all)
 				for i, n := range c.nodes[:3] {
-					if n.sees(before); heard>>i&1 == 1 {
+					n.sees(before)
+					if heard>>i&1 == 1 {
 						n.sees(after)
 					}
 				}

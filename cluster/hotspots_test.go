@@ -75,7 +75,8 @@ func TestHotspots(t *testing.T) {
 	}
 	t.Run("even", func(t *testing.T) {
 		s := newStove(1, 1, 1, 1, 1, 1, 1, 1, 1, 1)
-		if s.busy(time.Minute, 500, even(s)); s.kept() > 2 {
+		s.busy(time.Minute, 500, even(s))
+		if s.kept() > 2 {
 			t.Errorf("%d copies where all have as much to do", s.kept())
 		}
 	})
@@ -93,7 +94,8 @@ func TestHotspots(t *testing.T) {
 	})
 	t.Run("rarely asked for", func(t *testing.T) {
 		s := newStove(1, 1, 1, 1)
-		if s.busy(10*time.Minute, 10, hot(s)); s.kept() > 0 {
+		s.busy(10*time.Minute, 10, hot(s))
+		if s.kept() > 0 {
 			t.Errorf("%d copies where nobody needs relief", s.kept())
 		}
 	})
@@ -107,7 +109,8 @@ func TestHotspots(t *testing.T) {
 	t.Run("said by nobody", func(t *testing.T) {
 		s := newStove(1, 1, 1)
 		for range 1000 {
-			if s.served[0]++; s.hotspots[0].Worth(cache.Sum(nil)) {
+			s.served[0]++
+			if s.hotspots[0].Worth(cache.Sum(nil)) {
 				t.Fatal("a copy, though nothing is known of the others")
 			}
 		}
@@ -115,7 +118,8 @@ func TestHotspots(t *testing.T) {
 		if !s.hotspots[0].Worth(cache.Sum(nil)) {
 			t.Error("no copy where the other has next to nothing to do")
 		}
-		if s.now = s.now.Add(reportTTL); s.hotspots[0].Worth(cache.Sum(nil)) {
+		s.now = s.now.Add(reportTTL)
+		if s.hotspots[0].Worth(cache.Sum(nil)) {
 			t.Error("a copy by what was said long ago")
 		}
 	})
@@ -126,7 +130,8 @@ func TestHeatStrangers(t *testing.T) {
 	s := newStove(1, 1)
 	h := s.hotspots[0]
 	for _, work := range []string{"", "-1", "x", "1e9", "99999999999999999999", fmt.Sprint(maxWork + 1), "NaN"} {
-		if h.parseReport("1", work); len(h.reportedLoad) > 0 {
+		h.parseReport("1", work)
+		if len(h.reportedLoad) > 0 {
 			t.Errorf("%q is believed", work)
 		}
 	}

@@ -142,9 +142,9 @@ func (p *Peer) open(ctx context.Context, w http.ResponseWriter, q peerRequest) (
 	if q.shared {
 		q.want = content.Want{N: -1, HeldOnly: q.want.HeldOnly}
 	}
-	held := q.want
-	held.HeldOnly = true
-	b, err := p.Store.Open(ctx, q.ref, held)
+	stored := q.want
+	stored.HeldOnly = true
+	b, err := p.Store.Open(ctx, q.ref, stored)
 	if q.want.HeldOnly || !errors.Is(err, content.ErrNotHeld) {
 		return b, err
 	}

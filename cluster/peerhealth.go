@@ -96,7 +96,8 @@ func (t *peerHealth) recordResponse(took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lastResponse = time.Now()
-	if t.fails, t.tripped = 0, false; t.latency == 0 {
+	t.fails, t.tripped = 0, false
+	if t.latency == 0 {
 		t.latency = max(took, time.Microsecond)
 		return
 	}

@@ -57,7 +57,8 @@ func (r *Remotes) Pinned(ctx context.Context, v *View, scopes []content.Ref) (pi
 			found, ok := r.pinnedAt(ctx, v.Members[name], scopes)
 			mu.Lock()
 			defer mu.Unlock()
-			if pins = append(pins, found...); !ok {
+			pins = append(pins, found...)
+			if !ok {
 				silent = append(silent, name)
 			}
 		})

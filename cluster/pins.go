@@ -57,12 +57,12 @@ func (c *Copies) pinsSince(t time.Time) []cache.Pin {
 	return c.Store.Pins()
 }
 
-// heldFor is the start of the owner's name of a pin that is a copy of another member's pin.
-const heldFor = "copy of "
+// copyPrefix is the start of the owner's name of a pin that is a copy of another member's pin.
+const copyPrefix = "copy of "
 
 // homeOf returns the member that made a pin, and the owner's name there.
 func homeOf(p cache.Pin, self string) (home, owner string) {
-	if rest, ok := strings.CutPrefix(p.Owner, heldFor); ok {
+	if rest, ok := strings.CutPrefix(p.Owner, copyPrefix); ok {
 		home, owner, _ = strings.Cut(rest, "/")
 		return home, owner
 	}
@@ -76,7 +76,7 @@ func OwnerOf(p cache.Pin) string {
 }
 
 // HeldFor returns the owner's name for a copy of another member's pin.
-func HeldFor(member, owner string) string { return heldFor + member + "/" + owner }
+func HeldFor(member, owner string) string { return copyPrefix + member + "/" + owner }
 
 // replicatePins copies pins to the members that should have them, and removes those that only others should have, once these have
 // stored them. sent has the copies that were accepted, and when to send them again. complete is false if one was refused.

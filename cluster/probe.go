@@ -94,7 +94,8 @@ func (s *probe) done() {
 func (s *probe) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over = true; s.stop != nil {
+	s.over = true
+	if s.stop != nil {
 		s.stop()
 	}
 }

@@ -58,7 +58,7 @@ func (r *Router) askPushed(ctx context.Context, v *View, q peerRequest) (content
 		return r.claims.findPart(ctx, q, true)
 	}
 	repo := content.Ref{Registry: q.ref.Registry, Repo: q.ref.Repo, Kind: content.KindManifest}
-	return r.askAllHeld(ctx, without(v.Ring.Owners(KeyOf(repo), maxPushHolders), v.Self), q)
+	return r.askAllStored(ctx, without(v.Ring.Owners(KeyOf(repo), maxPushHolders), v.Self), q)
 }
 
 // DeleteCopies deletes pushed content at the other members that may have it. path is its address in the client API.

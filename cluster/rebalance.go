@@ -236,7 +236,8 @@ func (c *Copies) handOverCached(ctx context.Context, v *View) (accepted int, all
 			n, complete := c.offer(ctx, v, v.Ring, objects[at:min(len(objects), at+maxObjects)], true)
 			accepted += n
 			c.count.handed.Add(uint64(n))
-			if all = all && complete; ctx.Err() != nil {
+			all = all && complete
+			if ctx.Err() != nil {
 				return accepted, false
 			}
 		}
@@ -244,7 +245,8 @@ func (c *Copies) handOverCached(ctx context.Context, v *View) (accepted int, all
 	if !pinned { // nobody else may have what was pushed here
 		pinned = untilDone(ctx, func(ctx context.Context) error {
 			n, complete := c.replicatePins(ctx, c.Router.View(), c.Store.Pins(), sent)
-			if accepted += n; !complete {
+			accepted += n
+			if !complete {
 				return errMember
 			}
 			return nil

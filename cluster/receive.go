@@ -275,9 +275,9 @@ func (r *Router) fetchOffered(ctx context.Context, v *View, q peerRequest) (a co
 	m, there := v.Members[name]
 	q.authorized = content.CallerOf(ctx) == cache.Member
 	if there && q.corruptRetries == 0 { // otherwise, it has just sent corrupt bytes
-		ask := r.askHeld
+		ask := r.askStored
 		if r.claims != nil && r.claims.active.Load() { // it may be pushed content, which some earlier versions forget after a refusal
-			ask = r.claims.askHeld
+			ask = r.claims.askStored
 		}
 		if a, err = ask(ctx, m, q); err == nil {
 			return a, true, nil

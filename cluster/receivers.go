@@ -257,7 +257,8 @@ func (s *Sharing) Receiving() map[content.Digest]int {
 	defer r.mu.Unlock()
 	all := map[content.Digest]int{}
 	for key, l := range r.lists {
-		if l.expire(time.Now()); len(l.all) == 0 {
+		l.expire(time.Now())
+		if len(l.all) == 0 {
 			delete(r.lists, key)
 			continue
 		}

@@ -203,7 +203,8 @@ func (x *peerClient) ask(ctx context.Context, q peerRequest) (content.Answer, er
 		GotConn: func(c httptrace.GotConnInfo) {
 			mu.Lock()
 			defer mu.Unlock()
-			if hasConn = true; !timer.Stop() {
+			hasConn = true
+			if !timer.Stop() {
 				return
 			}
 			began = time.Now()

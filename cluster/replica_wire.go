@@ -147,7 +147,8 @@ func (doc pinned) pin() (p cache.Pin, err error) {
 		if y.Ref, err = x.read(); err != nil {
 			return p, err
 		}
-		if y.Digest = y.Ref.Digest; y.Ref.Mutable() {
+		y.Digest = y.Ref.Digest
+		if y.Ref.Mutable() {
 			if y.Digest, err = content.ParseDigest(x.Is); err != nil {
 				return p, err
 			}

@@ -40,7 +40,8 @@ func (r *rollout) record(member string, doc receiverReport) {
 	if doc.Size == 0 {
 		return
 	}
-	if r.size = doc.Size; got < doc.Size {
+	r.size = doc.Size
+	if got < doc.Size {
 		return
 	}
 	if r.complete == nil {

@@ -20,7 +20,7 @@ func (r *Router) forCaller(ctx context.Context, v *View, q peerRequest) (content
 	authorized := q
 	authorized.authorized, authorized.shared = true, r.shares(ctx, q)
 	others := without(r.order(v, q.ref), v.Self)
-	a, err := r.askAllHeld(ctx, others[:min(len(others), maxPreviousOwners)], authorized)
+	a, err := r.askAllStored(ctx, others[:min(len(others), maxPreviousOwners)], authorized)
 	if err != nil {
 		return r.shareForCaller(ctx, v, q)
 	}

@@ -88,7 +88,8 @@ func TestCallersOfMembers(t *testing.T) {
 		blobs := 0
 		for _, ref := range refs {
 			if ref.Kind == cache.KindBlob {
-				if blobs++; w.gets[ref.String()] != 1 {
+				blobs++
+				if w.gets[ref.String()] != 1 {
 					t.Errorf("%s was fetched %d times", ref, w.gets[ref.String()])
 				}
 				owner := c.nodes[0].view.Load().Ring.Owners(KeyOf(ref), 1)[0].Name

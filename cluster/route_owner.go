@@ -47,7 +47,7 @@ func (r *Router) askOwner(ctx context.Context, v *View, q peerRequest) (content.
 func (r *Router) fetchAsOwner(ctx context.Context, v *View, q peerRequest, ownerFailed bool) (content.Answer, error) {
 	content.MayWait(ctx, "")
 	if q.corruptRetries == 0 && !q.resolve {
-		if a, err := r.askAllHeld(ctx, r.previousOwners(v, q.ref, ownerFailed), q); err == nil {
+		if a, err := r.askAllStored(ctx, r.previousOwners(v, q.ref, ownerFailed), q); err == nil {
 			return a, nil
 		}
 	}
@@ -78,9 +78,9 @@ func before(v *View, order []Member) []Member {
 	return order
 }
 
-// askAllHeld asks several members for stored content at the same time and returns the first response. It returns an
+// askAllStored asks several members for stored content at the same time and returns the first response. It returns an
 // error if none has it.
-func (r *Router) askAllHeld(ctx context.Context, members []Member, q peerRequest) (content.Answer, error) {
+func (r *Router) askAllStored(ctx context.Context, members []Member, q peerRequest) (content.Answer, error) {
 	type said struct {
 		who int
 		content.Answer
@@ -92,7 +92,7 @@ func (r *Router) askAllHeld(ctx context.Context, members []Member, q peerRequest
 		var one context.Context
 		one, cancels[i] = context.WithCancel(ctx)
 		go func() {
-			a, err := r.askHeld(one, m, q)
+			a, err := r.askStored(one, m, q)
 			all <- said{i, a, err}
 		}()
 	}
@@ -103,7 +103,7 @@ func (r *Router) askAllHeld(ctx context.Context, members []Member, q peerRequest
 		case s.error != nil:
 		case err != nil:
 			found, err = s.Answer, nil
-			r.count.held.Add(1)
+			r.count.fromNonOwners.Add(1)
 			for i, stop := range cancels {
 				if i != s.who {
 					stop()
@@ -116,8 +116,8 @@ func (r *Router) askAllHeld(ctx context.Context, members []Member, q peerRequest
 	return found, err
 }
 
-// askHeld asks a member for stored content only.
-func (r *Router) askHeld(ctx context.Context, m Member, q peerRequest) (content.Answer, error) {
+// askStored asks a member for stored content only.
+func (r *Router) askStored(ctx context.Context, m Member, q peerRequest) (content.Answer, error) {
 	q.want.HeldOnly = true
 	return r.ask(ctx, m, q)
 }

@@ -44,12 +44,12 @@ type RouterStats struct {
 	Hub    uint64 // requests to registries
 }
 
-type counters struct{ asked, told, silent, held, fromRegistries atomic.Uint64 }
+type counters struct{ asked, told, silent, fromNonOwners, fromRegistries atomic.Uint64 }
 
 // Stats returns the counters.
 func (r *Router) Stats() RouterStats {
 	return RouterStats{
-		Asked: r.count.asked.Load(), Told: r.count.told.Load(), Silent: r.count.silent.Load(), Held: r.count.held.Load(),
+		Asked: r.count.asked.Load(), Told: r.count.told.Load(), Silent: r.count.silent.Load(), Held: r.count.fromNonOwners.Load(),
 		Hub: r.count.fromRegistries.Load(),
 	}
 }

@@ -83,7 +83,8 @@ func (r *Router) receive(ctx context.Context, v *View, owner Member, q peerReque
 	b.wanted.addParts(content.MissingOf(ctx)(size), size)
 	b.left = b.wanted.count()
 	for i := range blocksOf(size) {
-		if _, n := blockRange(i, size); !b.wanted.has(i) {
+		_, n := blockRange(i, size)
+		if !b.wanted.has(i) {
 			b.got[i%relay.Stripes] += n
 		}
 	}

@@ -126,7 +126,8 @@ func TestFlippingMember(t *testing.T) {
 				if !n.router.Remotes.clientOf(m.Member).health.sentCorrupt(ref.Digest, time.Now()) {
 					continue
 				}
-				if blamed++; m != bad {
+				blamed++
+				if m != bad {
 					t.Errorf("%s blames %s, not %s", n.Name, m.Name, bad.Name)
 				}
 			}

@@ -57,7 +57,8 @@ func sides(t *testing.T, here, there int) {
 				defer mu.Unlock()
 				took := time.Since(began)
 				longest = max(longest, took)
-				if requests++; took >= minPatience {
+				requests++
+				if took >= minPatience {
 					late++
 				}
 			})
@@ -174,7 +175,8 @@ func TestSoundsNobodyGone(t *testing.T) {
 		if n := dials.Load(); n > 2 {
 			t.Errorf("it was called %d times", n)
 		}
-		if n.router.Remotes.clientOf(c.nodes[1].Member).timedOut(t.Context()); n.router.Remotes.clientOf(c.nodes[1].Member).health.available(time.Now()) {
+		n.router.Remotes.clientOf(c.nodes[1].Member).timedOut(t.Context())
+		if n.router.Remotes.clientOf(c.nodes[1].Member).health.available(time.Now()) {
 			t.Error("who is there is asked though it was silent just now")
 		}
 		time.Sleep(time.Minute)

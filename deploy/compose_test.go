@@ -80,7 +80,8 @@ func TestCompose(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^ *server (\w+):5000 `).FindAllStringSubmatch(file("members.conf"), -1) {
 		balanced = append(balanced, m[1])
 	}
-	if slices.Sort(balanced); !slices.Equal(balanced, members) {
+	slices.Sort(balanced)
+	if !slices.Equal(balanced, members) {
 		t.Errorf("there are %v, and the balancer knows %v", members, balanced)
 	}
 }

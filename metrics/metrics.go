@@ -143,7 +143,7 @@ type Metrics struct {
 	took     *prometheus.HistogramVec
 	first    *prometheus.HistogramVec
 	refused  *prometheus.CounterVec
-	held     prometheus.Counter
+	delayed  prometheus.Counter
 }
 
 // From microseconds, for a manifest in memory, to many minutes, for a large layer from a slow registry.
@@ -165,9 +165,9 @@ func New(s Sources) *Metrics {
 	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidepool_http_limited_refusals_total",
 		Help: "Requests refused because of an upstream's limit, by client, and whether it then asked the upstream itself."},
 		[]string{"client", "fallback"})
-	m.held = prometheus.NewCounter(prometheus.CounterOpts{Name: "tidepool_http_held_total",
+	m.delayed = prometheus.NewCounter(prometheus.CounterOpts{Name: "tidepool_http_held_total",
 		Help: "Requests that waited for an upstream's limit to end."})
-	m.registry.MustRegister(m.answers, m.bytes, m.took, m.first, m.refused, m.held, collector{s}, buildInfo(s.Version),
+	m.registry.MustRegister(m.answers, m.bytes, m.took, m.first, m.refused, m.delayed, collector{s}, buildInfo(s.Version),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if s.Saved != nil {
 		m.registry.MustRegister(s.Saved)
@@ -215,7 +215,7 @@ func (m *Metrics) Observe(a Answer) {
 		s.first.Observe(a.First)
 	}
 	if a.Held > 0 {
-		m.held.Inc()
+		m.delayed.Inc()
 	}
 	if a.Limited != nil {
 		m.refused.WithLabelValues(a.Limited.Client, a.Limited.Fallback).Inc()

@@ -44,7 +44,7 @@ type TrafficRow struct {
 func (s *Saved) Traffic(days int) Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settle()
+	s.addRecent()
 	days = max(1, min(days, savedDays))
 	r := Traffic{Schema: 1, Days: days, Since: s.sums.Since}
 	first := s.now().UTC().AddDate(0, 0, 1-days).Format(time.DateOnly)

@@ -113,7 +113,7 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now := s.now().Unix() / 86400; now != s.day || len(s.recent) >= maxSaved {
-		s.settle()
+		s.addRecent()
 		s.day, s.today = now, time.Unix(now*86400, 0).UTC().Format(time.DateOnly)
 	}
 	if c.Fetched > 0 {
@@ -125,8 +125,8 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 	s.changed = true
 }
 
-// settle adds the recent counts to the sums. s.mu must be held.
-func (s *Saved) settle() {
+// addRecent adds the recent counts to the sums. s.mu must be held.
+func (s *Saved) addRecent() {
 	for by, c := range s.recent {
 		s.sums.Sent = addDay(s.sums.Sent, s.today, c.Sent, func(a, b uint64) uint64 { return a + b })
 		for i, name := range []string{by.upstream, by.upstream + "/" + by.repo, Network(by.client), cmp.Or(by.user, noLogin)} {
@@ -182,7 +182,7 @@ type Day struct {
 func (s *Saved) Days() []Day {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settle()
+	s.addRecent()
 	days := make([]Day, savedDays)
 	for i := range days {
 		d := &days[i]
@@ -216,7 +216,7 @@ func (s *Saved) Written() []byte {
 		return nil
 	}
 	s.changed = false
-	s.settle()
+	s.addRecent()
 	b, err := json.Marshal(s.sums)
 	if err != nil {
 		return nil // cannot happen with numbers and strings
@@ -245,7 +245,7 @@ type SavedReport struct {
 func (s *Saved) Report() SavedReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settle()
+	s.addRecent()
 	r := SavedReport{Schema: 1, Since: s.sums.Since}
 	first := s.now().UTC().AddDate(0, 0, 1-savedDays).Format(time.DateOnly)
 	for i, to := range []*[]SavedRow{&r.Upstreams, &r.Repositories, &r.Clients} {

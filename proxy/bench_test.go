@@ -50,7 +50,8 @@ func BenchmarkHotManifest(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				w := &discard{header: make(http.Header, 12)}
-				if h.ServeHTTP(w, r); w.n != int(img.Top.Size) {
+				h.ServeHTTP(w, r)
+				if w.n != int(img.Top.Size) {
 					b.Fatalf("%d bytes", w.n)
 				}
 			}

@@ -307,7 +307,8 @@ func TestRefusedNamesNothing(t *testing.T) {
 	var seen proxy.Exchange
 	h := &proxy.Handler{Names: names, Observe: func(x proxy.Exchange) { seen = x }}
 	for _, target := range []string{"/v2/hub.test/A/manifests/3", "/v2/hub.test/a/manifests/-", "/v2/quay.io/a/manifests/3"} {
-		if ask(t, h, http.MethodGet, target); seen.Ref != (cache.Ref{}) || seen.Err == nil {
+		ask(t, h, http.MethodGet, target)
+		if seen.Ref != (cache.Ref{}) || seen.Err == nil {
 			t.Errorf("%s: %+v", target, seen)
 		}
 	}

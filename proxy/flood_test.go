@@ -87,7 +87,8 @@ func TestCVE_2023_39325_HTTP2Floods(t *testing.T) {
 			for running := true; running; {
 				select {
 				case closed := <-over:
-					if running = false; f.closed && !closed {
+					running = false
+					if f.closed && !closed {
 						t.Error("the server accepts it")
 					}
 				default:

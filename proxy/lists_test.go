@@ -86,7 +86,8 @@ func (p *pool) pages(t *testing.T, base string, n int) (all []string) {
 	for next != "" {
 		a := p.get(t, next)
 		_, tags := a.tags(t)
-		if all = append(all, tags...); len(tags) > n || len(tags) == 0 {
+		all = append(all, tags...)
+		if len(tags) > n || len(tags) == 0 {
 			t.Fatalf("%s: %d tags", next, len(tags))
 		}
 		link := a.Header.Get("Link")

@@ -112,7 +112,8 @@ func (a *response) set(key, value string) {
 // setOrigin sets the headers for the media type and the cache state of f.
 func (a *response) setOrigin(f cache.Found) {
 	h := a.w.Header()
-	switch a.tier = f.From.String(); {
+	a.tier = f.From.String()
+	switch {
 	case f.Aged == cache.NotAged, f.AsOf.IsZero(): // a list made from the cache has no age
 		h["Cache-Status"] = statusOf[f.From]
 	case f.Aged == cache.Unchanged:
@@ -130,7 +131,8 @@ func (a *response) setOrigin(f cache.Found) {
 		a.set("Warning", stale(a.ask.ref))
 	}
 	// The manifest's author chooses the media type, so text/html must not be passed on as a page of this host.
-	if h["Content-Type"] = octets; strings.HasPrefix(f.MediaType, "application/") {
+	h["Content-Type"] = octets
+	if strings.HasPrefix(f.MediaType, "application/") {
 		a.set("Content-Type", f.MediaType)
 	}
 }
@@ -160,7 +162,8 @@ func stale(ref content.Ref) string {
 
 // length sets Content-Length in bytes; negative: not known.
 func (a *response) length(n int64) {
-	if a.size = n; n >= 0 {
+	a.size = n
+	if n >= 0 {
 		a.set("Content-Length", strconv.FormatInt(n, 10))
 	}
 }
@@ -202,7 +205,8 @@ func (a *response) ReadFrom(src io.Reader) (n int64, err error) {
 // SetWriteDeadline sets the time by which the client must have read what is written from now on. The zero time sets a
 // default instead of none, because net/http may still have to send buffered data.
 func (a *response) SetWriteDeadline(t time.Time) error {
-	if a.hasDeadline = true; t.IsZero() {
+	a.hasDeadline = true
+	if t.IsZero() {
 		t = time.Now().Add(grace)
 	}
 	return http.NewResponseController(a.w).SetWriteDeadline(t)

@@ -328,7 +328,8 @@ func TestClientsThatStopReading(t *testing.T) {
 					readAllBut(t, c, content.Size(), 50)
 				}
 				for seen() == before || !hungUp(c) {
-					if time.Sleep(time.Second); time.Since(begun) > 10*time.Minute {
+					time.Sleep(time.Second)
+					if time.Since(begun) > 10*time.Minute {
 						t.Fatal("the request still waits for its client")
 					}
 				}

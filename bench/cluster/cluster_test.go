@@ -38,7 +38,8 @@ func TestZipf(t *testing.T) {
 	}
 	once, most := 0, 0
 	for _, n := range times {
-		if most = max(most, n); n == 1 {
+		most = max(most, n)
+		if n == 1 {
 			once++
 		}
 	}

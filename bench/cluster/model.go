@@ -44,7 +44,8 @@ func (b *bounded) ask(owners []int) {
 			break
 		}
 	}
-	if b.served[at]++; at != owners[0] {
+	b.served[at]++
+	if at != owners[0] {
 		b.away++
 	}
 }

@@ -104,7 +104,8 @@ const mostSize = 64 << 10
 func size(u float64) int64 {
 	quantiles := []struct{ u, bytes float64 }{{0, 32}, {0.25, 443}, {0.5, 7850}, {0.65, 1.05e6}}
 	for i, q := range quantiles[1:] {
-		if p := quantiles[i]; u < q.u {
+		p := quantiles[i]
+		if u < q.u {
 			part := (u - p.u) / (q.u - p.u)
 			return min(mostSize, int64(p.bytes*math.Pow(q.bytes/p.bytes, part)))
 		}

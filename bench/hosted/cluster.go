@@ -79,7 +79,8 @@ func measurePushes(ctx context.Context, o options, figures []*clusterFigure) (er
 	for _, f := range figures {
 		for _, n := range []int{1, 3} {
 			g, err := startGroup(ctx, f.Program, o.Dir, n)
-			if groups = append(groups, g); err != nil {
+			groups = append(groups, g)
+			if err != nil {
 				return err
 			}
 		}
@@ -141,13 +142,15 @@ func (g group) pull(ctx context.Context, repos *figure, long time.Duration) (p p
 			err := g[rand.IntN(len(g))].Send(ctx, http.MethodGet, manifestAt(repos.repo(n), tag(n)), nil, http.StatusOK)
 			mu.Lock()
 			defer mu.Unlock()
-			if took = append(took, milliseconds(time.Since(began))); err != nil {
+			took = append(took, milliseconds(time.Since(began)))
+			if err != nil {
 				p.Failed++
 			}
 		})
 	}
 	requests.Wait()
-	if slices.Sort(took); len(took) > 0 {
+	slices.Sort(took)
+	if len(took) > 0 {
 		p.Median, p.P99 = netns.Median(took), took[len(took)*99/100]
 	}
 	return p

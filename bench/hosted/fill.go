@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -62,9 +63,7 @@ func (s *server) fill(ctx context.Context) error {
 			}
 		}
 	}
-	if e := c.Close(); err == nil {
-		err = e
-	}
+	err = cmp.Or(err, c.Close())
 	return err
 }
 

@@ -59,7 +59,8 @@ func housekeeping(ctx context.Context, sites []*site, _ int) error {
 					return err
 				}
 				took := time.Since(began)
-				if s.Longest = max(s.Longest, milliseconds(took)); took > late {
+				s.Longest = max(s.Longest, milliseconds(took))
+				if took > late {
 					s.Late++
 				}
 				s.Asked++
@@ -121,7 +122,8 @@ func pulls(ctx context.Context, sites []*site, rounds int) error {
 			if err != nil {
 				return err
 			}
-			if before = now; !busy {
+			before = now
+			if !busy {
 				break
 			}
 		}

@@ -89,7 +89,8 @@ func (t *tally) note(ctx context.Context, r run, out outcome) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.over++; out.err != nil {
+	t.over++
+	if out.err != nil {
 		t.failed++
 		fmt.Printf("seed %d, run %d: %v\n", r.seed, r.nth, out.err)
 		for line := range bytes.Lines(out.log) {

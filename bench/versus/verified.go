@@ -50,7 +50,8 @@ func (b *bare) pass(to net.Conn, path string) error {
 			full <- last
 		}
 		last = (<-free)[:min(left, pieceSize)]
-		if _, e := io.ReadFull(resp.Body, last); err == nil {
+		_, e := io.ReadFull(resp.Body, last)
+		if err == nil {
 			err = e
 		}
 		if err == nil {

@@ -166,9 +166,7 @@ func (b *Bucket) read(ctx context.Context, key string, patience time.Duration) (
 			return err
 		}
 		data, err = io.ReadAll(io.LimitReader(o.Body, maxRead+1))
-		if e := o.Body.Close(); err == nil {
-			err = e
-		}
+		err = cmp.Or(err, o.Body.Close())
 		switch {
 		case err != nil:
 			return fmt.Errorf("read %s in the bucket: %w: %w", key, err, content.ErrUnavailable)

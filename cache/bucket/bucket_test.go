@@ -251,7 +251,8 @@ func TestImmutableTags(t *testing.T) {
 		b := open(t, storage)
 		clients.Go(func() {
 			d, err := pushImage(t.Context(), b, &uploads{rule: hosted.PushRule{Name: "rule", Immutable: true}}, tagged("1"), fmt.Sprint(i))
-			if _, immutable := errors.AsType[*hosted.ImmutableError](err); err == nil {
+			_, immutable := errors.AsType[*hosted.ImmutableError](err)
+			if err == nil {
 				won <- d
 			} else if !immutable {
 				t.Error(err)
@@ -313,7 +314,8 @@ func TestRepositoriesAreSorted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got = append(got, page...); len(page) < 2 {
+		got = append(got, page...)
+		if len(page) < 2 {
 			break
 		}
 	}

@@ -175,7 +175,8 @@ func (x *push) findBlob(ctx context.Context, blob content.Ref) (size int64, err 
 		if err != nil {
 			return 0, err
 		}
-		if size, err = n, f.Close(); err != nil {
+		size, err = n, f.Close()
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -14,8 +14,8 @@ type Renewals[K comparable, V any] struct {
 	Retry time.Duration // the same after a call that failed
 
 	calls Group[K, V]
-	mu    sync.Mutex // guards held
-	held  map[K]renewal[V]
+	mu    sync.Mutex // guards kept
+	kept  map[K]renewal[V]
 }
 
 // renewal is a value. After soft it is renewed, after its end it is not used.
@@ -29,24 +29,24 @@ type renewal[V any] struct {
 // Renew gets a new value and says when that ends.
 type Renew[V any] func(context.Context) (value V, over time.Time, err error)
 
-// maxRenewals is how many values are held.
+// maxRenewals is how many values are kept.
 const maxRenewals = 4096
 
 // Get returns the value for key. A value that is only soft is used while it is renewed. One that does not serve the
 // request is renewed at once, but not before the pause is over. fresh: the value was got for this request.
 func (r *Renewals[K, V]) Get(ctx context.Context, key K, serves func(V) bool, renew Renew[V]) (value V, fresh bool, err error) {
-	held, now := r.look(key), time.Now()
-	valid := now.Before(held.over)
-	enough := valid && serves(held.value)
+	last, now := r.look(key), time.Now()
+	valid := now.Before(last.over)
+	enough := valid && serves(last.value)
 	call := func(ctx context.Context) (V, error) { return r.renew(ctx, key, serves, renew) }
 	switch {
-	case enough && now.Before(held.soft), valid && now.Before(held.next):
-		return held.value, false, nil
+	case enough && now.Before(last.soft), valid && now.Before(last.next):
+		return last.value, false, nil
 	case enough:
 		r.calls.Start(ctx, key, call)
-		return held.value, false, nil
-	case now.Before(held.next):
-		return value, false, held.why
+		return last.value, false, nil
+	case now.Before(last.next):
+		return value, false, last.why
 	}
 	value, _, err = r.calls.Do(ctx, key, 0, call)
 	return value, true, err
@@ -55,14 +55,14 @@ func (r *Renewals[K, V]) Get(ctx context.Context, key K, serves func(V) bool, re
 func (r *Renewals[K, V]) look(key K) renewal[V] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.held[key]
+	return r.kept[key]
 }
 
 // renew gets a new value for key, and keeps the old one if that fails.
 func (r *Renewals[K, V]) renew(ctx context.Context, key K, serves func(V) bool, renew Renew[V]) (V, error) {
 	asked := time.Now()
-	if held := r.look(key); asked.Before(held.soft) && serves(held.value) {
-		return held.value, nil // renewed since the asker looked
+	if last := r.look(key); asked.Before(last.soft) && serves(last.value) {
+		return last.value, nil // renewed since the asker looked
 	}
 	value, over, err := renew(ctx)
 	life := over.Sub(asked) * 4 / 5
@@ -73,14 +73,14 @@ func (r *Renewals[K, V]) renew(ctx context.Context, key K, serves func(V) bool, 
 	defer r.mu.Unlock()
 	next := renewal[V]{value: value, soft: asked.Add(life), over: over, next: asked.Add(r.Pause)}
 	if err != nil {
-		old, known := r.held[key] // which may have been refused meanwhile
+		old, known := r.kept[key] // which may have been refused meanwhile
 		if !known && r.Retry == 0 {
 			return value, err // else wrong logins would replace the tokens of others
 		}
 		next = old
 		next.next, next.why = time.Now().Add(r.Retry), err
 	}
-	r.held = Keep(r.held, maxRenewals, key, next)
+	r.kept = Keep(r.kept, maxRenewals, key, next)
 	return value, err
 }
 
@@ -88,9 +88,9 @@ func (r *Renewals[K, V]) renew(ctx context.Context, key K, serves func(V) bool, 
 func (r *Renewals[K, V]) Refuse(are func(V) bool, pause time.Duration, why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, held := range r.held {
-		if are(held.value) {
-			r.held[key] = renewal[V]{next: time.Now().Add(pause), why: why}
+	for key, last := range r.kept {
+		if are(last.value) {
+			r.kept[key] = renewal[V]{next: time.Now().Add(pause), why: why}
 		}
 	}
 }

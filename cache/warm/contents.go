@@ -107,7 +107,8 @@ func readDocument(ctx context.Context, src content.Source, ref content.Ref) (doc
 	if a.Digest.IsZero() {
 		a.Digest = content.Sum(body)
 	}
-	if a.Size = int64(len(body)); ref.Kind == content.KindManifest && !a.Digest.Names(body) {
+	a.Size = int64(len(body))
+	if ref.Kind == content.KindManifest && !a.Digest.Names(body) {
 		return document{}, content.Corrupt(ref, "the bytes are not those of its digest")
 	}
 	return document{a.Desc, a.AsOf, body}, nil

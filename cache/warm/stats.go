@@ -25,7 +25,8 @@ func (w *Warmer) count(e Event) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch w.stats.Last = time.Now(); e.State {
+	w.stats.Last = time.Now()
+	switch e.State {
 	case Fetched:
 		w.stats.Fetched++
 	case Unchanged:

@@ -95,7 +95,8 @@ func decodeMeta(name string, from netip.Addr, b []byte) (Member, error) {
 		if err != nil {
 			return Member{}, err
 		}
-		if b = rest; len(value) > 0 {
+		b = rest
+		if len(value) > 0 {
 			m.set(tag, value)
 		}
 	}

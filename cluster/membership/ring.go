@@ -116,7 +116,8 @@ func (r *Ring) from(key uint64) iter.Seq[Member] {
 				continue
 			}
 			seen[m] = true
-			if left--; !yield(r.members[m]) {
+			left--
+			if !yield(r.members[m]) {
 				return
 			}
 		}

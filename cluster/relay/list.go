@@ -60,7 +60,8 @@ func (l *List) Join(name, near string) {
 	}
 	i := slices.IndexFunc(l.groups, func(g *group) bool { return g.near == near })
 	if i < 0 {
-		if i = len(l.groups); near == l.Near {
+		i = len(l.groups)
+		if near == l.Near {
 			i = 0
 		}
 		l.groups = slices.Insert(l.groups, i, &group{near: near})

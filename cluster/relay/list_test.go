@@ -139,7 +139,8 @@ func speeds(l *List, slow func(m string, stripe int) bool) (apart []string) {
 		for i := range 20 {
 			all := got[name(i)]
 			for stripe := range all {
-				if all[stripe] += 5 << 20; slow(name(i), stripe) {
+				all[stripe] += 5 << 20
+				if slow(name(i), stripe) {
 					all[stripe] -= 9 << 19
 				}
 			}

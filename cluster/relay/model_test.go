@@ -69,7 +69,8 @@ func (m model) run() (median, last float64) {
 		}
 		now := time.Unix(0, 0).Add(time.Duration(step) * 40 * time.Millisecond)
 		for _, x := range all {
-			if x.readers = 0; step == x.dies+loseSteps {
+			x.readers = 0
+			if step == x.dies+loseSteps {
 				l.Leave(x.name)
 			}
 		}

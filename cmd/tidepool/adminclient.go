@@ -165,15 +165,15 @@ func (t *adminClient) read(path string, status int, body []byte, doc any) (json.
 	case status != http.StatusOK && head.Schema == server.Schema && head.Error != "":
 		return nil, fmt.Errorf("%s%s: %s", t.url, path, reason([]byte(head.Error)))
 	case status != http.StatusOK:
-		return nil, t.stranger(path, "the answer is "+spelled(status))
+		return nil, t.notTidepoolError(path, "the answer is "+spelled(status))
 	case err != nil || head.Schema == 0:
-		return nil, t.stranger(path, "the answer is not such a document")
+		return nil, t.notTidepoolError(path, "the answer is not such a document")
 	case head.Schema != server.Schema:
 		return nil, fmt.Errorf("%s%s is of schema %d, and this tidepool (%s) reads %d: ask with the version that runs there",
 			t.url, path, head.Schema, build().Version, server.Schema)
 	}
 	if err := json.Unmarshal(body, doc); err != nil {
-		return nil, t.stranger(path, "the answer is not such a document: "+printable(err.Error()))
+		return nil, t.notTidepoolError(path, "the answer is not such a document: "+printable(err.Error()))
 	}
 	return body, nil
 }
@@ -198,8 +198,8 @@ func (t *adminClient) askFor(ctx context.Context, method, path string, said any,
 		status = resp.StatusCode
 		body, err = io.ReadAll(io.LimitReader(resp.Body, int64(most)+1))
 	}
-	if err = t.trouble(ctx, began, err); err == nil && len(body) > most {
-		err = t.stranger(path, fmt.Sprintf("the answer has no end within %d MiB", most>>20))
+	if err = t.answerError(ctx, began, err); err == nil && len(body) > most {
+		err = t.notTidepoolError(path, fmt.Sprintf("the answer has no end within %d MiB", most>>20))
 	}
 	return status, body, err
 }
@@ -232,7 +232,7 @@ func (t *adminClient) stream(ctx context.Context, path string, order any, each f
 	began := time.Now()
 	resp, err := t.begin(ctx, http.MethodPost, path, order)
 	if err != nil {
-		return t.trouble(ctx, began, err)
+		return t.answerError(ctx, began, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
@@ -248,17 +248,17 @@ func (t *adminClient) stream(ctx context.Context, path string, order any, each f
 	for lines.Scan() {
 		var head struct{ Schema int }
 		if err := json.Unmarshal(lines.Bytes(), &head); err != nil || head.Schema != server.Schema {
-			return t.stranger(path, fmt.Sprintf("a line of the answer is not a document of schema %d", server.Schema))
+			return t.notTidepoolError(path, fmt.Sprintf("a line of the answer is not a document of schema %d", server.Schema))
 		}
 		if err := each(lines.Bytes()); err != nil {
-			return t.stranger(path, "a line of the answer is not such a document: "+printable(err.Error()))
+			return t.notTidepoolError(path, "a line of the answer is not such a document: "+printable(err.Error()))
 		}
 	}
-	return t.trouble(ctx, began, lines.Err())
+	return t.answerError(ctx, began, lines.Err())
 }
 
-// trouble returns the error for an answer that ended with err.
-func (t *adminClient) trouble(ctx context.Context, began time.Time, err error) error {
+// answerError returns the error for an answer that ended with err.
+func (t *adminClient) answerError(ctx context.Context, began time.Time, err error) error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return fmt.Errorf("interrupted before %s had answered", t.url)
@@ -270,8 +270,8 @@ func (t *adminClient) trouble(ctx context.Context, began time.Time, err error) e
 	return nil
 }
 
-// stranger returns the error for an answer that is not a tidepool's.
-func (t *adminClient) stranger(path, why string) error {
+// notTidepoolError returns the error for an answer that is not a tidepool's.
+func (t *adminClient) notTidepoolError(path, why string) error {
 	return fmt.Errorf("%s is not the admin listener of a tidepool, or of a version without %s: %s; "+
 		"set another with --server URL (it is not the clients' listener)",
 		t.url, path, why)

@@ -54,7 +54,8 @@ tidepool purge removes copies of other registries' images.`,
 			plan = deletionsOf(cmd.Context(), src, refs) // the image may have got another tag, for which it stays
 			plan.markPinned(pins)
 		}
-		if plan.DryRun = *dryRun; !*dryRun {
+		plan.DryRun = *dryRun
+		if !*dryRun {
 			plan.carryOut(cmd.Context(), src)
 		}
 		if *asJSON {

@@ -71,17 +71,17 @@ func showHistory(out io.Writer, doc server.History) error {
 			name += " (answered)"
 		}
 		for _, was := range p.Was {
-			held := map[bool]string{true: "yes", false: "no"}[was.Held]
+			stored := map[bool]string{true: "yes", false: "no"}[was.Held]
 			if was.Served {
-				held += "; clients get it"
+				stored += "; clients get it"
 			}
 			if !was.From.IsZero() {
-				held += "; served from " + was.From.UTC().Format(time.RFC3339)
+				stored += "; served from " + was.From.UTC().Format(time.RFC3339)
 			}
 			if was.Admitted != "" {
-				held += "; admitted: " + printable(was.Admitted)
+				stored += "; admitted: " + printable(was.Admitted)
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", name, was.Since.UTC().Format(time.RFC3339), printable(was.Digest), held)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", name, was.Since.UTC().Format(time.RFC3339), printable(was.Digest), stored)
 		}
 	}
 	return table.Flush()

@@ -26,7 +26,8 @@ func (g *airGap) recalled(want ...string) {
 	for _, r := range ask[server.Recalls](g.t, "recall", "--server", "http://"+g.site.AdminAddr.String()).Images {
 		got = append(got, r.Because)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		g.t.Errorf("recalled at the site: %q, want %q", got, want)
 	}
 }

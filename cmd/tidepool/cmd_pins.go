@@ -22,12 +22,12 @@ func showPins(out io.Writer, list server.Pins) error {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "IMAGE\tDIGEST\tSIZE\tPINNED\tBY\tSTORED")
 	for _, p := range list.Pins {
-		held := "yes"
+		stored := "yes"
 		if !p.Whole {
-			held = "no: warm it again"
+			stored = "no: warm it again"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(p.Image), printable(p.Digest[:min(19, len(p.Digest))]),
-			humanize.IBytes(positive(p.Size)), p.Pinned.UTC().Format("2006-01-02 15:04"), printable(pinnedBy(p)), held)
+			humanize.IBytes(positive(p.Size)), p.Pinned.UTC().Format("2006-01-02 15:04"), printable(pinnedBy(p)), stored)
 	}
 	if err := table.Flush(); err != nil {
 		return err

@@ -178,9 +178,9 @@ func (p page) membersOf(self string, members []server.MemberStatus) {
 		if m.State != cluster.Ready.String() {
 			mood = bad
 		}
-		busy, held, budget := "not reported", "", ""
+		busy, stored, budget := "not reported", "", ""
 		if m.Busy != nil {
-			busy, held, budget = comma(positive(*m.Busy)), humanize.IBytes(positive(m.Disk)), humanize.IBytes(positive(m.Budget))
+			busy, stored, budget = comma(positive(*m.Busy)), humanize.IBytes(positive(m.Disk)), humanize.IBytes(positive(m.Budget))
 		}
 		state := m.State
 		if m.Offline != "" {
@@ -189,6 +189,6 @@ func (p page) membersOf(self string, members []server.MemberStatus) {
 				mood = fair
 			}
 		}
-		p.row(mood, name, m.Addr, percent(m.Share, 1), strconv.Itoa(m.Weight), busy, held, budget, m.Zone, m.Version, state)
+		p.row(mood, name, m.Addr, percent(m.Share, 1), strconv.Itoa(m.Weight), busy, stored, budget, m.Zone, m.Version, state)
 	}
 }

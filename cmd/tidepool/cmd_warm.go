@@ -58,7 +58,8 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 	flags.StringVar(&o.Referrers, "referrers", "once", "`WHEN` to ask for signatures, attestations and SBOMs: once for each image, always, or never")
 	flags.Lookup("referrers").NoOptDefVal = "always"
 	flags.IntVar(&o.Newest, "newest", 0, "`N` newest of the tags that a range or a pattern matches; 0: all of them")
-	if o.Pin = pins; !pins {
+	o.Pin = pins
+	if !pins {
 		flags.BoolVar(&o.Pin, "pin", false, "never evict the images, until tidepool unpin")
 	}
 	here := hereFlag(cmd, "pin or list images only at this member of the cluster")

@@ -95,7 +95,8 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 		if d != x.ref.Digest {
 			continue
 		}
-		if known = append(known, tag); !whole && !slices.Contains(x.Tags, tag) {
+		known = append(known, tag)
+		if !whole && !slices.Contains(x.Tags, tag) {
 			x.Kept = append(x.Kept, tag)
 		}
 	}

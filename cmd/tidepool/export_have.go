@@ -26,7 +26,8 @@ func (x *exporting) holdings() (bundle.Holdings, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--have: %s: %w", name, err)
 		}
-		if all = append(all, v); signer != nil {
+		all = append(all, v)
+		if signer != nil {
 			sites = append(sites, signer)
 		}
 	}
@@ -84,7 +85,8 @@ func (x *exporting) addEarlier(v *bundle.Inventory) error {
 		if err != nil {
 			return fmt.Errorf("--since: %w", err)
 		}
-		if lists = append(lists, b.List); b.Site != nil && b.Site.Name == x.out.List {
+		lists = append(lists, b.List)
+		if b.Site != nil && b.Site.Name == x.out.List {
 			x.out.After = max(x.out.After, b.Site.Number)
 		}
 	}

@@ -25,7 +25,7 @@ type imageSearch struct {
 
 func (s *imageSearch) take(line int, text string) { s.found = append(s.found, finding{line, text, ""}) }
 
-func (s *imageSearch) doubt(line int, text, why string) {
+func (s *imageSearch) addDoubtful(line int, text, why string) {
 	s.found = append(s.found, finding{line, text, why})
 }
 
@@ -62,7 +62,7 @@ func (s *imageSearch) scalar(n *yaml.Node, key string) {
 	case key == "image" || key == "images":
 		s.take(n.Line, n.Value)
 	case key != "" && withoutSpace.MatchString(n.Value):
-		s.doubt(n.Line, n.Value, "a space must follow image:")
+		s.addDoubtful(n.Line, n.Value, "a space must follow image:")
 	case key == "args" || key == "command":
 		words := strings.Fields(n.Value)
 		for i, word := range words {
@@ -88,7 +88,8 @@ func (s *imageSearch) sequence(n *yaml.Node, key string) {
 		key = "images"
 	}
 	for i, c := range n.Content {
-		if s.node(c, key); i > 0 && (key == "args" || key == "command") {
+		s.node(c, key)
+		if i > 0 && (key == "args" || key == "command") {
 			s.argument(c.Line, n.Content[i-1].Value, c.Value)
 		}
 	}
@@ -173,7 +174,7 @@ func (s *imageSearch) setting(line int, name, value string) {
 	case completeImage.MatchString(value), taggedImage.MatchString(value) && (isImage || versionedImage.MatchString(value)):
 		s.take(line, value)
 	case isImage && untaggedImage.MatchString(value):
-		s.doubt(line, value, "it has no tag here: name the image with the tag that is used")
+		s.addDoubtful(line, value, "it has no tag here: name the image with the tag that is used")
 	}
 }
 
@@ -200,7 +201,8 @@ func imageOf(fields map[string]string, key string) string {
 	case name != "" && fields["registry"] != "":
 		name = fields["registry"] + "/" + name
 	case name == "" && isImage:
-		if name = cmp.Or(fields["newname"], fields["reference"], fields["name"]); tag == "" && fields["digest"] == "" {
+		name = cmp.Or(fields["newname"], fields["reference"], fields["name"])
+		if tag == "" && fields["digest"] == "" {
 			return name
 		}
 	}

@@ -35,7 +35,7 @@ func (s *imageSearch) ocMirror(mirror *yaml.Node) {
 				s.take(image.Line, scalars(image)["name"])
 			}
 		case key.Value != "blockedImages" && len(n.Content) > 0:
-			s.doubt(key.Line, key.Value, "only oc-mirror knows these images: use the mapping.txt that oc-mirror --dry-run writes")
+			s.addDoubtful(key.Line, key.Value, "only oc-mirror knows these images: use the mapping.txt that oc-mirror --dry-run writes")
 		}
 	}
 }
@@ -53,15 +53,15 @@ func (s *imageSearch) regsync(step *yaml.Node) {
 	case kind == "image":
 		s.take(step.Line, source)
 	case kind != "repository":
-		s.doubt(step.Line, source, "name the images of this registry")
+		s.addDoubtful(step.Line, source, "name the images of this registry")
 	case len(allowed) == 0 || len(tags.Content) > 2 || len(child(step, "tagSets").Content) > 0:
-		s.doubt(step.Line, source, nameTags)
+		s.addDoubtful(step.Line, source, nameTags)
 	default:
 		for _, tag := range allowed {
 			if m := literalTag.FindStringSubmatch(tag.Value); m != nil {
 				s.take(tag.Line, source+":"+strings.ReplaceAll(m[1], `\`, ""))
 			} else {
-				s.doubt(tag.Line, source+":"+tag.Value, nameTags)
+				s.addDoubtful(tag.Line, source+":"+tag.Value, nameTags)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (s *imageSearch) skopeoSync(registry string, n *yaml.Node) {
 		for repo, tags := range children(images) {
 			name := registry + "/" + repo.Value
 			if strings.HasPrefix(key.Value, "images") && (key.Value != "images" || len(tags.Content) == 0) {
-				s.doubt(repo.Line, name, nameTags)
+				s.addDoubtful(repo.Line, name, nameTags)
 			}
 			for _, tag := range tags.Content {
 				if strings.Contains(tag.Value, ":") {

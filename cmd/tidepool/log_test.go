@@ -40,7 +40,8 @@ func BenchmarkLogLine(b *testing.B) {
 		bench := func(b *testing.B, log *zap.Logger) {
 			defer cpuTime(b)()
 			for i := 1; b.Loop(); i++ {
-				if log.Info("request", fields...); i%100 == 0 {
+				log.Info("request", fields...)
+				if i%100 == 0 {
 					time.Sleep(5 * time.Millisecond)
 				}
 			}

@@ -42,13 +42,13 @@ func execute(ctx context.Context, args []string, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "tidepool: %v\nsee %s --help\n", err, cmd.CommandPath())
 		return misused
 	default:
-		fmt.Fprintf(stderr, "tidepool: %s\n", worded(err))
+		fmt.Fprintf(stderr, "tidepool: %s\n", errorText(err))
 		return codeOf(err)
 	}
 }
 
-// worded returns err as text. Several faults of the configuration become a list.
-func worded(err error) string {
+// errorText returns err as text. Several faults of the configuration become a list.
+func errorText(err error) string {
 	if faults, ok := errors.AsType[config.Faults](err); ok && len(faults) > 1 {
 		return fmt.Sprintf("the configuration has %d faults:\n%v", len(faults), faults)
 	}

@@ -69,7 +69,8 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	if other := otherCommands[strings.ToLower(args[0])]; other != "" {
 		return fmt.Errorf("%w: did you mean %s?", err, strings.TrimPrefix(other, cmd.Name()+" "))
 	}
-	if cmd.SuggestionsMinimumDistance = 2; len(args[0]) < 5 {
+	cmd.SuggestionsMinimumDistance = 2
+	if len(args[0]) < 5 {
 		cmd.SuggestionsMinimumDistance = 1 // of so short a word half would be another
 	}
 	near := cmd.SuggestionsFor(args[0])

@@ -24,7 +24,8 @@ func TestMonitoring(t *testing.T) {
 	known := map[string]bool{}
 	for line := range strings.Lines(string(names)) {
 		name, kind, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if known[name] = true; kind == "histogram" {
+		known[name] = true
+		if kind == "histogram" {
 			known[name+"_bucket"] = true
 		}
 	}

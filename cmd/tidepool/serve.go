@@ -64,7 +64,7 @@ func serveCmd() *cobra.Command {
 // wrong configuration, after whose exit code systemd does not try again.
 func startError(err error, isMissing bool) error {
 	if isMissing {
-		return errors.New(worded(err))
+		return errors.New(errorText(err))
 	}
 	return err
 }

@@ -19,7 +19,7 @@ func settings(cmd *cobra.Command, names ...string) func() (config.Loaded, error)
 		if len(names) > 0 && !slices.Contains(names, s.Flag) {
 			continue
 		}
-		flag := cmd.Flags().VarPF(&said{s, given}, s.Flag, "", s.Usage())
+		flag := cmd.Flags().VarPF(&settingFlag{s, given}, s.Flag, "", s.Usage())
 		if s.Kind == "" {
 			flag.NoOptDefVal = "true"
 		}
@@ -29,14 +29,14 @@ func settings(cmd *cobra.Command, names ...string) func() (config.Loaded, error)
 	}
 }
 
-// said is a flag that only stores its values. They are parsed together with the file, so that all faults are reported
+// settingFlag is a flag that only stores its values. They are parsed together with the file, so that all faults are reported
 // at once.
-type said struct {
+type settingFlag struct {
 	config.Setting
 	given map[string][]string
 }
 
-func (s *said) Set(text string) error {
+func (s *settingFlag) Set(text string) error {
 	if !s.Repeated() {
 		delete(s.given, s.Flag) // the last one counts
 	}
@@ -44,9 +44,9 @@ func (s *said) Set(text string) error {
 	return nil
 }
 
-func (s *said) String() string { return s.Default() }
+func (s *settingFlag) String() string { return s.Default() }
 
-func (s *said) Type() string {
+func (s *settingFlag) Type() string {
 	if s.Kind == "" {
 		return "bool"
 	}

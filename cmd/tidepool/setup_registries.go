@@ -28,11 +28,13 @@ func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cf
 	said := t.registries
 	if len(said) == 0 {
 		to.AnyUpstream = t.anyUpstream || cfg.AnyUpstream && !t.anySaid
-		if said = cfg.ClientNames(); cfg.Upstreams == nil {
+		said = cfg.ClientNames()
+		if cfg.Upstreams == nil {
 			said = to.Names()
 		}
 		imported, err := importedAt(ctx, cfg)
-		if said = append(said, imported...); err != nil && cfg.Offline {
+		said = append(said, imported...)
+		if err != nil && cfg.Offline {
 			warnings = append(warnings, fmt.Sprintf("registries that have only imported images are left out; name all with --registry: %v", err))
 		}
 		if t.client == "docker" && !t.noFallback && cfg.Upstreams != nil && cfg.DefaultUpstream != "docker.io" {
@@ -81,7 +83,8 @@ func importedAt(ctx context.Context, cfg config.Config) ([]string, error) {
 	t := at("http://" + server.Reachable(string(cfg.Admin)))
 	token, err := readToken(os.Getenv("TIDEPOOL_TOKEN_FILE"))
 	var doc server.About
-	if t.token = token; err == nil {
+	t.token = token
+	if err == nil {
 		_, err = t.call(ctx, http.MethodGet, "/api/v1/about", nil, &doc)
 	}
 	return slices.DeleteFunc(doc.Imported, func(name string) bool { return !registryHost.MatchString(name) }), err

@@ -39,7 +39,8 @@ func (p page) row(m severity, cells ...string) {
 	for i, c := range cells {
 		line[i] = printable(c)
 	}
-	if last := len(line) - 1; p.colour && m != plainly {
+	last := len(line) - 1
+	if p.colour && m != plainly {
 		line[last] = string(m) + line[last] + "\x1b[0m"
 	}
 	fmt.Fprintln(p, strings.Join(line, "\t")) // Flush says what went wrong

@@ -120,7 +120,8 @@ func checkRights(t *testing.T, p pods) {
 		if c.Name == "first" {
 			continue // the user's
 		}
-		if checkContainer(t, c); c.SecurityContext.RunAsUser != nil {
+		checkContainer(t, c)
+		if c.SecurityContext.RunAsUser != nil {
 			t.Errorf("%s is another user than the pod's", c.Name)
 		}
 	}

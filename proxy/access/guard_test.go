@@ -84,7 +84,8 @@ func TestAddressOf(t *testing.T) {
 		{"@", "", "invalid IP"},
 	} {
 		r := httptest.NewRequest("GET", "/v2/", nil)
-		if r.RemoteAddr = c.remote; c.header != "" {
+		r.RemoteAddr = c.remote
+		if c.header != "" {
 			r.Header.Set(c.header, "10.9.9.9")
 		}
 		if got := AddressOf(r).String(); got != c.want {
@@ -120,7 +121,8 @@ func TestForwarded(t *testing.T) {
 		{"192.0.2.9:4", "", "192.0.2.9"},
 	} {
 		r := httptest.NewRequest("GET", "/v2/", nil)
-		if r.RemoteAddr = c.remote; c.forwarded != "" {
+		r.RemoteAddr = c.remote
+		if c.forwarded != "" {
 			r.Header.Set("X-Forwarded-For", c.forwarded)
 		}
 		Forwarded(proxies, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -183,7 +185,8 @@ func TestDefaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := guard(t, c.change)
 			r := request("POST", c.user, "right")
-			if r.RemoteAddr = c.remote; c.header != "" {
+			r.RemoteAddr = c.remote
+			if c.header != "" {
 				r.Header.Set(c.header, "10.9.9.9")
 			}
 			id, err := g.Identify(r, true)

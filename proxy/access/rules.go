@@ -25,7 +25,8 @@ func (Action) Words() []string {
 
 // UnmarshalText returns an error for an unknown action.
 func (a *Action) UnmarshalText(b []byte) error {
-	if *a = Action(b); !slices.Contains(a.Words(), string(b)) {
+	*a = Action(b)
+	if !slices.Contains(a.Words(), string(b)) {
 		return fmt.Errorf("%q is not one of %s", b, strings.Join(a.Words(), ", "))
 	}
 	return nil

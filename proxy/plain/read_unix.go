@@ -57,7 +57,8 @@ func (r *reader) next(c Conn) (*[maxRequest]byte, int, error) {
 	r.buffer, r.n, r.err = nil, 0, nil
 	err := r.raw.Read(r.try)
 	b := r.buffer
-	if r.buffer = nil; b == nil { // closed, or the time is over
+	r.buffer = nil
+	if b == nil { // closed, or the time is over
 		b = buffers.Get().(*[maxRequest]byte)
 	}
 	return b, r.n, errors.Join(err, r.err)

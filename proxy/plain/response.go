@@ -26,15 +26,15 @@ type response struct {
 
 	out      []byte            // waits to be written
 	memory   *[maxRequest]byte // is used by out; nil: not any more
-	held     []byte            // the start of a body of unknown length
-	chunks   io.WriteCloser    // writes a body of unknown length; nil: it is held
+	buffered []byte            // the start of a body of unknown length
+	chunks   io.WriteCloser    // writes a body of unknown length; nil: it is buffered
 	timed    bool              // the handler has set a deadline
 	failed   bool              // a write has failed
 	hijacked bool
 }
 
-// maxHeld is how much of a body of unknown length is held back, because its length may be known soon.
-const maxHeld = 2 << 10
+// maxBuffered is how much of a body of unknown length is buffered, because its length may be known soon.
+const maxBuffered = 2 << 10
 
 func (w *response) Header() http.Header { return w.header }
 
@@ -84,8 +84,8 @@ func (w *response) Write(p []byte) (int, error) {
 		return len(p), nil
 	case w.length >= 0:
 		return w.send(p)
-	case w.chunks == nil && len(w.held)+len(p) <= maxHeld:
-		w.held = append(w.held, p...)
+	case w.chunks == nil && len(w.buffered)+len(p) <= maxBuffered:
+		w.buffered = append(w.buffered, p...)
 		return len(p), nil
 	}
 	if err := w.beginChunks(); err != nil {
@@ -94,14 +94,14 @@ func (w *response) Write(p []byte) (int, error) {
 	return w.chunks.Write(p)
 }
 
-// beginChunks ends the header of a body whose length stays unknown, and writes what was held back of it.
+// beginChunks ends the header of a body whose length stays unknown, and writes what was buffered of it.
 func (w *response) beginChunks() error {
 	if w.length >= 0 || !w.hasBody || w.chunks != nil {
 		return nil
 	}
 	w.out = append(w.out, "Transfer-Encoding: chunked\r\n\r\n"...)
 	w.chunks = httputil.NewChunkedWriter(writer(w.send))
-	_, err := w.chunks.Write(w.held)
+	_, err := w.chunks.Write(w.buffered)
 	return err
 }
 
@@ -174,8 +174,8 @@ func (w *response) finish() bool {
 		_ = w.chunks.Close() // flush reports the error
 		w.out = append(w.out, "\r\n"...)
 	default:
-		w.out = strconv.AppendInt(append(w.out, "Content-Length: "...), int64(len(w.held)), 10)
-		w.out = append(append(w.out, "\r\n\r\n"...), w.held...)
+		w.out = strconv.AppendInt(append(w.out, "Content-Length: "...), int64(len(w.buffered)), 10)
+		w.out = append(append(w.out, "\r\n\r\n"...), w.buffered...)
 	}
 	err := w.flush()
 	return err == nil && !w.failed && !w.last && (!w.hasBody || w.length < 0 || w.written == w.length)

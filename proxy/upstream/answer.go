@@ -16,7 +16,7 @@ import (
 // checkResponse returns nil if r is the content that q requested, and else the error. 401 and 403 of the endpoint itself are
 // handled before.
 func (c *registryClient) checkResponse(q query, r *response) error {
-	if c.cameBack(r.Header) {
+	if c.isLoop(r.Header) {
 		return refused(content.ErrLooped, "%s asks this tidepool in turn: a loop", r.host)
 	}
 	switch {
@@ -44,8 +44,8 @@ func endsBefore(header http.Header, off int64) bool {
 	return ok && total >= 0 && total <= off
 }
 
-// cameBack reports whether an answer passed through this tidepool.
-func (c *registryClient) cameBack(header http.Header) bool {
+// isLoop reports whether an answer passed through this tidepool.
+func (c *registryClient) isLoop(header http.Header) bool {
 	for _, v := range header.Values("Via") {
 		for hop := range strings.SplitSeq(v, ",") {
 			if f := strings.Fields(hop); len(f) > 1 && f[1] == c.shared.ID {

@@ -48,7 +48,7 @@ func (c *registryClient) ask(ctx context.Context, e *endpoint, q query) (*respon
 		r.drop()
 		return nil, err
 	}
-	e.gate.hear()
+	e.gate.markAnswering()
 	return r, nil
 }
 
@@ -69,7 +69,8 @@ func (c *registryClient) send(ctx context.Context, e *endpoint, q query) (r *res
 		if err == nil && c.conf.CredentialsTogether && r.isLimit() && r.refusesPull() {
 			err, another = c.refusal(r), true
 		}
-		if in.leave(nil); !another {
+		in.leave(nil)
+		if !another {
 			return r, err
 		}
 	}
@@ -106,7 +107,7 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 // next takes the endpoint's answer r, and returns false if that is not about the login.
 func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 	d.in.note(d.q, r)
-	d.shared.news()
+	d.shared.signalChange()
 	d.tries++
 	if d.guess && r.StatusCode < 400 {
 		d.e.gate.learn(func(l *learned) { l.login = d.sent.answer })
@@ -146,7 +147,8 @@ func (d *loginRequest) authorize(ctx context.Context, r *response) error {
 	next, err := d.authorizationFor(ctx, d.e, d.in.login, d.asked, d.q, d.sent)
 	switch {
 	case err == nil:
-		if d.state, d.sent = loginAuthorized, next; next.header == "" {
+		d.state, d.sent = loginAuthorized, next
+		if next.header == "" {
 			d.state = loginAnonymous
 		}
 		if r != nil {

@@ -30,7 +30,7 @@ func (l *bandwidthLimiter) take(ctx context.Context, n int) error {
 		return nil
 	}
 	l.mu.Lock()
-	if l.earn(time.Now()) == 0 {
+	if l.addCredit(time.Now()) == 0 {
 		l.mu.Unlock()
 		return nil
 	}
@@ -52,15 +52,15 @@ func (l *bandwidthLimiter) take(ctx context.Context, n int) error {
 
 // pass is a method of limit.
 func (l *bandwidthLimiter) pass(now time.Time, w *waiter) (at time.Time) {
-	if rate := l.earn(now); rate > 0 && l.credit <= 0 {
+	if rate := l.addCredit(now); rate > 0 && l.credit <= 0 {
 		return now.Add(min(lineLook, time.Duration((1-l.credit)/float64(rate)*float64(time.Second))+time.Microsecond))
 	}
 	l.credit -= float64(w.bytes)
 	return now
 }
 
-// earn updates the credit and returns the rate. mu must be held.
-func (l *bandwidthLimiter) earn(now time.Time) int64 {
+// addCredit updates the credit and returns the rate. mu must be held.
+func (l *bandwidthLimiter) addCredit(now time.Time) int64 {
 	rate := l.rate(now)
 	if !l.at.IsZero() {
 		l.credit += now.Sub(l.at).Seconds() * float64(rate)
@@ -74,7 +74,7 @@ func (l *bandwidthLimiter) earn(now time.Time) int64 {
 func (l *bandwidthLimiter) isBusy() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.earn(time.Now()) > 0 && (l.credit <= 0 || len(l.waiting) > 0)
+	return l.addCredit(time.Now()) > 0 && (l.credit <= 0 || len(l.waiting) > 0)
 }
 
 // lines are the limiters that apply to an answer.

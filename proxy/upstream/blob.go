@@ -170,7 +170,7 @@ func (b *blobRanges) send(ctx context.Context, q query) (*response, error) {
 func (b *blobRanges) acquireOptional() error {
 	c := b.client
 	busy := slices.ContainsFunc(c.lines, (*bandwidthLimiter).isBusy)
-	if !busy && 2*(len(c.slots)+1) <= cap(c.slots) && (b.storage.Load() != nil || b.e.gate.ample()) {
+	if !busy && 2*(len(c.slots)+1) <= cap(c.slots) && (b.storage.Load() != nil || b.e.gate.hasSpareRate()) {
 		select {
 		case c.slots <- struct{}{}:
 			return nil

@@ -76,7 +76,8 @@ func (f *faults) number(key, of string, value, otherwise int) int {
 const defaultReserve = 10
 
 func (c *registryClient) addLimits(conf Config, f *faults) {
-	switch c.conf.Reserve = max(0, conf.Reserve); {
+	c.conf.Reserve = max(0, conf.Reserve)
+	switch {
 	case conf.Reserve == 0:
 		c.conf.Reserve = defaultReserve
 	case conf.Reserve > 100:

@@ -14,8 +14,8 @@ import (
 // A registry may be asked with each client's own login, or none (Config.Guests). The login comes with the request and
 // is not stored; only recently refused logins are remembered.
 
-// guestAccount is the prefix of clients' accounts. No username begins with it, because usernames are printable.
-const guestAccount = "\x00"
+// clientAccount is the prefix of clients' accounts. No username begins with it, because usernames are printable.
+const clientAccount = "\x00"
 
 // identify returns the login for q at e, which has passed the gate.
 func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*visit, error) {
@@ -69,5 +69,5 @@ func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	return nil
 }
 
-// isGuest reports whether an account is a client's. Those are never saved or shown.
-func isGuest(account string) bool { return strings.HasPrefix(account, guestAccount) }
+// isClientAccount reports whether an account is a client's. Those are never saved or shown.
+func isClientAccount(account string) bool { return strings.HasPrefix(account, clientAccount) }

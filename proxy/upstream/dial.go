@@ -69,7 +69,8 @@ func (g *dialPolicy) dial(ctx context.Context, network, addr string) (net.Conn, 
 	c, err := g.connect(ctx, network, addr)
 	var lack error // of room here
 	for n := 1; n < scarceTries && resourceError(err) != ""; n++ {
-		if lack = err; system.Sleep(ctx, scarcePause) != nil {
+		lack = err
+		if system.Sleep(ctx, scarcePause) != nil {
 			break
 		}
 		c, err = g.connect(ctx, network, addr)

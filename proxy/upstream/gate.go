@@ -96,7 +96,7 @@ func (p *visit) leave(err error) {
 		defer g.mu.Unlock()
 		if refused {
 			g.rate.refuse(p.since, limit.Until, time.Now())
-			g.dismiss()
+			g.refuseLate()
 			return
 		}
 		g.rate.serve(p.since, time.Now())

@@ -89,8 +89,8 @@ func (g *gate) outage() error {
 	}
 }
 
-// hear records that the content of a fetch has begun to arrive, so that no other needs to be refused any more.
-func (g *gate) hear() {
+// markAnswering records that the content of a fetch has begun to arrive, so that no other needs to be refused any more.
+func (g *gate) markAnswering() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.health.heard, g.health.opened, g.learned.content = time.Now(), 0, true

@@ -58,7 +58,7 @@ func (l credential) account() string {
 	case l.anonymous():
 		return ""
 	case l.caller != "":
-		return guestAccount + string(l.caller)
+		return clientAccount + string(l.caller)
 	case l.username == "":
 		return "(a token)"
 	}
@@ -109,7 +109,7 @@ func (g *gate) reservePull(who credential, spare bool) (number uint64, err error
 // limit that is; zero: pulls are allowed. It is computed each time, because the account that a limit counts may become
 // known later. mu must be held.
 func (g *gate) withOthers(account string, l *pullLimit, now time.Time) (until time.Time, source string) {
-	if len(g.pulls.reported) == 0 || isGuest(account) {
+	if len(g.pulls.reported) == 0 || isClientAccount(account) {
 		return until, ""
 	}
 	own := l.Source

@@ -130,7 +130,7 @@ func (g *gate) save() savedEndpoint {
 }
 
 func (g *gate) restore(s savedEndpoint) {
-	s = s.believed(time.Now())
+	s = s.clamped(time.Now())
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, a := range s.Accounts {
@@ -151,7 +151,7 @@ func (g *gate) restore(s savedEndpoint) {
 func (b *pulls) known() (all []pullLimit) {
 	for _, account := range slices.Sorted(maps.Keys(b.all)) {
 		l := *b.all[account]
-		if isGuest(account) || l.Blocked.IsZero() && (l.reported || l.Said.IsZero()) {
+		if isClientAccount(account) || l.Blocked.IsZero() && (l.reported || l.Said.IsZero()) {
 			continue
 		}
 		l.Remaining, l.Said, l.Blocked = l.left(), l.Said.UTC(), l.Blocked.UTC()
@@ -160,12 +160,12 @@ func (b *pulls) known() (all []pullLimit) {
 	return all
 }
 
-// believed limits the values of the file to possible ones, because the file may be damaged and the clock may have been
+// clamped limits the values of the file to possible ones, because the file may be damaged and the clock may have been
 // set back.
-func (s savedEndpoint) believed(now time.Time) savedEndpoint {
+func (s savedEndpoint) clamped(now time.Time) savedEndpoint {
 	s.Accounts = slices.Clone(s.Accounts[:min(len(s.Accounts), maxAccounts)])
 	for i, a := range s.Accounts {
-		s.Accounts[i] = a.believed(now, longestWait)
+		s.Accounts[i] = a.clamped(now, longestWait)
 	}
 	s.Quiet = notAfter(s.Quiet, now.Add(longestWait))
 	s.Sent = slices.Clone(s.Sent[:min(len(s.Sent), maxPace)])
@@ -175,8 +175,8 @@ func (s savedEndpoint) believed(now time.Time) savedEndpoint {
 	return s
 }
 
-// believed is the same for one account.
-func (l accountLimit) believed(now time.Time, longestBlock time.Duration) accountLimit {
+// clamped is the same for one account.
+func (l accountLimit) clamped(now time.Time, longestBlock time.Duration) accountLimit {
 	l.Account, l.Source = clean(l.Account), clean(l.Source)
 	l.Limit, l.Remaining = min(max(0, l.Limit), 1e9), min(max(0, l.Remaining), 1e9)
 	l.Window, l.Refusals = min(max(0, l.Window), int64(longestWindow/time.Second)), max(0, l.Refusals)

@@ -95,8 +95,8 @@ func (g *gate) words(all map[string]sharedLimit) {
 	}
 }
 
-// news signals that a limit has changed.
-func (s *shared) news() {
+// signalChange signals that a limit has changed.
+func (s *shared) signalChange() {
 	select {
 	case s.limits <- struct{}{}:
 	default:
@@ -112,7 +112,7 @@ func (r *Registries) HearLimit(word []byte) error {
 		return errWord
 	}
 	now := time.Now()
-	w.accountLimit, w.Quiet = w.accountLimit.believed(now, longestShared), notAfter(w.Quiet, now.Add(longestSharedQuiet))
+	w.accountLimit, w.Quiet = w.accountLimit.clamped(now, longestShared), notAfter(w.Quiet, now.Add(longestSharedQuiet))
 	for _, one := range r.all() {
 		for _, e := range one.endpoints {
 			if one.name == w.Registry && e.base.String() == w.URL {
@@ -131,7 +131,7 @@ func (g *gate) hearOthers(w sharedLimit, accounts []string) {
 	if w.Account == "" {
 		if w.Quiet.After(time.Now()) && w.Quiet.After(g.rate.quiet) {
 			g.rate.quiet = w.Quiet
-			g.dismiss()
+			g.refuseLate()
 		}
 		return
 	}

@@ -60,7 +60,8 @@ func TestGate(t *testing.T) {
 			}
 			var until time.Time
 			if limit, ok := errors.AsType[*content.LimitedError](err); ok {
-				if until = limit.Until; limit.Whose != c.whose {
+				until = limit.Until
+				if limit.Whose != c.whose {
 					t.Errorf("%s: the limit of %q, want %q", name, limit.Whose, c.whose)
 				}
 			} else if outage, ok := errors.AsType[*content.OutageError](err); ok {

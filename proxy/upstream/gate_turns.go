@@ -42,7 +42,7 @@ func (g *gate) exchange(ctx context.Context, send func() (*response, error)) (*r
 		g.client.count.limitedRequests.Add(1)
 		refusal = g.client.limitOnRequests(r)
 		p.leave(refusal)
-		g.client.shared.news()
+		g.client.shared.signalChange()
 	}
 }
 
@@ -126,8 +126,8 @@ func (g *gate) ahead(t *waiter) (n int) {
 	return n
 }
 
-// dismiss refuses waiting requests whose turn is now too late. mu must be held.
-func (g *gate) dismiss() {
+// refuseLate refuses waiting requests whose turn is now too late. mu must be held.
+func (g *gate) refuseLate() {
 	now, stay := time.Now(), 0
 	byUrgency := func(a, b *waiter) int { return cmp.Compare(a.urgency(), b.urgency()) }
 	for _, w := range slices.SortedStableFunc(slices.Values(g.waiting), byUrgency) {
@@ -141,9 +141,9 @@ func (g *gate) dismiss() {
 	g.serve(g)
 }
 
-// ample reports whether at least half of the rate is free and no request waits for it. A rate that was learned from
+// hasSpareRate reports whether at least half of the rate is free and no request waits for it. A rate that was learned from
 // refusals is never free.
-func (g *gate) ample() bool {
+func (g *gate) hasSpareRate() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r, now := &g.rate, time.Now()

@@ -53,7 +53,7 @@ func (c *registryClient) limit(r *response) error {
 		}
 		return l
 	}
-	defer c.shared.news()
+	defer c.shared.signalChange()
 	c.count.limitedPulls.Add(1)
 	l.Of, l.Whose = content.LimitOnPulls, cmp.Or(l.Whose, r.who.called())
 	r.at.gate.mu.Lock()

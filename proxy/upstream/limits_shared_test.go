@@ -114,7 +114,8 @@ func TestLimitsOfOthers(t *testing.T) {
 		}
 		mustSlurp(t, unknown, tagRef("latest"))
 		before := here.asked()
-		if _, err := named.Open(t.Context(), tagRef("latest"), cache.Whole); here.asked() == before {
+		_, err := named.Open(t.Context(), tagRef("latest"), cache.Whole)
+		if here.asked() == before {
 			t.Errorf("another account was held back by nobody's limit: %v", err)
 		}
 	})

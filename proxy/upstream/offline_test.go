@@ -24,7 +24,8 @@ func TestOfflineDialsNobody(t *testing.T) {
 			}
 			other := tagRef("latest")
 			other.Registry = "other.test"
-			if _, err := h.Resolve(t.Context(), other, cache.Whole); c.all {
+			_, err := h.Resolve(t.Context(), other, cache.Whole)
+			if c.all {
 				wantErr(t, err, cache.ErrOffline)
 			}
 			for _, addr := range w.Dialled() {

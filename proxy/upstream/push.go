@@ -140,7 +140,8 @@ func (c *registryClient) continueUpload(ctx context.Context, e *endpoint, u *Upl
 		end := at.off + n
 		r, err := c.write(ctx, e, u.Ref.Repo, http.MethodPatch, u.payload(at, n, fmt.Sprintf("%d-%d", at.off, end-1)))
 		if doubtful(err) && !errors.Is(err, content.ErrLimited) {
-			if u.refusals++; faultOf(err).status != http.StatusRequestedRangeNotSatisfiable {
+			u.refusals++
+			if faultOf(err).status != http.StatusRequestedRangeNotSatisfiable {
 				u.refusals = maxRefusals
 			} // else the part that broke off may still have been being stored when the registry was asked how much it has
 			return sent, broken("%s does not continue an upload that broke off: %v", e.origin, err)

@@ -83,7 +83,7 @@ func (c *registryClient) attempt(ctx context.Context, e *endpoint, ask func(*end
 	}
 	a, err := ask(e)
 	if b, coming := a.Body.(*body); coming {
-		e.gate.hear()
+		e.gate.markAnswering()
 		b.visit = p
 		return a, nil
 	}

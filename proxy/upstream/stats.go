@@ -69,7 +69,7 @@ func (g *gate) stats(now time.Time) EndpointStats {
 	defer g.mu.Unlock()
 	s.Pace, s.Quiet = g.rate.kept(now)
 	for _, name := range slices.Sorted(maps.Keys(g.pulls.all)) {
-		if isGuest(name) {
+		if isClientAccount(name) {
 			continue
 		}
 		l := g.pulls.all[name]

@@ -38,7 +38,7 @@ func (c *registryClient) token(ctx context.Context, e *endpoint, key tokenKey, r
 	if err != nil {
 		return "", false, err
 	}
-	isOther := func(held Secret) bool { return held != refused }
+	isOther := func(kept Secret) bool { return kept != refused }
 	return c.shared.tokens.Get(ctx, key, isOther, func(ctx context.Context) (Secret, time.Time, error) {
 		return c.fetchToken(ctx, e, realm, key)
 	})

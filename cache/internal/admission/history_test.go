@@ -154,7 +154,8 @@ func FuzzRecords(f *testing.F) {
 			}
 		}
 		for round, isNew := 0, true; isNew; round++ {
-			if isNew, _ = h.Merge(h.All()...); round > 3 {
+			isNew, _ = h.Merge(h.All()...)
+			if round > 3 {
 				t.Fatalf("it goes on changing: %+v", h.All())
 			}
 		}

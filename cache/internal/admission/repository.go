@@ -168,7 +168,7 @@ func (r *repository) judge(ref content.Ref, rule Rule, now time.Time) (v Verdict
 	}
 	hasTag := slices.ContainsFunc(r.byDigest[ref.Digest], func(n *name) bool { return n.Tag != "" })
 	switch {
-	case known && rule.Age != Forever && !now.Before(from), !rule.Refuse && r.gave(ref, rule, now):
+	case known && rule.Age != Forever && !now.Before(from), !rule.Refuse && r.wasServed(ref, rule, now):
 		return Allowed, from
 	case !rule.Refuse && !hasTag && r.isNew(rule, now):
 		return Unknown, from
@@ -176,9 +176,9 @@ func (r *repository) judge(ref content.Ref, rule Rule, now time.Time) (v Verdict
 	return Refused, from
 }
 
-// gave reports whether one of the tags has given a digest, because it had none before for long, or none that could be served. Clients ask
+// wasServed reports whether one of the tags has given a digest, because it had none before for long, or none that could be served. Clients ask
 // for it again by itself, as those do that start an image on another node.
-func (r *repository) gave(at content.Ref, rule Rule, now time.Time) bool {
+func (r *repository) wasServed(at content.Ref, rule Rule, now time.Time) bool {
 	if n := r.names[at]; n != nil && n.Given {
 		return true
 	}

@@ -89,8 +89,8 @@ func (b *Index) setBudget(wanted, more int64) bool {
 	return short
 }
 
-// isSqueezed reports whether other files leave less than what stays.
-func (b *Index) isSqueezed() bool {
+// isShortOfSpace reports whether other files leave less than what stays.
+func (b *Index) isShortOfSpace() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.floor() > b.budget

@@ -49,7 +49,7 @@ func (d *Store) adjustBudget() {
 	}
 	wanted = min(wanted, total)
 	var full error
-	if usable := d.Sums().Budget; d.Scanned.Load() && (usable < wanted/leastUsable || free < total/leastUsable || d.Index.isSqueezed()) {
+	if usable := d.Sums().Budget; d.Scanned.Load() && (usable < wanted/leastUsable || free < total/leastUsable || d.Index.isShortOfSpace()) {
 		full = fmt.Errorf("the disk is full: other files leave only %d MiB of %d MiB for images; "+
 			"remove some of them, or use a larger disk for %s", usable>>20, wanted>>20, d.Root)
 	}

@@ -78,7 +78,8 @@ func (b *randomIndex) fetch(path string) {
 		if b.mine >= n {
 			b.mine -= n
 			e := b.add(b.slot(0), n, n, path, b.r.IntN(3), Keeping(b.r.IntN(3)))
-			if b.waiting[e] = path; e.readers > 0 {
+			b.waiting[e] = path
+			if e.readers > 0 {
 				b.reading[e] = int(e.readers)
 			}
 		}
@@ -113,7 +114,8 @@ func (b *randomIndex) use() {
 		}
 	case 2, 3:
 		for e := range b.reading {
-			if b.ReleaseReader(e); b.reading[e] == 1 {
+			b.ReleaseReader(e)
+			if b.reading[e] == 1 {
 				delete(b.reading, e)
 			} else {
 				b.reading[e]--

@@ -63,11 +63,11 @@ func RegistryMark(registry string) uint64 {
 
 // StartPartial returns the partial file for k, with the bytes of an earlier download if there are any. size is -1 if
 // the earlier download did not know it. The first write creates a new file.
-func (d *Store) StartPartial(k Key) (p *Partial, held Spans, size int64, err error) {
+func (d *Store) StartPartial(k Key) (p *Partial, stored Spans, size int64, err error) {
 	if path, n, proven := d.Index.takePartial(k); path != "" {
 		p = &Partial{disk: d, key: k, path: path, limit: NoEnd, size: -1, reserved: n, Reopened: true}
-		if held, err = p.reopen(proven); err == nil {
-			return p, held, p.size, nil
+		if stored, err = p.reopen(proven); err == nil {
+			return p, stored, p.size, nil
 		}
 		if Exhausted(err) { // not caused by the file
 			d.Index.addPartial(k, n, p.reserved, path, proven)

@@ -276,7 +276,8 @@ func TestFailedOpenKeepsFile(t *testing.T) {
 		}
 		files.beforeOpen = nil
 		d.RemoveFiles()
-		if checkHeld(t, d, g, data); d.Damaged.Load() != 0 {
+		checkHeld(t, d, g, data)
+		if d.Damaged.Load() != 0 {
 			t.Errorf("%v: counted as damaged", fault)
 		}
 	}

@@ -32,7 +32,8 @@ func TestRequestsAreRemembered(t *testing.T) {
 	}
 	d.Request(numbered(2).Digest, true)
 	e := d.add(numbered(1), 10, 0, d.In("tmp/1"), 0, Kept)
-	if d.Request(numbered(1).Digest, false); d.at(e.record).uses != 4 {
+	d.Request(numbered(1).Digest, false)
+	if d.at(e.record).uses != 4 {
 		t.Errorf("%d requests for stored content, want 4", d.at(e.record).uses)
 	}
 	for range 100 {

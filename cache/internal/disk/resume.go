@@ -16,7 +16,7 @@ import (
 )
 
 // reopen reads the map and compares each range with its checksum. With proven it does not check the ranges.
-func (p *Partial) reopen(proven bool) (held Spans, err error) {
+func (p *Partial) reopen(proven bool) (stored Spans, err error) {
 	file, err := p.Open()
 	if err != nil {
 		return nil, err
@@ -32,22 +32,22 @@ func (p *Partial) reopen(proven bool) (held Spans, err error) {
 	}
 	for _, r := range records {
 		if proven || r.intact(file) {
-			held.Add(r.Off, r.Off+r.N)
+			stored.Add(r.Off, r.Off+r.N)
 		}
 	}
-	p.size, p.logged, p.written = size, logged, held.Total()
+	p.size, p.logged, p.written = size, logged, stored.Total()
 	p.disk.Index.Release(p.reserved - p.written) // the index has estimated this number from the file's length
 	p.reserved = p.written
-	return held, nil
+	return stored, nil
 }
 
 // KeepForLater leaves the partial file for a later download. It deletes the file if it has no bytes or no map.
-func (p *Partial) KeepForLater(held int64) {
-	if _, err := p.disk.FS.Lstat(mapPath(p.path)); held == 0 || err != nil {
+func (p *Partial) KeepForLater(stored int64) {
+	if _, err := p.disk.FS.Lstat(mapPath(p.path)); stored == 0 || err != nil {
 		p.Discard()
 		return
 	}
-	p.disk.Index.addPartial(p.key, held, p.reserved, p.path, true)
+	p.disk.Index.addPartial(p.key, stored, p.reserved, p.path, true)
 }
 
 // intact reports whether the bytes of r match their checksum.

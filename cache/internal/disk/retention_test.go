@@ -37,7 +37,8 @@ func TestEvictionFreesMoreThanNeeded(t *testing.T) {
 	if !b.Reserve(budget) || b.used() != budget || b.count != 0 {
 		t.Errorf("%d used, %d entries", b.used(), b.count)
 	}
-	if b.Release(budget); b.used() != 0 {
+	b.Release(budget)
+	if b.used() != 0 {
 		t.Errorf("%d used", b.used())
 	}
 }

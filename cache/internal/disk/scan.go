@@ -176,7 +176,8 @@ func (d *Store) loadRequests() error {
 		if *to == (requestBucket{}) {
 			_, _ = binary.Decode(data[4:], binary.LittleEndian, to[:]) // fails only if data is too short
 		}
-		if data = data[savedBucketSize:]; n%batchSize == 0 {
+		data = data[savedBucketSize:]
+		if n%batchSize == 0 {
 			b.yieldLock()
 		}
 	}

@@ -84,7 +84,8 @@ func TestSpansUnsure(t *testing.T) {
 	}{
 		{nil, -1, 0}, {Spans{{0, 1}}, -1, 0}, {Spans{{0, 10}}, -1, 9}, {Spans{{0, 10}}, 10, 10}, {Spans{{0, 3}, {5, 6}}, -1, 3},
 	} {
-		if x.s.DropUnsureEnd(x.size); x.s.End() != x.want {
+		x.s.DropUnsureEnd(x.size)
+		if x.s.End() != x.want {
 			t.Errorf("%+v", x)
 		}
 	}

@@ -149,7 +149,8 @@ func (d *Store) RemoveNow(digests []content.Digest) (freed int64) {
 			continue
 		}
 		size := d.SizeOf(k)
-		if d.Index.Remove(k); !d.Index.Has(k) {
+		d.Index.Remove(k)
+		if !d.Index.Has(k) {
 			freed += size
 			_ = d.removeFile(&Entry{key: k}) // the commit loop tries it too, and logs why it fails
 		}

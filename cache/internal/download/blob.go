@@ -81,7 +81,8 @@ func (b *Blob) Close() error {
 // Detach removes the reader from its source. The next bytes will come from another one.
 func (b *Blob) Detach() error {
 	s := b.source
-	if b.source = nil; s == nil {
+	b.source = nil
+	if s == nil {
 		return nil
 	}
 	return s.detach(&b.reader)
@@ -140,7 +141,8 @@ func (b *Blob) seek(ctx context.Context, off, n int64) error {
 		return nil
 	}
 	_ = b.Detach()
-	if b.reader.readRange = to; to.off == to.end {
+	b.reader.readRange = to
+	if to.off == to.end {
 		return nil
 	}
 	return b.all.attach(ctx, b, false)

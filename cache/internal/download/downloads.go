@@ -132,14 +132,14 @@ func (all *Downloads) attach(ctx context.Context, b *Blob, refetch bool) error {
 	for unreadable := false; ; { // the stored file cannot be opened, so the source must be asked
 		err := all.attachOnce(ctx, b, refetch, unreadable)
 		if errors.Is(err, errStored) {
-			var held *Blob
-			held, err = all.cache.OpenStored(ctx, b.req)
+			var stored *Blob
+			stored, err = all.cache.OpenStored(ctx, b.req)
 			if errors.Is(err, content.ErrNotHeld) {
 				refetch, unreadable = true, refetch
 				continue
 			}
 			if err == nil {
-				b.source = held.source
+				b.source = stored.source
 			}
 		}
 		if err == nil {
@@ -257,16 +257,16 @@ func (all *Downloads) newDownload(ctx context.Context, key downloadKey, req cont
 func (f *download) prepare() {
 	defer close(f.prepared)
 	var part *disk.Partial
-	var held disk.Spans
+	var stored disk.Spans
 	size, err := int64(-1), content.ErrNoRoom
 	if f.all.Disk.Writable() {
 		key := disk.Key{Digest: f.key.digest, Partial: disk.RegistryMark(f.key.registry)}
-		if part, held, size, err = f.all.Disk.StartPartial(key); err != nil {
+		if part, stored, size, err = f.all.Disk.StartPartial(key); err != nil {
 			err = f.noRoomError(err)
 		}
 	}
 	f.mu.Lock()
-	f.part, f.plan, f.err = part, newPlan(f.req.Ref, f.all.Fill, held, size), err
+	f.part, f.plan, f.err = part, newPlan(f.req.Ref, f.all.Fill, stored, size), err
 	if len(f.plan.received) > 0 {
 		f.fetchers.senders[""] = true
 	}

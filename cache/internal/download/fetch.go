@@ -2,6 +2,7 @@ package download
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -85,7 +86,8 @@ func (f *download) start() {
 		r := &request{segment: seg}
 		f.fetchers.running.Go(func() { f.fetch(r) })
 	}
-	if more := f.fetchers.more; len(together) > 0 {
+	more := f.fetchers.more
+	if len(together) > 0 {
 		f.fetchers.running.Go(func() { f.fetchParts(more, together) })
 	}
 }
@@ -181,9 +183,7 @@ func (f *download) attempt(r *request) (got int64, err error) {
 	if b == nil {
 		return got, err
 	}
-	if e := b.Close(); err == nil {
-		err = e
-	}
+	err = cmp.Or(err, b.Close())
 	return got, err
 }
 
@@ -222,7 +222,8 @@ func (f *download) ask(r *request) (*response, error) {
 		cancel()
 		return nil, err
 	}
-	if b.pos = b.Off; want.N >= 0 && b.Off == want.Off {
+	b.pos = b.Off
+	if want.N >= 0 && b.Off == want.Off {
 		b.end = want.Off + want.N
 	}
 	return b, nil

@@ -135,7 +135,8 @@ func (f *download) copyPieces(r *request, pieces content.Pieces) (got int64, err
 		off, p, err = pieces.Next()
 		f.all.Fetched.Add(uint64(len(p)))
 		new, e := f.putPiece(r, off, p)
-		if got += new; e != nil {
+		got += new
+		if e != nil {
 			return got, e
 		}
 	}

@@ -87,7 +87,7 @@ func (f *download) removeReader(r *reader) {
 	defer f.closeLeftOpen() // without the lock
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, aboard := f.readers.all[r]; !aboard {
+	if _, isReading := f.readers.all[r]; !isReading {
 		return
 	}
 	delete(f.readers.all, r)
@@ -262,7 +262,8 @@ func (d *downloadReader) send(ctx context.Context, b *Blob, out *clientWriter) e
 		return err
 	}
 	_ = d.file.Close()
-	if d.file = nil; d.readFailed {
+	d.file = nil
+	if d.readFailed {
 		return content.ErrNoRoom
 	}
 	d.readFailed = true // a read that failed once may succeed the second time
@@ -282,7 +283,8 @@ func (d *downloadReader) seek(r *reader, to readRange) bool {
 	if d.window != nil && !d.windowHas(to) {
 		return false
 	}
-	if r.readRange, r.hasRead = to, false; d.window != nil {
+	r.readRange, r.hasRead = to, false
+	if d.window != nil {
 		notify(d.window.moved)
 	}
 	return true

@@ -24,12 +24,14 @@ type File struct{ *disk.StoredFile }
 // verified or part of a range.
 func (f File) send(_ context.Context, b *Blob, out *clientWriter) (err error) {
 	r, before := &b.reader, out.sent
-	if n := min(r.end, f.Size) - r.off; b.hash != nil {
+	n := min(r.end, f.Size) - r.off
+	if b.hash != nil {
 		err = b.sendFileChecked(out, f, r.off, n, true)
 	} else {
 		err = f.sendRange(b, out, n)
 	}
-	if r.off += out.sent - before; err == nil {
+	r.off += out.sent - before
+	if err == nil {
 		return io.EOF
 	}
 	return f.dropIfDamaged(err)
@@ -87,7 +89,8 @@ type Memory []byte
 func (m Memory) send(_ context.Context, b *Blob, out *clientWriter) error {
 	r, before := &b.reader, out.sent
 	err := b.sendChecked(out, m[r.off:min(r.end, int64(len(m)))], true)
-	if r.off += out.sent - before; err == nil {
+	r.off += out.sent - before
+	if err == nil {
 		err = io.EOF
 	}
 	return err

@@ -8,8 +8,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
-// GoUnlessHeld calls fn in the background, unless the content of ref is stored or being downloaded.
-func (all *Downloads) GoUnlessHeld(ref content.Ref, fn func()) {
+// GoUnlessStored calls fn in the background, unless the content of ref is stored or being downloaded.
+func (all *Downloads) GoUnlessStored(ref content.Ref, fn func()) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if !all.closed && all.running[keyOf(ref)] == nil && !all.Disk.Has(disk.Key{Digest: ref.Digest}) {

@@ -118,7 +118,8 @@ func (all *Downloads) findWindow(b *Blob) *download {
 // removeWindow removes an ended download from the cache's map. all.mu must be held.
 func (all *Downloads) removeWindow(f *download) {
 	list := slices.DeleteFunc(all.windows[f.key], func(o *download) bool { return o == f })
-	if all.windows[f.key] = list; len(list) == 0 {
+	all.windows[f.key] = list
+	if len(list) == 0 {
 		delete(all.windows, f.key)
 	}
 }

@@ -148,7 +148,8 @@ func (s *Store) HearPushChange(x PushChange) (removed bool, err error) {
 	}
 	for _, part := range []content.Ref{x.Ref, x.Ref.Blob(x.Ref.Digest)} {
 		was, err := s.dropCopies(part, x.At)
-		if removed = removed || was; err != nil {
+		removed = removed || was
+		if err != nil {
 			return removed, err
 		}
 	}
@@ -183,7 +184,8 @@ func (s *Store) dropCopies(ref content.Ref, at time.Time) (had bool, err error) 
 		default:
 			continue // the member that deleted it has deleted this name before
 		}
-		if had = true; err != nil {
+		had = true
+		if err != nil {
 			return had, err
 		}
 	}

@@ -30,7 +30,8 @@ type Version struct {
 // Name returns the name of the entry in its repository.
 func (v Version) Name(repo content.Ref) content.Ref {
 	name := repo.Repository()
-	if name.Tag = v.Tag; v.Tag == "" {
+	name.Tag = v.Tag
+	if v.Tag == "" {
 		name.Digest = v.Digest
 	}
 	return name
@@ -46,8 +47,8 @@ func (s *Store) merge(ctx context.Context, e Entries) error {
 		if err := s.pin(ctx, p, true); err != nil && !errors.Is(err, ErrRemoved) {
 			return noRoom(err)
 		}
-		if held, ok := s.Held(p.Ref); ok && s.isReleased(held) {
-			s.Drop(held)
+		if override, ok := s.Override(p.Ref); ok && s.isReleased(override) {
+			s.Drop(override)
 		}
 	}
 	if err := s.removals.add(e.Removals...); err != nil {
@@ -63,7 +64,7 @@ func (s *Store) merge(ctx context.Context, e Entries) error {
 
 // isReleased reports whether p holds a tag that was pushed since.
 func (s *Store) isReleased(p Pin) bool {
-	if p.Owner != HeldOwner {
+	if p.Owner != OverrideOwner {
 		return false
 	}
 	m, pushed := s.Pushed(p.Ref)

@@ -110,7 +110,8 @@ func (x *index) item(k key, repo content.Ref, p *stored) item {
 // set adds p and returns the older version that it replaced, or nil.
 func (x *index) set(p *stored) (old *stored) {
 	x.last++
-	if p.number = x.last; p.IsUnused() {
+	p.number = x.last
+	if p.IsUnused() {
 		p.number = max(1, ^uint64(p.At.UnixNano()))
 	}
 	old, _ = x.pins.ReplaceOrInsert(p)

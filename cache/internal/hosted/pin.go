@@ -40,13 +40,13 @@ const PushOwner = "push"
 // UnusedOwner is the owner of the pins of pushed content that no tag and no manifest uses.
 const UnusedOwner = "unused push"
 
-// HeldOwner is the owner of the pins of tags that an operator has moved. Such a tag is served without asking its registry,
+// OverrideOwner is the owner of the pins of tags that an operator has moved. Such a tag is served without asking its registry,
 // until it is released or pushed again.
-const HeldOwner = "held tag"
+const OverrideOwner = "held tag"
 
 // IsPushOwner reports whether an owner's pins are those of pushed content.
 func IsPushOwner(owner string) bool {
-	return owner == PushOwner || owner == UnusedOwner || owner == HeldOwner
+	return owner == PushOwner || owner == UnusedOwner || owner == OverrideOwner
 }
 
 // PushedManifest is a manifest that a client has pushed, under a tag or by its digest. A pin keeps it and everything that it needs.

@@ -187,8 +187,8 @@ func (s *Pins) IsPushed(name content.Ref) bool { return s.find(PushOwner, name) 
 // Unused returns the pin of pushed content under its digest, if nothing uses it.
 func (s *Pins) Unused(name content.Ref) (Pin, bool) { return s.Find(UnusedOwner, name) }
 
-// Held returns the pin of a tag that an operator has moved.
-func (s *Pins) Held(tag content.Ref) (Pin, bool) { return s.Find(HeldOwner, tag) }
+// Override returns the pin of a tag that an operator has moved.
+func (s *Pins) Override(tag content.Ref) (Pin, bool) { return s.Find(OverrideOwner, tag) }
 
 // DeletedAt returns when pushed content was last deleted under a name, or zero if that is not known.
 func (s *Pins) DeletedAt(name content.Ref) time.Time {

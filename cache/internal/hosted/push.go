@@ -197,8 +197,8 @@ func (s *Store) setPushed(ctx context.Context, p Pin, durable bool) error {
 	}
 	return s.cache.SetTag(p.Ref, p.Parts[0].Desc, p.At, func() error {
 		err := s.pin(ctx, p, durable)
-		if held, ok := s.Held(p.Ref); ok && err == nil {
-			s.Drop(held)
+		if override, ok := s.Override(p.Ref); ok && err == nil {
+			s.Drop(override)
 		}
 		return err
 	})
@@ -357,8 +357,8 @@ func (s *Store) Tag(tag content.Ref) (Part, bool) {
 	if s.Empty() || tag.Kind != content.KindManifest {
 		return Part{}, false
 	}
-	if held, ok := s.Held(tag); ok {
-		return Part{Ref: tag, Desc: held.Parts[0].Desc, AsOf: held.At}, true
+	if override, ok := s.Override(tag); ok {
+		return Part{Ref: tag, Desc: override.Parts[0].Desc, AsOf: override.At}, true
 	}
 	if s.Hosted(tag.Registry) || s.IsPushed(tag) && s.TagRule(tag).Wins {
 		return s.Name(tag)
@@ -380,20 +380,20 @@ func (s *Store) Hold(ctx context.Context, tag content.Ref, p Push) (content.Desc
 		if err != nil {
 			return err
 		}
-		held := Pin{Ref: tag, Owner: HeldOwner, At: s.timeOf(c), Parts: parts.found}
-		held.At = s.newTime(held)
-		if err := c.copy(Entries{Pins: []Pin{held}}); err != nil {
+		override := Pin{Ref: tag, Owner: OverrideOwner, At: s.timeOf(c), Parts: parts.found}
+		override.At = s.newTime(override)
+		if err := c.copy(Entries{Pins: []Pin{override}}); err != nil {
 			return err
 		}
-		return s.cache.SetTag(tag, doc.Desc, held.At, func() error { return s.Pin(ctx, held) })
+		return s.cache.SetTag(tag, doc.Desc, override.At, func() error { return s.Pin(ctx, override) })
 	})
 }
 
 // Release lets a tag follow its registry again.
 func (s *Store) Release(ctx context.Context, tag content.Ref) error {
 	return s.change(ctx, tag, func(c Change) error {
-		p, held := s.Held(tag)
-		if !held {
+		p, ok := s.Override(tag)
+		if !ok {
 			return fmt.Errorf("%s follows its registry: there is nothing to release: %w", tag, content.ErrNotFound)
 		}
 		return s.unpinPushed(ctx, c, p)

@@ -113,7 +113,8 @@ type reader struct {
 func (r *reader) part(ref content.Ref) Part {
 	x := Part{Ref: content.Ref{Registry: ref.Registry, Repo: ref.Repo, Kind: content.Kind(r.byte())}}
 	x.Digest, x.Size, x.MediaType = r.digest(), int64(r.uvarint()), r.shared()
-	if x.Ref.Digest = x.Digest; r.byte() == 1 {
+	x.Ref.Digest = x.Digest
+	if r.byte() == 1 {
 		x.Ref.Tag, x.Ref.Digest, x.AsOf = r.text(), r.digest(), r.time()
 	}
 	return x

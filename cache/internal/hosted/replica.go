@@ -157,7 +157,7 @@ func (r *Replica) Has(ref content.Ref) bool { return r.s.Has(ref) }
 
 // Empty reports whether there are no entries.
 func (r *Replica) Empty() bool {
-	if !r.s.Empty() && slices.ContainsFunc([]string{PushOwner, UnusedOwner, HeldOwner}, r.s.anyOf) {
+	if !r.s.Empty() && slices.ContainsFunc([]string{PushOwner, UnusedOwner, OverrideOwner}, r.s.anyOf) {
 		return false
 	}
 	return len(r.s.removals.repositories()) == 0

@@ -79,7 +79,8 @@ func (s *site) Manifest(ref content.Ref) *manifest.Document {
 		return nil
 	}
 	doc, err := manifest.Parse(ref.Kind, b)
-	if doc.Digest = ref.Digest; err != nil {
+	doc.Digest = ref.Digest
+	if err != nil {
 		return nil
 	}
 	return &doc

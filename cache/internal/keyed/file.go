@@ -58,7 +58,8 @@ func (l *List[E]) Save() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.unread {
-		if err := l.read(); f.unread {
+		err := l.read()
+		if f.unread {
 			return err
 		}
 	}

@@ -77,7 +77,8 @@ func (s *Sim) allowed() map[content.Digest]int64 {
 			may[ref.Digest] += size
 		}
 		for _, tag := range s.corpus.names() {
-			if d, b, _ := s.corpus.now(tag); !known(side, ring, tag) {
+			d, b, _ := s.corpus.now(tag)
+			if !known(side, ring, tag) {
 				may[d] += int64(len(b)) // beside that of who asks for it by its digest
 			}
 		}

@@ -124,7 +124,8 @@ func (q *request) try() (content.Digest, error) {
 		err = errors.Join(b.SendRange(ctx, &got, q.off, q.n), b.Close())
 	}
 	took := time.Since(began)
-	if s.longest(took); took > 30*time.Second {
+	s.longest(took)
+	if took > 30*time.Second {
 		s.logf("%s: took %v: %v", q, took, err)
 	}
 	switch {

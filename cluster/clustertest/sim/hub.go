@@ -70,7 +70,8 @@ func newHub(seed uint64, c *corpus, n *network) *hub {
 func (h *hub) turn(m behavior, takes time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.takes = takes; !m.good() {
+	h.takes = takes
+	if !m.good() {
 		h.since = time.Time{}
 	} else if h.since.IsZero() {
 		h.since = time.Now()

@@ -217,7 +217,8 @@ func (s *Sim) crash(m *member, dark bool) error {
 	}
 	r.die()
 	_ = r.line.Close() // it does not fail. What is left of the process would acknowledge pushes that the copy does not have
-	if m.dark = dark; dark {
+	m.dark = dark
+	if dark {
 		s.net.power(m.host(), false)
 		if s.o.Gossip {
 			s.cutAir()

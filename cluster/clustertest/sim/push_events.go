@@ -90,7 +90,8 @@ func (s *Sim) cutOff(n int, oneWay bool) {
 		s.logf("%s is cut off; one way: %t", s.members[i].name, oneWay)
 		for _, j := range order[n:] {
 			a, b := s.members[i].host(), s.members[j].host()
-			if ways = append(ways, way{a, b}); !oneWay {
+			ways = append(ways, way{a, b})
+			if !oneWay {
 				ways = append(ways, way{b, a})
 			}
 		}

@@ -81,7 +81,8 @@ func (s *Sim) runPushes(event pushEvent) (counted PushResult, err error) {
 	close(stop)
 	clients.Wait()
 	s.asking.Wait()
-	if counted = s.clients.result; err != nil {
+	counted = s.clients.result
+	if err != nil {
 		return counted, err
 	}
 	return counted, s.pullAll()

@@ -46,7 +46,8 @@ func (p *Plan) Write(ctx context.Context, o Output) (l *List, size, kept int64, 
 			return nil, 0, 0, err
 		}
 		if !bytes.Equal(beginning, head) {
-			if stored, err = 0, v.clear(); err != nil {
+			stored, err = 0, v.clear()
+			if err != nil {
 				return nil, 0, 0, err
 			}
 		}
@@ -224,7 +225,8 @@ func (p *Plan) fetch(ctx context.Context, w *volumeWriter, e entry, off int64, s
 	b := make([]byte, copyBuffer)
 	for tries := 0; off < e.Size; tries++ {
 		n, err := p.fetchOnce(ctx, io.MultiWriter(w, sum), ref, off, e.Size, b, moved)
-		if off += n; n > 0 {
+		off += n
+		if n > 0 {
 			tries = 0
 		}
 		_, isLocal := errors.AsType[*writeError](err)

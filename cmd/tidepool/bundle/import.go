@@ -156,12 +156,13 @@ func (im *Importer) image(ctx context.Context, i Image) Result {
 	if err == nil {
 		err = im.blobs(ctx, name, &r)
 	}
-	r.Incomplete = mustBring(err)
+	r.Incomplete = isMissingOrDamaged(err)
 	if err == nil {
 		err = im.manifests(ctx, name, i)
 		r.Incomplete = isDamage(err) != nil || errors.Is(err, errLacks)
 	}
-	if r.Err = err; err != nil {
+	r.Err = err
+	if err != nil {
 		im.markRecalled(ctx, name, &r)
 	}
 	return r
@@ -178,7 +179,7 @@ func (im *Importer) blobs(ctx context.Context, name content.Ref, r *Result) erro
 			mu.Lock()
 			defer mu.Unlock()
 			r.Sent += sent
-			if mustBring(err) {
+			if isMissingOrDamaged(err) {
 				r.Lacks = append(r.Lacks, o)
 				damage = cmp.Or(damage, isDamage(err))
 				return nil
@@ -200,8 +201,8 @@ func (im *Importer) blobs(ctx context.Context, name content.Ref, r *Result) erro
 // errLacks means that an image needs something that was left out because the site should have had it.
 var errLacks = errors.New("export what is missing with --want")
 
-// mustBring reports whether err means that something of an archive must be brought, or brought again.
-func mustBring(err error) bool {
+// isMissingOrDamaged reports whether err means that something of an archive must be brought, or brought again.
+func isMissingOrDamaged(err error) bool {
 	return errors.Is(err, content.ErrNotFound) || errors.Is(err, errLacks) || isDamage(err) != nil
 }
 

@@ -43,7 +43,7 @@ func (im *Importer) preview(ctx context.Context, i Image) Result {
 			_, err = im.manifest(m)
 		}
 	}
-	r.Err, r.Incomplete = err, mustBring(err)
+	r.Err, r.Incomplete = err, isMissingOrDamaged(err)
 	im.markRecalled(ctx, name, &r)
 	return r
 }

@@ -40,7 +40,8 @@ func unfinished(v volume) (size int64) {
 		if err != nil {
 			return size
 		}
-		if size += fi.Size(); !v.numbered || fi.Size() < v.part {
+		size += fi.Size()
+		if !v.numbered || fi.Size() < v.part {
 			return size
 		}
 	}
@@ -86,7 +87,8 @@ func (w *volumeWriter) Write(b []byte) (done int, err error) {
 		if err := w.advance(b[:n], room); err != nil {
 			return done, err
 		}
-		if done, b = done+n, b[n:]; err != nil {
+		done, b = done+n, b[n:]
+		if err != nil {
 			return done, w.explain(err)
 		}
 	}

@@ -101,12 +101,12 @@ func (l *loader) checkLoops() {
 	for i, a := range l.Aliases {
 		if way := wayBack(next, i, i, make([]bool, len(next))); way != nil && slices.Min(way) == i { // said once, at the first of them
 			l.wrong(fmt.Sprintf("aliases[%d].to", i), "this makes a loop: what %q leads to is matched again by %s",
-				a.To, l.froms(way))
+				a.To, l.aliasNames(way))
 		}
 	}
 }
 
-func (l *loader) froms(way []int) string {
+func (l *loader) aliasNames(way []int) string {
 	var all []string
 	for _, i := range way {
 		all = append(all, fmt.Sprintf("%q", l.Aliases[i].From))

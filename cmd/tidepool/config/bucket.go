@@ -80,7 +80,8 @@ var amazonDomains = map[string]string{"cn-": "amazonaws.com.cn", "eusc-": "amazo
 
 // At returns the URL and the region of the object storage.
 func (b Bucket) At() (endpoint url.URL, region string) {
-	switch endpoint = url.URL(b.Endpoint); {
+	endpoint = url.URL(b.Endpoint)
+	switch {
 	case endpoint.Host == "s3.amazonaws.com" && b.Region != "": // it does not lead to all regions
 	case endpoint.Host != "":
 		if found := amazonRegion.FindStringSubmatch(endpoint.Hostname()); found != nil {

@@ -124,7 +124,7 @@ func (d *decoder) entries(n *yaml.Node, v reflect.Value, path string) {
 
 func (d *decoder) items(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind == yaml.ScalarNode && oneValue(v.Type().Elem()) { // one needs no brackets, and neither do several with commas between them
-		n = &yaml.Node{Kind: yaml.SequenceNode, Content: parted(n, v.Type().Elem())}
+		n = &yaml.Node{Kind: yaml.SequenceNode, Content: splitValues(n, v.Type().Elem())}
 	}
 	if n.Kind == yaml.MappingNode && v.Type().Elem().Kind() == reflect.Struct { // neither does one entry
 		n = &yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{n}}
@@ -142,8 +142,8 @@ func (d *decoder) items(n *yaml.Node, v reflect.Value, path string) {
 	}
 }
 
-// parted splits a text that has several values. An image may contain a comma, in a range of versions.
-func parted(n *yaml.Node, item reflect.Type) []*yaml.Node {
+// splitValues splits a text that has several values. An image may contain a comma, in a range of versions.
+func splitValues(n *yaml.Node, item reflect.Type) []*yaml.Node {
 	texts := listed(n.Value)
 	if item == reflect.TypeFor[Image]() || len(texts) < 2 {
 		return []*yaml.Node{n}

@@ -137,7 +137,7 @@ func (l *loader) say(s Setting, values []string, at Origin) {
 		for _, text := range values {
 			list.add(text)
 		}
-		l.originate(s.Key, at)
+		l.setOrigin(s.Key, at)
 		return
 	}
 	for _, text := range values {
@@ -166,7 +166,7 @@ func (l *loader) sayUpstreams(values []string, at Origin) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(said)) {
 		l.upstream(name, at).Endpoints = said[name]
-		l.originate("upstreams."+name+".endpoints", at)
+		l.setOrigin("upstreams."+name+".endpoints", at)
 	}
 }
 
@@ -182,8 +182,8 @@ func (l *loader) upstream(name string, at Origin) *Upstream {
 	return l.Upstreams[name]
 }
 
-// originate records that all of path was set at one place.
-func (l *loader) originate(path string, at Origin) {
+// setOrigin records that all of path was set at one place.
+func (l *loader) setOrigin(path string, at Origin) {
 	maps.DeleteFunc(l.origins, func(key string, _ Origin) bool { return strings.HasPrefix(key, path+"[") })
 	l.origins[path] = at
 }

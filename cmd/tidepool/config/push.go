@@ -119,7 +119,7 @@ func (c Config) HostedNames() (names []string) {
 func (l *loader) sayHosted(names []string, at Origin) {
 	for _, name := range names {
 		l.upstream(name, at).Type = Hosted
-		l.originate("upstreams."+name+".type", at)
+		l.setOrigin("upstreams."+name+".type", at)
 	}
 }
 

@@ -95,7 +95,8 @@ func TestNoWayRound(t *testing.T) {
 			}
 			// Where it is let go to the registry, it does: or it would not be seen if it did by the other file.
 			c = newClient(t, p, p.setup(t, "--fallback"))
-			if c.pullAll(t, limit.says); c.registry.conns.Load() == 0 {
+			c.pullAll(t, limit.says)
+			if c.registry.conns.Load() == 0 {
 				t.Error("nobody went to the registry: this test sees nothing")
 			}
 		})

@@ -64,7 +64,8 @@ func (a asker) ask(at string) answer {
 		return got
 	}
 	res, err := a.e.get(a.ctx, at+"/v2/", anyCertificate())
-	if got.err = err; err == nil {
+	got.err = err
+	if err == nil {
 		_ = res.Body.Close()
 		got.tidepool = res.Header.Get("X-Request-Id") != ""
 		got.registry = got.tidepool || res.StatusCode != http.StatusNotFound && res.StatusCode != http.StatusBadRequest

@@ -34,7 +34,8 @@ func (e Examination) upstreams(ctx context.Context) []Finding {
 			continue
 		}
 		all.Go(func() {
-			if found[i] = e.upstream(ctx, conf); !e.Listed(conf.Name) {
+			found[i] = e.upstream(ctx, conf)
+			if !e.Listed(conf.Name) {
 				found[i] = mild(found[i]) // a default, which may not be needed here
 			}
 		})

@@ -67,7 +67,8 @@ func TestBalancer(t *testing.T) {
 			return
 		}
 		if kill.Load() {
-			if <-gone; began.Before(killed) && cut.Add(1) <= crowd {
+			<-gone
+			if began.Before(killed) && cut.Add(1) <= crowd {
 				return
 			}
 		}

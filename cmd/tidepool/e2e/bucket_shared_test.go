@@ -53,7 +53,8 @@ func (c counter) write(n int, by, header, value string) int {
 		return 0
 	}
 	defer res.Body.Close()
-	if body, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusCreated && res.StatusCode != http.StatusPreconditionFailed {
+	body, _ := io.ReadAll(res.Body)
+	if res.StatusCode != http.StatusCreated && res.StatusCode != http.StatusPreconditionFailed {
 		c.t.Errorf("PUT %s: %s: %s", c.url, res.Status, body)
 	}
 	return res.StatusCode
@@ -175,7 +176,8 @@ func TestNewServerShowsBucket(t *testing.T) {
 		var doc server.Images
 		must(t, json.Unmarshal([]byte(say("ls", "--output", "json")), &doc))
 		for _, i := range doc.Images {
-			if names = append(names, strings.TrimPrefix(i.Image, hosted+"/")); !i.Whole || !i.Pushed || i.Size < 1<<10 {
+			names = append(names, strings.TrimPrefix(i.Image, hosted+"/"))
+			if !i.Whole || !i.Pushed || i.Size < 1<<10 {
 				t.Errorf("%+v", i)
 			}
 		}

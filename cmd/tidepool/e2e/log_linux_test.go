@@ -129,7 +129,8 @@ func TestLogThatNobodyReads(t *testing.T) {
 	asked, agent := 0, strings.Repeat("z", 250)
 	for limit := time.Now().Add(patience); p.lost() == 0; {
 		p.ask(1000, agent)
-		if asked += 1000; time.Now().After(limit) {
+		asked += 1000
+		if time.Now().After(limit) {
 			t.Fatalf("%d requests, and no line was dropped", asked)
 		}
 	}

@@ -63,7 +63,8 @@ func (p *pulling) pull() (took times, err error) {
 		if err := p.get(path); err != nil {
 			return took, err
 		}
-		if one := time.Since(began); i == 0 {
+		one := time.Since(began)
+		if i == 0 {
 			took.tag = one
 		} else {
 			took.held = max(took.held, one)

@@ -248,7 +248,8 @@ func rollingRestart(t *testing.T, from, to string) *checked {
 	push := func() {
 		p.repo, p.names[0] = fmt.Sprintf("%s/releases/once%d", sim.HostedRegistry, p.r.IntN(30)), fmt.Sprint("v", p.r.Uint32())
 		tag := p.names[0]
-		if p.push(tag); p.tags[tag] != "" {
+		p.push(tag)
+		if p.tags[tag] != "" {
 			acknowledged[p.repo+":"+tag] = p.tags[tag]
 		}
 	}

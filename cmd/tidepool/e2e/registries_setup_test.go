@@ -193,7 +193,8 @@ func (l *registriesTest) ownToken(r *registryRow, host, realm string) *registryR
 	tokens := r.gate.Tokens(false)
 	mux.HandleFunc("/token", func(w http.ResponseWriter, req *http.Request) {
 		asked := httptest.NewRecorder()
-		if tokens.ServeHTTP(asked, req); asked.Code != http.StatusOK {
+		tokens.ServeHTTP(asked, req)
+		if asked.Code != http.StatusOK {
 			w.WriteHeader(asked.Code)
 			return
 		}

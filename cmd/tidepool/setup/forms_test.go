@@ -195,7 +195,8 @@ func FuzzDaemonJSON(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if delete(was, "registry-mirrors"); len(list) > 0 {
+		delete(was, "registry-mirrors")
+		if len(list) > 0 {
 			was["registry-mirrors"] = list
 		}
 		if is := decoded(t, left); !reflect.DeepEqual(was, is) {

@@ -178,7 +178,8 @@ func (c client) hostsMirrors() (all []Mirror) {
 				options = said.hostOptions
 			}
 			m := c.mirror(file, registry, at, "https").ofContainerd(options.OverridePath)
-			if m.Alone = !itself; !options.pulls() {
+			m.Alone = !itself
+			if !options.pulls() {
 				m.Fault = fmt.Errorf(`it pulls nothing there with the capabilities %q: write ["pull", "resolve"]`, options.Capabilities)
 			}
 			all = append(all, m)

@@ -59,7 +59,8 @@ func (w *transaction) backup(f *file) string {
 		if errors.Is(err, fs.ErrExist) {
 			continue
 		}
-		if w.err = err; err != nil {
+		w.err = err
+		if err != nil {
 			return ""
 		}
 		w.undo = append(w.undo, func() { _ = os.Remove(name) })

@@ -16,12 +16,12 @@ type keptAnswer struct {
 	all    []Digest
 }
 
-// reportHeld records that a tag does not give what its registry names, and tells it once.
-func (c *Cache) reportHeld(x HeldTag) {
+// reportWithheld records that a tag does not give what its registry names, and tells it once.
+func (c *Cache) reportWithheld(x HeldTag) {
 	a := c.admissions
 	a.mu.Lock()
-	was := a.held[x.Ref]
-	a.held[x.Ref] = x
+	was := a.withheld[x.Ref]
+	a.withheld[x.Ref] = x
 	a.mu.Unlock()
 	if !x.DryRun {
 		c.keepAnswer(x.Ref, x.Served)
@@ -36,12 +36,12 @@ func (c *Cache) reportHeld(x HeldTag) {
 	}
 }
 
-// notHeld records that a tag gives what its registry names.
-func (c *Cache) notHeld(tag Ref) {
+// endWithholding records that a tag gives what its registry names.
+func (c *Cache) endWithholding(tag Ref) {
 	a := c.admissions
 	a.mu.Lock()
-	_, was := a.held[tag]
-	delete(a.held, tag)
+	_, was := a.withheld[tag]
+	delete(a.withheld, tag)
 	a.mu.Unlock()
 	if was {
 		c.keepAnswer(tag, Digest{})
@@ -85,7 +85,7 @@ func (c *Cache) WaitingTags() (all []HeldTag) {
 			continue
 		}
 		x := c.HeldTag(tag)
-		isOverdue := !x.From.IsZero() && now.Sub(x.From) > askHeld // its registry does not name it any more, or nobody asks
+		isOverdue := !x.From.IsZero() && now.Sub(x.From) > askRuledEvery // its registry does not name it any more, or nobody asks
 		if !x.Newest.IsZero() && !isOverdue {
 			all = append(all, x)
 		}
@@ -102,7 +102,7 @@ func sortedByName(all []HeldTag) []HeldTag {
 func (c *Cache) HeldTags() []HeldTag {
 	c.admissions.mu.Lock()
 	defer c.admissions.mu.Unlock()
-	return sortedByName(slices.Collect(maps.Values(c.admissions.held)))
+	return sortedByName(slices.Collect(maps.Values(c.admissions.withheld)))
 }
 
 // keepAnswer keeps what a tag gives from being evicted, because its registry may have deleted it; zero: nothing.
@@ -122,7 +122,8 @@ func (c *Cache) keepAnswer(tag Ref, d Digest) {
 	}
 	a.mu.Lock()
 	was = a.kept[tag]
-	if a.kept[tag] = next; d.IsZero() {
+	a.kept[tag] = next
+	if d.IsZero() {
 		delete(a.kept, tag)
 	}
 	a.mu.Unlock()
