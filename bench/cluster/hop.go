@@ -143,7 +143,7 @@ func (p *pool) record(dir string) (stop func() error, err error) {
 	}
 	var stops []func() error
 	for _, i := range []int{asked, owning} {
-		stop, err := record(filepath.Join(dir, p.members[i].name+".perf"), p.members[i].cmd.Process.Pid)
+		stop, err := record(filepath.Join(dir, p.members[i].name+".perf"), p.members[i].Cmd.Process.Pid)
 		if err != nil {
 			return nil, err
 		}

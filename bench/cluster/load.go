@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 const (
@@ -164,7 +165,7 @@ type served struct {
 func (p *pool) served() (served, error) {
 	s := served{by: map[string]float64{}}
 	for _, m := range p.members {
-		all, err := p.metrics(m)
+		all, err := programtest.Metrics(m.Admin)
 		if err != nil {
 			return s, err
 		}

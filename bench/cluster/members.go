@@ -3,29 +3,21 @@ package main
 import (
 	"context"
 	"crypto/x509"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
-	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
-
-// startTime is how long a cluster may take until each member sees all as ready: ten processes on two cores, of which one
-// may miss what another gossips, and hear of it when they next exchange all that they know.
-const startTime = time.Minute
 
 // secret is the members': its own file for each run would prove nothing more.
 const secret = "a secret of a bench, of more than sixteen bytes\n"
@@ -34,10 +26,7 @@ const secret = "a secret of a bench, of more than sixteen bytes\n"
 type member struct {
 	name string
 	url  string // where clients come in
-	at   string // the admin listener
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
-	log  string
+	programtest.Server
 }
 
 // pool is a cluster that runs, before a registry of its own.
@@ -129,67 +118,37 @@ func (p *pool) certify(n int) ([]string, error) {
 
 // start starts a member, which meets the others at seed.
 func (p *pool) start(o options, i int, seed string, more []string) error {
-	m := &member{name: "m" + strconv.Itoa(i), done: make(chan struct{})}
-	gossip := seed
-	var clients string
-	for _, addr := range []*string{&clients, &m.at, &gossip} {
-		if addr == &gossip && i == 0 {
-			continue
-		}
+	m := &member{name: "m" + strconv.Itoa(i)}
+	m.Server = programtest.Server{Binary: o.Binary, Dir: p.file(m.name), Config: "cluster: {name: " + m.name + "}\n",
+		Flags: []string{"--upstream", "docker.io=" + p.registry.URL, "--cluster-secret-file", p.file("secret"), "--log-level", "warn", "--disk", "20GiB"}}
+	gossip, addresses := seed, []*string{&m.Listen, &m.Admin}
+	if i > 0 {
+		addresses = append(addresses, &gossip)
+		m.Flags = append(m.Flags, "--join", seed)
+	}
+	for _, addr := range addresses {
 		var err error
 		if *addr, err = free(host(i)); err != nil {
 			return err
 		}
 	}
-	m.url, m.log = "http://"+clients, p.file(m.name+".log")
+	m.Flags = append(append(m.Flags, "--cluster-bind", gossip), more...)
+	m.url = "http://" + m.Listen
 	if len(more) > 0 {
-		m.url = "https://" + clients
+		m.url = "https://" + m.Listen
 	}
-	if err := os.WriteFile(p.file(m.name+".yaml"), []byte("cluster: {name: "+m.name+"}\n"), 0o600); err != nil {
-		return err
-	}
-	args := []string{"serve", "--config", p.file(m.name + ".yaml"), "--listen", clients, "--admin", m.at, "--data", p.file(m.name),
-		"--upstream", "docker.io=" + p.registry.URL,
-		"--cluster-bind", gossip, "--cluster-secret-file", p.file("secret"), "--log-level", "warn", "--disk", "20GiB"}
-	if i > 0 {
-		args = append(args, "--join", seed)
-	}
-	log, err := os.Create(m.log)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	m.cmd = exec.Command(o.Binary, append(args, more...)...)
-	m.cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + p.dir}
-	m.cmd.Stdout, m.cmd.Stderr = log, log
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an interrupt at the terminal reaches it only through stop
-	if err := m.cmd.Start(); err != nil {
+	if err := m.Launch(); err != nil {
 		return err
 	}
 	p.members = append(p.members, m)
-	go func() {
-		defer close(m.done)
-		m.cmd.Wait()
-	}()
 	return nil
 }
 
 // settle waits until each member sees all of them as ready.
 func (p *pool) settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTime)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
 	for _, m := range p.members {
-		for !p.sees(m) {
-			select {
-			case <-tick.C:
-			case <-m.done:
-				said, _ := os.ReadFile(m.log)
-				return fmt.Errorf("%s ended: %s", m.name, said)
-			case <-ctx.Done():
-				return fmt.Errorf("%s does not see %d members: %w", m.name, len(p.members), context.Cause(ctx))
-			}
+		if err := m.Await(ctx, m.name+" sees all members", func() bool { return p.sees(m) }); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -197,56 +156,12 @@ func (p *pool) settle(ctx context.Context) error {
 
 // sees asks m for its ring, and reports whether all are on it.
 func (p *pool) sees(m *member) bool {
-	var doc struct {
-		Members []struct {
-			Name, Address, State string
-			Weight               int
-		}
-	}
-	if err := p.document(m, "/api/v1/ring", &doc); err != nil {
-		return false
-	}
 	var all []cluster.Member
-	for _, one := range doc.Members {
-		if one.State == cluster.Ready.String() {
-			all = append(all, cluster.Member{Name: one.Name, Addr: one.Address, Weight: one.Weight, State: cluster.Ready})
-		}
+	for _, one := range programtest.ReadyMembers(m.Admin) {
+		all = append(all, cluster.Member{Name: one.Name, Addr: one.Address, Weight: one.Weight, State: cluster.Ready})
 	}
 	p.ring = cluster.NewRing(all)
 	return len(all) == len(p.members)
-}
-
-func (p *pool) document(m *member, path string, into any) error {
-	res, err := p.client.Get("http://" + m.at + path)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", path, res.Status)
-	}
-	return json.NewDecoder(res.Body).Decode(into)
-}
-
-// metrics reads what m counts: by series, as it is written.
-func (p *pool) metrics(m *member) (map[string]float64, error) {
-	res, err := p.client.Get("http://" + m.at + "/metrics")
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, err
-	}
-	all := map[string]float64{}
-	for line := range strings.Lines(string(text)) {
-		name, value, ok := strings.Cut(strings.TrimSpace(line), " ")
-		if v, err := strconv.ParseFloat(value, 64); ok && err == nil {
-			all[name] = v
-		}
-	}
-	return all, nil
 }
 
 // owner is the member that owns an object, by its place.
@@ -259,10 +174,7 @@ func (p *pool) owner(ref content.Ref) int {
 // stop ends the members and the registry.
 func (p *pool) stop() error {
 	for _, m := range p.members {
-		_ = m.cmd.Process.Kill() // its data is thrown away
-	}
-	for _, m := range p.members {
-		<-m.done
+		m.Kill() // its data is thrown away
 	}
 	if p.client != nil {
 		p.client.CloseIdleConnections()

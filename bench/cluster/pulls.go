@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -153,7 +154,7 @@ type held struct{ kept, hot, silent float64 }
 
 func (p *pool) held() (h held, err error) {
 	for _, m := range p.members {
-		all, err := p.metrics(m)
+		all, err := programtest.Metrics(m.Admin)
 		if err != nil {
 			return h, err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -61,29 +62,13 @@ func (g group) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for _, m := range g {
-		for len(g) > 1 && m.ready() != len(g) {
+		for len(g) > 1 && len(programtest.ReadyMembers(m.Admin)) != len(g) {
 			if err := system.Sleep(ctx, 100*time.Millisecond); err != nil {
 				return fmt.Errorf("the members do not find each other: %w", err)
 			}
 		}
 	}
 	return nil
-}
-
-func (m *member) ready() (n int) {
-	res, err := http.Get("http://" + m.Admin + "/api/v1/ring")
-	if err != nil {
-		return 0
-	}
-	defer func() { _ = res.Body.Close() }()
-	var ring struct{ Members []struct{ State string } }
-	_ = json.NewDecoder(res.Body).Decode(&ring) // then it has no members
-	for _, one := range ring.Members {
-		if one.State == "ready" {
-			n++
-		}
-	}
-	return n
 }
 
 func (g group) stop() (err error) {

@@ -2,18 +2,16 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // origin is a registry with the blobs that are pulled for the first time.
@@ -79,10 +77,6 @@ func (s *site) get(ctx context.Context, path string) error {
 
 // scanned reports whether the server knows all its blobs.
 func (s *site) scanned() (bool, error) {
-	resp, err := http.Get("http://" + s.Admin + "/metrics")
-	if err != nil {
-		return false, err
-	}
-	text, err := io.ReadAll(resp.Body)
-	return strings.Contains(string(text), "\ntidepool_disk_scanned 1\n"), errors.Join(err, resp.Body.Close())
+	all, err := programtest.Metrics(s.Admin)
+	return all["tidepool_disk_scanned"] == 1, err
 }

@@ -1,14 +1,14 @@
 package netns
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // Kernel is the kernel's name and version.
@@ -43,9 +43,8 @@ func Commit(ctx context.Context) string {
 // Build makes tidepool from the source around the working directory, in dir.
 func Build(ctx context.Context, dir string) (string, error) {
 	bin := filepath.Join(dir, "tidepool")
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", bin, "github.com/tidepool-oci/tidepool/cmd/tidepool")
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build tidepool: %w: %s", err, bytes.TrimSpace(said))
+	if err := programtest.Build(ctx, bin); err != nil {
+		return "", err
 	}
 	return bin, nil
 }

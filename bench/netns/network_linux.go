@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // Enclose runs this program again, with args, in a network of its own: nobody else's traffic is there, and connections
@@ -20,14 +22,19 @@ func Enclose(ctx context.Context, args []string) (entered bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	cmd := exec.CommandContext(ctx, self, args...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd := exec.Command(self, args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = namespaces()
-	if err := cmd.Start(); err != nil {
+	p, err := programtest.Start(cmd, "")
+	if err != nil {
 		return false, fmt.Errorf("no network of its own: %w", err)
 	}
-	return true, cmd.Wait()
+	select {
+	case <-p.Ended():
+		return true, p.Wait()
+	case <-ctx.Done():
+		return true, errors.Join(p.Stop(), ctx.Err())
+	}
 }
 
 // namespaces asks for a new network, and, for who is not root, for the right to arrange it.

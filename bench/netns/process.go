@@ -9,27 +9,42 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // Process is a program that a benchmark has started.
-type Process struct{ *exec.Cmd }
+type Process struct {
+	*exec.Cmd
+	started *programtest.Process // nil: the caller has started Cmd
+}
 
-// Start starts a program that writes its errors to a file.
+// Start starts a program that writes its output to a new file.
 func Start(log string, env []string, name string, args ...string) (Process, error) {
-	f, err := os.Create(log)
-	if err != nil {
+	if err := os.WriteFile(log, nil, 0o600); err != nil {
 		return Process{}, err
 	}
-	defer func() { _ = f.Close() }()
-	p := Process{exec.Command(name, args...)}
-	p.Stderr, p.Env = f, env
-	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	return p, p.Cmd.Start()
+	cmd := exec.Command(name, args...)
+	cmd.Env = env
+	started, err := programtest.Start(cmd, log)
+	return Process{cmd, started}, err
+}
+
+// Wait waits for the process to end.
+func (p Process) Wait() error {
+	if p.started == nil {
+		return p.Cmd.Wait()
+	}
+	<-p.started.Ended()
+	return p.started.Wait()
 }
 
 // Stop ends the process and waits for it.
 func (p Process) Stop() error {
-	if p.Cmd == nil || p.Process == nil {
+	switch {
+	case p.started != nil:
+		return p.started.Stop()
+	case p.Cmd == nil || p.Process == nil:
 		return nil
 	}
 	return errors.Join(p.Process.Signal(syscall.SIGTERM), p.Wait())

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // Bench is a program that measures.
@@ -23,6 +24,7 @@ type Bench struct {
 // measures where nothing disturbs: in a network of its own, if there can be one.
 func (b Bench) Main(run func(context.Context) error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	err := b.start(ctx, run)
 	stop()
 	if err != nil {
@@ -34,7 +36,7 @@ func (b Bench) start(ctx context.Context, run func(context.Context) error) (err 
 	if b.Options.Dir, err = os.MkdirTemp(b.Options.Dir, b.Name+"-"); err != nil {
 		return err
 	}
-	defer os.RemoveAll(b.Options.Dir)
+	defer b.remove(b.Options.Dir)
 	if b.Options.Inside {
 		if err := Furnish(); err != nil {
 			return err
@@ -48,12 +50,21 @@ func (b Bench) start(ctx context.Context, run func(context.Context) error) (err 
 		}
 		args = append(args, "-tidepool", b.Options.Binary)
 	}
-	entered, err := Enclose(ctx, append(args, "-inside"))
+	entered, err := Enclose(ctx, append(args, "-inside", "-dir", b.Options.Dir))
 	if entered {
 		return err
 	}
 	fmt.Fprintf(os.Stderr, "%s: %v\n", b.Name, err)
 	return run(ctx)
+}
+
+// remove removes the servers' data. That can take minutes, in which the program would seem to hang.
+func (b Bench) remove(dir string) {
+	note := time.AfterFunc(3*time.Second, func() { fmt.Fprintf(os.Stderr, "%s: removing %s\n", b.Name, dir) })
+	defer note.Stop()
+	if err := os.RemoveAll(dir); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", b.Name, err)
+	}
 }
 
 // Misused ends the process that was called with what it cannot make sense of.

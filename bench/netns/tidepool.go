@@ -7,15 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/proxy/origintest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
-
-// startTimeout is how long a tidepool may take to its first answer.
-const startTimeout = time.Minute
 
 // Tidepool is a tidepool that a benchmark starts and stops several times, and the client that measures it.
 type Tidepool struct {
@@ -32,31 +27,20 @@ type Tidepool struct {
 // Start starts the process and returns how long it takes until a GET request for the path first is answered with 200. env and flags are
 // added to its own.
 func (t *Tidepool) Start(ctx context.Context, config, first string, env []string, flags ...string) (took time.Duration, err error) {
-	listen, err := origintest.FreeAddress()
-	if err != nil {
-		return 0, err
-	}
-	if t.Admin, err = origintest.FreeAddress(); err != nil {
-		return 0, err
-	}
-	file := filepath.Join(t.Dir, "config.yaml")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		return 0, err
-	}
-	t.base = "http://" + listen
-	t.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: t.Connections}, Timeout: time.Minute}
-	flags = append([]string{"serve", "--listen", listen, "--admin", t.Admin, "--data", t.Dir, "--config", file, "--log-level", "warn"}, flags...)
+	s := &programtest.Server{Binary: t.Binary, Dir: t.Dir, Data: t.Dir, Config: config, Env: env,
+		Flags: append([]string{"--log-level", "warn"}, flags...)}
 	began := time.Now()
-	if t.Process, err = Start(filepath.Join(t.Dir, "log"), append(env, "HOME="+t.Dir), t.Binary, flags...); err != nil {
+	if err := s.Launch(); err != nil {
 		return 0, err
 	}
-	for {
-		err := t.Send(ctx, http.MethodGet, first, nil, http.StatusOK)
-		if took = time.Since(began); err == nil || ctx.Err() != nil || took > startTimeout {
-			return took, err
-		}
-		time.Sleep(time.Millisecond)
-	}
+	t.Process, t.Admin, t.base = Process{s.Cmd, s.Process}, s.Admin, "http://"+s.Listen
+	t.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: t.Connections}, Timeout: time.Minute}
+	var last error
+	err = s.Await(ctx, "the first answer", func() bool {
+		last = t.Send(ctx, http.MethodGet, first, nil, http.StatusOK)
+		return last == nil
+	})
+	return time.Since(began), errors.Join(err, last)
 }
 
 // Stop stops the process, if it runs.

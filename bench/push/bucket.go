@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -25,7 +23,7 @@ const (
 
 // storage is an object storage whose requests are counted.
 type storage struct {
-	netns.Process
+	*programtest.Process
 	addr string // as the registries reach it
 	log  string
 	seen int
@@ -41,13 +39,10 @@ func newStorage(ctx context.Context, o options, roundTrip time.Duration) (*stora
 		return nil, err
 	}
 	s := &storage{log: dir + ".log"}
-	s.Process, err = netns.Start(dir+".err", []string{"HOME=" + o.Dir}, o.versitygw,
+	s.Process, err = startServer(ctx, o.Dir, "http://"+own+"/", o.versitygw,
 		"--access", storageKey, "--secret", storageSecret, "--port", own, "--quiet", "--access-log", s.log, "posix", dir)
 	if err != nil {
 		return nil, err
-	}
-	if err := awaitAnswer(ctx, "http://"+own+"/"); err != nil {
-		return nil, errors.Join(err, s.Stop())
 	}
 	s.addr, err = far(ctx, own, roundTrip)
 	return s, err
@@ -185,68 +180,25 @@ func (r bucketReport) table(w io.Writer) {
 }
 
 func tidepoolInBucket(ctx context.Context, o options, in *storage) (*server, error) {
-	return startTidepool(ctx, o, in, "tidepool", "")
+	return startInBucket(ctx, o, in, "tidepool", "")
 }
 
 // tidepoolDirect redirects clients to the bucket, as distribution does.
 func tidepoolDirect(ctx context.Context, o options, in *storage) (*server, error) {
-	return startTidepool(ctx, o, in, "tidepool with direct_clients", ", direct_clients: [127.0.0.0/8]")
+	return startInBucket(ctx, o, in, "tidepool with direct_clients", ", direct_clients: [127.0.0.0/8]")
 }
 
-func startTidepool(ctx context.Context, o options, in *storage, name, more string) (*server, error) {
-	at, err := origintest.FreeAddress()
-	if err != nil {
+func startInBucket(ctx context.Context, o options, in *storage, name, more string) (*server, error) {
+	secret := filepath.Join(o.Dir, "secret")
+	if err := os.WriteFile(secret, []byte(storageSecret), 0o600); err != nil {
 		return nil, err
 	}
-	dir, err := os.MkdirTemp(o.Dir, "tidepool-")
-	if err != nil {
-		return nil, err
-	}
-	secret, conf := filepath.Join(dir, "secret"), filepath.Join(dir, "config.yaml")
-	text := fmt.Sprintf("bucket: {url: \"s3://images/tidepool\", endpoint: \"http://%s\", access_key: %s, secret_key_file: %s%s}\n",
-		in.addr, storageKey, secret, more)
-	if err := errors.Join(os.WriteFile(secret, []byte(storageSecret), 0o600), os.WriteFile(conf, []byte(text), 0o600)); err != nil {
-		return nil, err
-	}
-	s := &server{name: name, base: "http://" + at + "/v2/apps.test/app"}
-	s.cmd = exec.Command(o.Binary, "serve", "--listen", at, "--admin", "off", "--data", filepath.Join(dir, "data"), "--hosted", "apps.test",
-		"--log-level", "warn", "--config", conf)
-	return s, s.start(ctx, dir)
+	const config = `bucket: {url: "s3://images/tidepool", endpoint: "http://%s", access_key: %s, secret_key_file: %s%s}`
+	return startTidepool(ctx, o, name, fmt.Sprintf(config, in.addr, storageKey, secret, more))
 }
-
-const bucketConf = `
-version: 0.1
-log: {level: error, accesslog: {disabled: true}}
-storage:
-  s3: {accesskey: %s, secretkey: %s, region: us-east-1, regionendpoint: "http://%s", forcepathstyle: true, secure: false,
-    bucket: images, rootdirectory: /distribution}
-http: {addr: %s, secret: none}
-`
 
 func distributionInBucket(ctx context.Context, o options, in *storage) (*server, error) {
-	at, err := origintest.FreeAddress()
-	if err != nil {
-		return nil, err
-	}
-	dir, err := os.MkdirTemp(o.Dir, "registry-")
-	if err != nil {
-		return nil, err
-	}
-	file := filepath.Join(dir, "registry.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, bucketConf, storageKey, storageSecret, in.addr, at), 0o600); err != nil {
-		return nil, err
-	}
-	s := &server{name: "distribution", base: "http://" + at + "/v2/app"}
-	s.cmd = exec.Command(o.registry, "serve", file)
-	return s, s.start(ctx, dir)
-}
-
-// awaitAnswer returns when a server answers.
-func awaitAnswer(ctx context.Context, at string) error {
-	for began := time.Now(); time.Since(began) < patience && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-		if res, err := http.Get(at); err == nil {
-			return res.Body.Close()
-		}
-	}
-	return errors.New(strings.TrimSpace(at) + " does not answer")
+	const storage = `{s3: {accesskey: %s, secretkey: %s, region: us-east-1, regionendpoint: "http://%s", forcepathstyle: true,
+  secure: false, bucket: images, rootdirectory: /distribution}}`
+	return startDistribution(ctx, o, "distribution", fmt.Sprintf(storage, storageKey, storageSecret, in.addr))
 }

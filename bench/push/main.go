@@ -130,6 +130,3 @@ func (r report) table(w io.Writer, servers []*server) {
 	fmt.Fprintf(w, "\n%s is %.2f times as fast as %s.\n", servers[0].name,
 		netns.Median(r.Seconds[servers[1].name])/netns.Median(r.Seconds[servers[0].name]), servers[1].name)
 }
-
-// patience is how long a registry may take to start.
-const patience = 10 * time.Second

@@ -11,85 +11,82 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // server is a registry that runs.
 type server struct {
-	name   string
-	base   string // URL of the repository to push to
-	cmd    *exec.Cmd
+	name string
+	base string // URL of the repository to push to
+	*programtest.Process
 	client http.Client
 }
 
 func tidepool(ctx context.Context, o options) (*server, error) {
-	at, err := origintest.FreeAddress()
+	return startTidepool(ctx, o, "tidepool", "")
+}
+
+// startTidepool starts a tidepool with an empty disk.
+func startTidepool(ctx context.Context, o options, name, config string) (*server, error) {
+	dir, err := os.MkdirTemp(o.Dir, "tidepool-")
 	if err != nil {
 		return nil, err
 	}
-	s := &server{name: "tidepool", base: "http://" + at + "/v2/apps.test/app"}
-	s.cmd = exec.Command(o.Binary, "serve", "--listen", at, "--admin", "off", "--data", filepath.Join(o.Dir, "tidepool"),
-		"--hosted", "apps.test", "--log-level", "warn")
-	return s, s.start(ctx, o.Dir)
+	s := &programtest.Server{Binary: o.Binary, Dir: dir, Config: config, Flags: []string{"--hosted", "apps.test", "--log-level", "warn"}}
+	if err := s.Start(ctx); err != nil {
+		return nil, err
+	}
+	return &server{name: name, base: "http://" + s.Listen + "/v2/apps.test/app", Process: s.Process}, nil
 }
 
 const registryConf = `
 version: 0.1
 log: {level: error, accesslog: {disabled: true}}
-storage: {filesystem: {rootdirectory: %s}}
+storage: %s
 http: {addr: %s, secret: none}
 `
 
 func distribution(ctx context.Context, o options) (*server, error) {
+	return startDistribution(ctx, o, filepath.Base(o.registry), "{filesystem: {rootdirectory: "+filepath.Join(o.Dir, "registry")+"}}")
+}
+
+// startDistribution starts distribution's registry with this value of the key "storage".
+func startDistribution(ctx context.Context, o options, name, storage string) (*server, error) {
 	at, err := origintest.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
-	file := filepath.Join(o.Dir, "registry.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, registryConf, filepath.Join(o.Dir, "registry"), at), 0o600); err != nil {
+	dir, err := os.MkdirTemp(o.Dir, "registry-")
+	if err != nil {
 		return nil, err
 	}
-	s := &server{name: filepath.Base(o.registry), base: "http://" + at + "/v2/app"}
-	s.cmd = exec.Command(o.registry, "serve", file)
-	return s, s.start(ctx, o.Dir)
+	file := filepath.Join(dir, "registry.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, registryConf, storage, at), 0o600); err != nil {
+		return nil, err
+	}
+	p, err := startServer(ctx, dir, "http://"+at+"/v2/", o.registry, "serve", file)
+	return &server{name: name, base: "http://" + at + "/v2/app", Process: p}, err
 }
 
-// start starts the process and waits until it answers.
-func (s *server) start(ctx context.Context, dir string) error {
-	log, err := os.Create(filepath.Join(dir, s.name+".log"))
+// startServer starts a program with its home and its log in dir, and waits until it answers at url.
+func startServer(ctx context.Context, dir, url, program string, args ...string) (*programtest.Process, error) {
+	cmd := exec.Command(program, args...)
+	cmd.Env = []string{"HOME=" + dir, "OTEL_TRACES_EXPORTER=none"}
+	p, err := programtest.Start(cmd, filepath.Join(dir, filepath.Base(program)+".log"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer log.Close()
-	s.cmd.Stdout, s.cmd.Stderr = log, log
-	s.cmd.Env = []string{"HOME=" + dir, "OTEL_TRACES_EXPORTER=none"}
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := s.cmd.Start(); err != nil {
-		return err
+	if err := p.Await(ctx, "an answer at "+url, func() bool { return programtest.Answers(url) }); err != nil {
+		p.Kill()
+		return nil, err
 	}
-	base, err := url.Parse(s.base)
-	if err != nil {
-		return err
-	}
-	for began := time.Now(); time.Since(began) < patience && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-		if res, err := s.client.Get("http://" + base.Host + "/v2/"); err == nil {
-			return res.Body.Close()
-		}
-	}
-	said, _ := os.ReadFile(log.Name())
-	s.stop()
-	return fmt.Errorf("%s does not answer; it said: %s", s.name, said[max(0, len(said)-500):])
+	return p, nil
 }
 
-func (s *server) stop() {
-	if s.cmd.Process != nil {
-		_ = s.cmd.Process.Signal(syscall.SIGTERM)
-		_ = s.cmd.Wait()
-	}
-}
+func (s *server) stop() { _ = s.Stop() } // distribution ends by the signal, which counts as an error
 
 // push sends a layer as docker does: POST, PATCH with all of it, PUT. It returns the time until the registry has accepted it.
 func (s *server) push(ctx context.Context, l layer) (took time.Duration, err error) {

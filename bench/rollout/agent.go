@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // An agent is this program again, in the network namespace of one member. It starts the member and is its client, because
@@ -24,6 +26,7 @@ const agentMode = "agent"
 type order struct {
 	Do   string   `json:"do"`             // "link", "start", "pull", "members", "sent", "file", "kill"
 	Args []string `json:"args,omitempty"` // of the program to start
+	Env  []string `json:"env,omitempty"`
 	Log  string   `json:"log,omitempty"`  // its log, or the file to wait for
 	Addr string   `json:"addr,omitempty"` // this end of the link
 	Rate int64    `json:"rate,omitempty"` // bits per second
@@ -38,8 +41,13 @@ type reply struct {
 }
 
 func agent() error {
-	var program *exec.Cmd
-	defer func() { kill(program) }()
+	var program *programtest.Process
+	kill := func() {
+		if program != nil {
+			program.Kill()
+		}
+	}
+	defer kill()
 	in, out := json.NewDecoder(bufio.NewReader(os.Stdin)), json.NewEncoder(os.Stdout)
 	for {
 		var o order
@@ -52,19 +60,22 @@ func agent() error {
 		case "link":
 			err = link("eth0", o.Addr, o.Rate)
 		case "start":
-			kill(program)
-			program, err = start(o)
+			kill()
+			cmd := exec.Command(o.Args[0], o.Args[1:]...)
+			cmd.Env = o.Env
+			if program, err = programtest.Start(cmd, o.Log); err == nil {
+				r.Value = float64(cmd.Process.Pid)
+			}
 		case "pull":
 			r.Value, err = pull(o.URL, o.Hash)
 		case "members":
-			r.Value, err = members(o.URL)
+			r.Value = float64(len(programtest.ReadyMembers(adminAddr)))
 		case "sent":
-			r.Value, err = metric(o.URL, `tidepool_cluster_peer_bytes_total{direction="sent"}`)
+			r.Value, err = metric(`tidepool_cluster_peer_bytes_total{direction="sent"}`)
 		case "file":
 			r.Value, err = await(o.Log)
 		case "kill":
-			kill(program)
-			program = nil
+			kill()
 		}
 		if err != nil {
 			r.Error = err.Error()
@@ -92,26 +103,6 @@ func command(name string, args ...string) error {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(string(said)))
 	}
 	return nil
-}
-
-func start(o order) (*exec.Cmd, error) {
-	log, err := os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	cmd := exec.Command(o.Args[0], o.Args[1:]...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "GOMAXPROCS=1"} // more threads would only wake each other
-	cmd.Stdout, cmd.Stderr = log, log
-	endWithParent(cmd)
-	return cmd, cmd.Start()
-}
-
-func kill(cmd *exec.Cmd) {
-	if cmd != nil && cmd.Process != nil {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
 }
 
 // pull reads a blob as a client does. It returns the seconds that this took.
@@ -146,40 +137,11 @@ func await(file string) (float64, error) {
 	return 0, fmt.Errorf("no file %s after ten minutes", file)
 }
 
-// members returns how many members this one sees as ready.
-func members(url string) (float64, error) {
-	res, err := http.Get(url + "/api/v1/ring")
-	if err != nil {
-		return 0, err
+func metric(name string) (float64, error) {
+	all, err := programtest.Metrics(adminAddr)
+	value, ok := all[name]
+	if err == nil && !ok {
+		err = fmt.Errorf("no metric %s", name)
 	}
-	defer res.Body.Close()
-	var doc struct{ Members []struct{ State string } }
-	if err := json.NewDecoder(res.Body).Decode(&doc); err != nil {
-		return 0, err
-	}
-	n := 0
-	for _, m := range doc.Members {
-		if m.State == "ready" {
-			n++
-		}
-	}
-	return float64(n), nil
-}
-
-func metric(url, name string) (float64, error) {
-	res, err := http.Get(url + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
-			return strconv.ParseFloat(value, 64)
-		}
-	}
-	return 0, fmt.Errorf("no metric %s", name)
+	return value, err
 }

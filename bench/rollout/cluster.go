@@ -20,12 +20,15 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 const (
 	bridge       = "br0"
 	registryAddr = "10.77.0.1:5000"
+	clientAddr   = "127.0.0.1:5000" // of each member, in its own network
+	adminAddr    = "127.0.0.1:5001"
 	repository   = "library/app"
 	startTime    = 2 * time.Minute
 	packetSize   = "9000" // each packet costs processor time, and a hundred members share one machine
@@ -43,7 +46,8 @@ type fleet struct {
 // node is one member, behind its agent.
 type node struct {
 	i     int
-	cmd   *exec.Cmd
+	agent *programtest.Process
+	pid   int // of the member
 	in    io.WriteCloser
 	mu    sync.Mutex
 	to    *json.Encoder
@@ -102,19 +106,19 @@ func (c *fleet) connect(i int) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &node{i: i, cmd: exec.Command(self, agentMode)}
-	n.cmd.Stderr = os.Stderr
-	if err := ownNetwork(n.cmd); err != nil {
+	n, cmd := &node{i: i}, exec.Command(self, agentMode)
+	cmd.Stderr = os.Stderr
+	if err := ownNetwork(cmd); err != nil {
 		return nil, err
 	}
-	out, err := n.cmd.StdoutPipe()
+	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
-	if n.in, err = n.cmd.StdinPipe(); err != nil {
+	if n.in, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	if err := n.cmd.Start(); err != nil {
+	if n.agent, err = programtest.Start(cmd, ""); err != nil {
 		return nil, err
 	}
 	c.nodes = append(c.nodes, n)
@@ -124,7 +128,7 @@ func (c *fleet) connect(i int) (*node, error) {
 		rate /= 10
 	}
 	here := "v" + strconv.Itoa(i)
-	if err := errors.Join(command("ip", "link", "add", here, "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(n.cmd.Process.Pid)),
+	if err := errors.Join(command("ip", "link", "add", here, "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(cmd.Process.Pid)),
 		command("ip", "link", "set", here, "master", bridge, "mtu", packetSize, "up"), limit(here, rate)); err != nil {
 		return nil, err
 	}
@@ -135,22 +139,24 @@ func (c *fleet) connect(i int) (*node, error) {
 func (c *fleet) file(n *node, suffix string) string { return filepath.Join(c.Dir, n.name()+suffix) }
 
 func (c *fleet) start(n *node) error {
-	config := fmt.Sprintf("cluster: {name: %s}\nupstreams: {docker.io: {endpoints: ['http://%s']}}\n", n.name(), registryAddr)
-	if err := os.WriteFile(c.file(n, ".yaml"), []byte(config), 0o600); err != nil {
+	s := programtest.Server{Binary: c.Binary, Dir: c.file(n, ""), Listen: clientAddr, Admin: adminAddr,
+		Config: fmt.Sprintf("cluster: {name: %s}\nupstreams: {docker.io: {endpoints: ['http://%s']}}\n", n.name(), registryAddr),
+		Flags: []string{"--cluster-bind", n.addr() + ":7946", "--cluster-secret-file", filepath.Join(c.Dir, "secret"),
+			"--log-level", "warn", "--disk", "4GiB"},
+		Env: []string{"GOMAXPROCS=1"}, // more threads would only wake each other
+	}
+	if c.old != "" && n.i%2 == 1 {
+		s.Binary = c.old
+	}
+	if n.i > 0 {
+		s.Flags = append(s.Flags, "--join", c.nodes[0].addr()+":7946")
+	}
+	cmd, err := s.Command()
+	if err != nil {
 		return err
 	}
-	binary := c.Binary
-	if c.old != "" && n.i%2 == 1 {
-		binary = c.old
-	}
-	args := []string{binary, "serve", "--config", c.file(n, ".yaml"), "--listen", "127.0.0.1:5000", "--admin", "127.0.0.1:5001", "--data", c.file(n, ""),
-		"--cluster-bind", n.addr() + ":7946", "--cluster-secret-file", filepath.Join(c.Dir, "secret"),
-		"--log-level", "warn", "--disk", "4GiB"}
-	if n.i > 0 {
-		args = append(args, "--join", c.nodes[0].addr()+":7946")
-	}
-	n.ended = false
-	_, err := n.do(order{Do: "start", Args: args, Log: c.file(n, ".log")})
+	pid, err := n.do(order{Do: "start", Args: cmd.Args, Env: cmd.Env, Log: c.file(n, ".log")})
+	n.pid, n.ended = int(pid), false
 	return err
 }
 
@@ -160,7 +166,7 @@ func (c *fleet) settle(ctx context.Context) error {
 	defer cancel()
 	for _, n := range c.nodes {
 		for {
-			if seen, err := n.do(order{Do: "members", URL: "http://127.0.0.1:5001"}); err == nil && int(seen) == len(c.nodes) {
+			if seen, err := n.do(order{Do: "members"}); err == nil && int(seen) == len(c.nodes) {
 				break
 			}
 			select {
@@ -199,7 +205,7 @@ func (c *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 	sent := registrySent()
 	dying := c.dying(blob.Digest())
 	digest := blob.Digest().String()
-	pull := order{Do: "pull", URL: "http://127.0.0.1:5000/v2/" + repository + "/blobs/" + digest, Hash: digest}
+	pull := order{Do: "pull", URL: "http://" + clientAddr + "/v2/" + repository + "/blobs/" + digest, Hash: digest}
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	var times []float64
@@ -264,11 +270,7 @@ func (c *fleet) dying(blob content.Digest) (list []*node) {
 // end ends the process of a member, while its agent waits for the pull.
 func (c *fleet) end(n *node) {
 	n.ended = true
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", n.cmd.Process.Pid, n.cmd.Process.Pid))
-	var pid int
-	if _, err := fmt.Sscan(string(children), &pid); err == nil {
-		_ = syscall.Kill(pid, syscall.SIGKILL)
-	}
+	_ = syscall.Kill(n.pid, syscall.SIGKILL)
 }
 
 // sent returns how many bytes each running member has sent to others.
@@ -278,7 +280,7 @@ func (c *fleet) sent() (map[*node]float64, error) {
 		if n.ended {
 			continue
 		}
-		bytes, err := n.do(order{Do: "sent", URL: "http://127.0.0.1:5001"})
+		bytes, err := n.do(order{Do: "sent"})
 		if err != nil {
 			return nil, err
 		}
@@ -292,7 +294,7 @@ func (c *fleet) stop() error {
 		_ = n.in.Close() // the agent ends its program, and then itself
 	}
 	for _, n := range c.nodes {
-		_ = n.cmd.Wait()
+		_ = n.agent.Wait()
 	}
 	if c.server == nil {
 		return nil

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -43,7 +44,7 @@ func (c *fleet) torrents(ctx context.Context) ([]result, error) {
 	c.nodes = c.nodes[:len(c.nodes)-1]
 	defer func() {
 		_ = seeder.in.Close()
-		_ = seeder.cmd.Wait()
+		_ = seeder.agent.Wait()
 	}()
 	line, err := net.Listen("tcp", trackerAddr)
 	if err != nil {
@@ -86,7 +87,7 @@ func (c *fleet) torrent(ctx context.Context, aria string, seeder *node, seed uin
 			"--bt-request-peer-speed-limit=100M", "--on-bt-download-complete=" + done, "--no-conf",
 		}, append(more, meta)...)
 	}
-	if _, err := seeder.do(order{Do: "start", Args: args(from, "--check-integrity=true"), Log: filepath.Join(dir, "seeder.log")}); err != nil {
+	if _, err := seeder.do(order{Do: "start", Env: programtest.Environment(dir), Args: args(from, "--check-integrity=true"), Log: filepath.Join(dir, "seeder.log")}); err != nil {
 		return r, err
 	}
 	if _, err := seeder.do(order{Do: "file", Log: filepath.Join(from, "done")}); err != nil {
@@ -98,7 +99,7 @@ func (c *fleet) torrent(ctx context.Context, aria string, seeder *node, seed uin
 	for _, n := range c.nodes {
 		all.Go(func() {
 			to := filepath.Join(dir, n.name())
-			_, err := n.do(order{Do: "start", Args: args(to), Log: filepath.Join(dir, n.name()+".log")})
+			_, err := n.do(order{Do: "start", Env: programtest.Environment(dir), Args: args(to), Log: filepath.Join(dir, n.name()+".log")})
 			took := 0.0
 			if err == nil {
 				took, err = n.do(order{Do: "file", Log: filepath.Join(to, "done")})

@@ -166,7 +166,7 @@ func (b *bench) measure(ctx context.Context, l load, s *server) ([]float64, erro
 	}
 	b.hush(ctx)
 	if b.profile != "" && s.name == contestants[0].name {
-		stop, err := record(b.profile, l.title(b), s.cmd.Process.Pid)
+		stop, err := record(b.profile, l.title(b), s.pid())
 		if err != nil {
 			return nil, err
 		}

@@ -9,34 +9,27 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
-	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // Each contestant is configured as its manual recommends for this work, and logs no requests: nobody is to win by
 // another's bad configuration.
 
 // tidepool is run as anybody would, with an empty configuration and environment.
-func tidepool(_ context.Context, s site) (*exec.Cmd, error) {
-	admin, err := origintest.FreeAddress()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command(s.tidepool, "serve", "--listen", s.listen, "--admin", admin, "--data", filepath.Join(s.dir, "data"),
-		"--upstream", "docker.io=http://"+s.origin, "--log-level", "warn")
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir}
+func tidepool(_ context.Context, s site) (*exec.Cmd, error) { return tidepoolWith(s, "") }
+
+func tidepoolWith(s site, config string) (*exec.Cmd, error) {
+	server := programtest.Server{Binary: s.tidepool, Dir: s.dir, Listen: s.listen, Config: config,
+		Flags: []string{"--upstream", "docker.io=http://" + s.origin, "--log-level", "warn"}}
 	if s.tls {
-		cmd.Args = append(cmd.Args, "--tls-cert", filepath.Join(s.dir, certFile), "--tls-key", filepath.Join(s.dir, keyFile))
+		server.Flags = append(server.Flags, "--tls-cert", filepath.Join(s.dir, certFile), "--tls-key", filepath.Join(s.dir, keyFile))
 	}
-	return cmd, nil
+	return server.Command()
 }
 
 // tidepoolWithRules lets users log in, and has a thousand rules before the one that allows the pull.
-func tidepoolWithRules(ctx context.Context, s site) (*exec.Cmd, error) {
-	cmd, err := tidepool(ctx, s)
-	if err != nil {
-		return nil, err
-	}
+func tidepoolWithRules(_ context.Context, s site) (*exec.Cmd, error) {
 	users, err := accounts.SetUser(nil, "ann", "password")
 	if err != nil {
 		return nil, err
@@ -46,24 +39,16 @@ func tidepoolWithRules(ctx context.Context, s site) (*exec.Cmd, error) {
 	for i := range 1000 {
 		text += fmt.Sprintf("  - {who: \"user:ann\", may: pull, on: \"docker.io/team-%d/*\"}\n", i)
 	}
-	conf := expand(text+"  - {who: \"user:ann\", may: pull}\n", s)
-	cmd.Args = append(cmd.Args, "--config", conf.in("config.yaml"))
-	return cmd, conf.err
+	return tidepoolWith(s, text+"  - {who: \"user:ann\", may: pull}\n")
 }
 
 // tidepoolThatWaits holds back new images, and has a thousand rules before the one for the image that is pulled.
-func tidepoolThatWaits(ctx context.Context, s site) (*exec.Cmd, error) {
-	cmd, err := tidepool(ctx, s)
-	if err != nil {
-		return nil, err
-	}
+func tidepoolThatWaits(_ context.Context, s site) (*exec.Cmd, error) {
 	text := "admit:\n  rules:\n"
 	for i := range 1000 {
 		text += fmt.Sprintf("  - {on: \"docker.io/team-%d/*\", age: 3d}\n", i)
 	}
-	conf := expand(text+"  - {on: \"docker.io/**\", age: 3d}\n", s)
-	cmd.Args = append(cmd.Args, "--config", conf.in("config.yaml"))
-	return cmd, conf.err
+	return tidepoolWith(s, text+"  - {on: \"docker.io/**\", age: 3d}\n")
 }
 
 // nginx has large buffers for the miss, sendfile and cached descriptors for the hit, a worker with a queue of its own

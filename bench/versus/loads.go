@@ -63,7 +63,7 @@ func hotBlob(conns int) load {
 		},
 		run: func(_ context.Context, b *bench, s *server) ([]float64, error) {
 			var pulls atomic.Int64
-			used, began := cpuTime(s.cmd.Process.Pid), time.Now()
+			used, began := cpuTime(s.pid()), time.Now()
 			err := together(s, conns, func(_ int, c *conn) error {
 				for time.Since(began) < throughputTime {
 					if _, err := c.get(b.hot.path(), b.hot.size); err != nil {
@@ -74,7 +74,7 @@ func hotBlob(conns int) load {
 				return nil
 			})
 			took, gb := time.Since(began), float64(pulls.Load()*b.hot.size)/1e9
-			used = cpuTime(s.cmd.Process.Pid) - used
+			used = cpuTime(s.pid()) - used
 			return []float64{gb / took.Seconds(), used.Seconds() / gb}, err
 		},
 	}
@@ -89,9 +89,9 @@ func hotManifest(by string, path func(*bench) string) load {
 			{name: "server's processor time", unit: "µs/request", digits: 1},
 		},
 		run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
-			used := cpuTime(s.cmd.Process.Pid)
+			used := cpuTime(s.pid())
 			answers, took, err := wrk(ctx, b.Dir, s, path(b))
-			used = cpuTime(s.cmd.Process.Pid) - used
+			used = cpuTime(s.pid()) - used
 			return []float64{answers / took.Seconds(), used.Seconds() / answers * 1e6}, err
 		},
 	}
@@ -154,7 +154,7 @@ func (b *bench) coldPull(ctx context.Context, s *server, clients int, by line) (
 	b.origin.tag(tagOf(layers), manifestOf(what))
 	unix.Sync() // nobody is to pay for what another left to be written
 	times := make([]timing, clients)
-	used, began := cpuTime(s.cmd.Process.Pid), time.Now()
+	used, began := cpuTime(s.pid()), time.Now()
 	err = together(s, clients, func(i int, c *conn) error {
 		err := c.manifest(layers)
 		if err == nil {
@@ -165,7 +165,7 @@ func (b *bench) coldPull(ctx context.Context, s *server, clients int, by line) (
 	if err != nil {
 		return pull{}, err
 	}
-	p := pull{sent: what.sent.Load(), used: cpuTime(s.cmd.Process.Pid) - used}
+	p := pull{sent: what.sent.Load(), used: cpuTime(s.pid()) - used}
 	first := b.origin.start.Add(time.Duration(what.first.Load()))
 	for _, t := range times {
 		p.lag = max(p.lag, t.first.Sub(first))

@@ -15,7 +15,7 @@ var stopped = load{
 		{name: "kernel socket memory each", unit: "KiB"},
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
-		user, kernel, err := settled(ctx, s.cmd.Process.Pid)
+		user, kernel, err := settled(ctx, s.pid())
 		if err != nil {
 			return nil, err
 		}
@@ -29,7 +29,7 @@ var stopped = load{
 				return nil, err
 			}
 		}
-		full, buffers, err := settled(ctx, s.cmd.Process.Pid)
+		full, buffers, err := settled(ctx, s.pid())
 		return []float64{each(full - user), each(buffers - kernel)}, err
 	},
 }

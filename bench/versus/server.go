@@ -8,9 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
-	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -63,8 +62,7 @@ type server struct {
 	only  string // the kind of load; "": all
 	login string // as NAME:PASSWORD; "": none
 	site
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
+	*programtest.Process
 }
 
 // launch starts c in a directory under parent and waits until it answers.
@@ -81,78 +79,43 @@ func launch(ctx context.Context, c target, s site, parent string) (*server, erro
 			return nil, err
 		}
 	}
-	v := &server{name: c.name, only: c.only, login: c.login, site: s, done: make(chan struct{})}
-	if v.cmd, err = c.prepare(ctx, s); err == nil {
-		err = v.run(ctx)
+	v := &server{name: c.name, only: c.only, login: c.login, site: s}
+	cmd, err := c.prepare(ctx, s)
+	if err == nil {
+		v.Process, err = programtest.Start(cmd, filepath.Join(s.dir, "log"))
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(s.dir))
 	}
+	if v.Await(ctx, "an answer", func() bool { return v.answers(ctx) }) != nil {
+		err := fmt.Errorf("no answer on %s; it said: %s", v.listen, lastLine([]byte(programtest.Tail(v.Log))))
+		return nil, errors.Join(err, v.stop())
+	}
 	return v, nil
 }
 
-// run starts the process in a group of its own, so that an interrupt at the terminal reaches it only through stop.
-func (v *server) run(ctx context.Context) error {
-	log, err := os.Create(filepath.Join(v.dir, "log"))
+// answers reports whether the server answers the API's base.
+func (v *server) answers(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url("/v2/"), nil)
 	if err != nil {
-		return err
+		return false
 	}
-	defer log.Close()
-	v.cmd.Stdout, v.cmd.Stderr = log, log
-	v.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := v.cmd.Start(); err != nil {
-		return err
+	req.Close = true
+	resp, err := client.Do(req)
+	if err != nil {
+		return false
 	}
-	go func() {
-		defer close(v.done)
-		v.cmd.Wait()
-	}()
-	if err := v.ready(ctx); err != nil {
-		v.end()
-		said, _ := os.ReadFile(log.Name())
-		return fmt.Errorf("%w; it said: %s", err, lastLine(said))
-	}
-	return nil
+	resp.Body.Close()
+	return resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusUnauthorized
 }
 
-// ready waits until the server answers the API's base: ten seconds, for a busy machine.
-func (v *server) ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	for {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url("/v2/"), nil)
-		if err != nil {
-			return err
-		}
-		req.Close = true
-		if resp, err := client.Do(req); err == nil {
-			resp.Body.Close()
-			if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusUnauthorized {
-				return nil
-			}
-		}
-		select {
-		case <-v.done:
-			return errors.New("it ended at once")
-		case <-ctx.Done():
-			return fmt.Errorf("no answer on %s", v.listen)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
+// pid is the number of the server's process.
+func (v *server) pid() int { return v.Cmd.Process.Pid }
 
 // stop ends the process and removes its directory.
 func (v *server) stop() error {
-	v.end()
+	_ = v.Stop() // some contestants end by the signal, which counts as an error
 	return os.RemoveAll(v.dir)
-}
-
-func (v *server) end() {
-	v.cmd.Process.Signal(syscall.SIGTERM)
-	select {
-	case <-v.done:
-	case <-time.After(10 * time.Second):
-		syscall.Kill(-v.cmd.Process.Pid, syscall.SIGKILL)
-		<-v.done
-	}
 }

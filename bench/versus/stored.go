@@ -116,7 +116,7 @@ var hotOverTLS = load{
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		got := int64(0)
-		used, began := cpuTime(s.cmd.Process.Pid), time.Now()
+		used, began := cpuTime(s.pid()), time.Now()
 		for time.Since(began) < throughputTime {
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url(b.hot.path()), nil)
 			if err != nil {
@@ -134,7 +134,7 @@ var hotOverTLS = load{
 			got += n
 		}
 		took, gb := time.Since(began), float64(got)/1e9
-		used = cpuTime(s.cmd.Process.Pid) - used
+		used = cpuTime(s.pid()) - used
 		return []float64{gb / took.Seconds(), used.Seconds() / gb}, nil
 	},
 }

@@ -131,7 +131,7 @@ func TestContestantsServeTheRightBytes(t *testing.T) {
 			if _, err := b.coldPull(t.Context(), s, 2, line{}); err != nil {
 				t.Error(err)
 			}
-			if used, err := anonymous(s.cmd.Process.Pid); err != nil || used < 1<<16 {
+			if used, err := anonymous(s.pid()); err != nil || used < 1<<16 {
 				t.Errorf("it uses %d bytes of memory, %v", used, err)
 			}
 		})

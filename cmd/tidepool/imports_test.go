@@ -174,6 +174,7 @@ var importRules = []importRule{
 		},
 		"it is the command line, and asks a running tidepool by its admin listener"},
 	{"cmd/tidepool/internal/testenv", nil, []string{"golang.org/x/sys"}, "tests need it, and nothing else"},
+	{"cmd/tidepool/programtest", []string{"proxy/origintest"}, nil, "it knows tidepool only as a process, so it can run earlier versions"},
 	{"proxy/origintest", []string{"cache/content"}, []string{"golang.org/x/"},
 		"a test registry that used the tested packages would prove nothing about them"},
 	{"proxy/hubtest", []string{"proxy/origintest"}, nil,

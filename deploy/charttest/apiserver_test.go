@@ -8,10 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -74,30 +73,8 @@ clusters: [{name: a, cluster: {server: "https://%s", insecure-skip-tls-verify: t
 // start runs a program until the test ends.
 func start(t *testing.T, program string, args ...string) {
 	t.Helper()
-	cmd := exec.Command(program, args...)
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	must(t, err)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, ended := make(chan error), make(chan struct{})
-	go func() { // from a thread that lives as long as it does, whose end would be its own
-		defer close(ended)
-		runtime.LockOSThread()
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			cmd.Wait()
-		}
-	}()
-	must(t, <-started)
-	t.Cleanup(func() {
-		cmd.Process.Signal(syscall.SIGKILL)
-		<-ended
-		if t.Failed() {
-			b, _ := os.ReadFile(log.Name())
-			t.Logf("%s said:\n%s", program, b[max(0, len(b)-4<<10):])
-		}
-	})
+	p := programtest.Run(t, exec.Command(program, args...))
+	t.Cleanup(p.Kill) // an API server takes a minute to stop
 }
 
 // address is a free one on loopback.

@@ -1,7 +1,6 @@
 package charttest
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	core "k8s.io/api/core/v1"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // A container as a runtime starts it: an own root file system that is read-only, the pod's user and capabilities, volumes of their
@@ -105,11 +106,9 @@ func lacks(t *testing.T, what string, args ...any) {
 
 // container is a running one.
 type container struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	log   *bytes.Buffer
-	ended chan error
-	user  int
+	*programtest.Process
+	t    *testing.T
+	user int
 }
 
 // contain starts a pod's container with files at its mounts, by the names of volumes. A volume without files is a disk of size.
@@ -118,7 +117,7 @@ func contain(t *testing.T, p core.PodSpec, c core.Container, files map[string]st
 	if os.Geteuid() != 0 {
 		lacks(t, "a container needs root")
 	}
-	bin, err := program()
+	bin, err := programtest.Binary()
 	must(t, err)
 	image := t.TempDir() // as the Dockerfile has it
 	for _, dir := range []string{"usr/bin", "etc/ssl/certs", "proc", "dev", "tmp", "var/lib/tidepool"} {
@@ -149,33 +148,23 @@ func contain(t *testing.T, p core.PodSpec, c core.Container, files map[string]st
 	}
 	text, err := json.Marshal(in)
 	must(t, err)
-	r := &container{t: t, cmd: exec.Command(os.Args[0]), log: new(bytes.Buffer), ended: make(chan error, 1), user: in.User}
-	r.cmd.Env = append(os.Environ(), isolatedVar+"="+string(text))
-	r.cmd.Stdout, r.cmd.Stderr = r.log, r.log
-	r.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL,
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), isolatedVar+"="+string(text))
+	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS}
-	started := make(chan error)
-	go func() { // from a thread that lives as long as it does, whose end would be its own
-		runtime.LockOSThread()
-		err := r.cmd.Start()
-		started <- err
-		if err == nil {
-			r.ended <- r.cmd.Wait()
-		}
-	}()
-	if err := <-started; errors.Is(err, syscall.EPERM) {
+	started, err := programtest.Start(cmd, filepath.Join(t.TempDir(), "log"))
+	if errors.Is(err, syscall.EPERM) {
 		lacks(t, "root may not make namespaces here: %v", err)
-	} else {
-		must(t, err)
 	}
-	t.Cleanup(func() { r.cmd.Process.Kill() })
-	return r
+	must(t, err)
+	t.Cleanup(started.Kill)
+	return &container{Process: started, t: t, user: in.User}
 }
 
 // run runs a command in the container, as kubectl exec does.
 func (r *container) run(command ...string) ([]byte, error) {
 	user := fmt.Sprint(r.user)
-	enter := []string{"--target", fmt.Sprint(r.cmd.Process.Pid), "--mount", "--net", "--pid", "--root", "--wd", "--setuid", user, "--setgid", user}
+	enter := []string{"--target", fmt.Sprint(r.Cmd.Process.Pid), "--mount", "--net", "--pid", "--root", "--wd", "--setuid", user, "--setgid", user}
 	return exec.Command("nsenter", append(enter, command...)...).CombinedOutput()
 }
 
@@ -183,33 +172,24 @@ func (r *container) run(command ...string) ([]byte, error) {
 func (r *container) succeeds(p *core.Probe) {
 	r.t.Helper()
 	var out []byte
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(90 * time.Second); time.Now().Before(end); <-tick.C {
-		select {
-		case err := <-r.ended:
-			r.t.Fatalf("the container ended: %v\n%s", err, r.log)
-		default:
-		}
+	err := r.Await(r.t.Context(), fmt.Sprint(p.Exec.Command), func() bool {
 		var err error
-		if out, err = r.run(p.Exec.Command...); err == nil {
-			return
-		}
+		out, err = r.run(p.Exec.Command...)
+		return err == nil
+	})
+	if err != nil {
+		r.t.Fatalf("%v\nthe probe said: %s", err, out)
 	}
-	r.t.Fatalf("%v fails: %s\n%s", p.Exec.Command, out, r.log)
 }
 
 // stop ends the container as the kubelet does, and returns what it said.
 func (r *container) stop(within time.Duration) string {
 	r.t.Helper()
-	must(r.t, r.cmd.Process.Signal(syscall.SIGTERM))
-	select {
-	case err := <-r.ended:
-		if err != nil {
-			r.t.Errorf("it ended with %v\n%s", err, r.log)
-		}
-	case <-time.After(within):
-		r.t.Errorf("it runs still after %v", within)
+	must(r.t, r.Cmd.Process.Signal(syscall.SIGTERM))
+	if err := r.WaitFor(within); err != nil {
+		r.t.Errorf("it ended with %v\n%s", err, programtest.Tail(r.Log))
 	}
-	return r.log.String()
+	said, err := os.ReadFile(r.Log)
+	must(r.t, err)
+	return string(said)
 }

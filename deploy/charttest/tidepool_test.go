@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // load reads the configuration that a pod finds as tidepool does, variables and all.
@@ -171,29 +171,10 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// program is tidepool, built once. $TIDEPOOL_BINARY names one that is there already.
-var program = sync.OnceValues(func() (string, error) {
-	if b := os.Getenv("TIDEPOOL_BINARY"); b != "" {
-		return b, nil
-	}
-	out, err := filepath.Abs("../../dist/tidepool-under-chart")
-	if err != nil {
-		return "", err
-	}
-	cmd := exec.Command("go", "build", "-trimpath", "-o", out, "./cmd/tidepool")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // the image has no libraries
-	cmd.Dir = "../.."
-	msg, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("go build: %w\n%s", err, msg)
-	}
-	return out, err
-})
-
 // tell runs tidepool as a container would that has args.
 func tell(t *testing.T, args []string, env []string) (string, error) {
 	t.Helper()
-	bin, err := program()
+	bin, err := programtest.Binary()
 	must(t, err)
 	return command(t, append([]string{bin}, args...), env)
 }
@@ -204,7 +185,7 @@ func tellAs(t *testing.T, c core.Container, args []string, env []string) (string
 	if os.Geteuid() != 0 {
 		return tell(t, args, env)
 	}
-	bin, err := program()
+	bin, err := programtest.Binary()
 	must(t, err)
 	bound := "-all"
 	for _, one := range c.SecurityContext.Capabilities.Add {

@@ -42,7 +42,7 @@ func newClient(t *testing.T, p *tidepool, certs string) *client {
 	t.Helper()
 	store, err := local.NewStore(t.TempDir())
 	must(t, err)
-	c := &client{certs: certs, pool: p.addr, registry: newRegistry(t), store: store, asked: map[string]int{}}
+	c := &client{certs: certs, pool: p.Listen, registry: newRegistry(t), store: store, asked: map[string]int{}}
 	t.Cleanup(func() { // or tidepool would wait for requests on them
 		for _, t := range c.transports {
 			t.CloseIdleConnections()

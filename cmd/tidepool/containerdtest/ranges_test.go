@@ -15,7 +15,7 @@ import (
 // fetched is how many bytes p has received from registries.
 func (p *tidepool) fetched(t *testing.T) int64 {
 	t.Helper()
-	resp, err := http.Get("http://" + p.admin + "/metrics")
+	resp, err := http.Get("http://" + p.Admin + "/metrics")
 	must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

@@ -18,7 +18,7 @@ func TestSecondMember(t *testing.T) {
 	for what, args := range map[string][]string{"alone": nil, "with fallback": {"--fallback"}} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			c := newClient(t, p, p.setup(t, append(args, "--address", gone, "--second-address", p.addr)...))
+			c := newClient(t, p, p.setup(t, append(args, "--address", gone, "--second-address", p.Listen)...))
 			c.gone = gone
 			began := time.Now()
 			top, err := c.pull(t.Context(), ref(0))
@@ -43,7 +43,7 @@ func TestSameAddressAgain(t *testing.T) {
 	p := serve(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL)
 	for what, args := range map[string][]string{"alone": nil, "with fallback": {"--fallback"}, "for all registries": {"--any-upstream", "--registry", "ghcr.io"}} {
 		t.Run(what, func(t *testing.T) {
-			c := newClient(t, p, p.setup(t, append(args, "--second-address", p.addr)...))
+			c := newClient(t, p, p.setup(t, append(args, "--second-address", p.Listen)...))
 			c.refuse.Store(1)
 			_, err := c.pull(t.Context(), ref(0))
 			must(t, err)

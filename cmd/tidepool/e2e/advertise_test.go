@@ -76,15 +76,12 @@ func six(ip string) string {
 func (l *lan) everywhere(s *station, bind string, advertised bool) {
 	l.t.Helper()
 	p := &tidepool{t: l.t, addr: net.JoinHostPort(s.ip, "5000"), admin: net.JoinHostPort(s.ip, "5001"), data: filepath.Join(l.t.TempDir(), "data")}
-	bin, err := program()
-	must(l.t, err)
-	p.args = []string{bin, "serve", "--listen", ":5000", "--admin", ":5001", "--data", p.data, "--cluster-bind", bind,
-		"--cluster-secret-file", l.secret, "--join", l.stations[0].ip}
+	p.under = append([]string{"nsenter"}, s.enter()...)
+	p.args = []string{"--listen", ":5000", "--admin", ":5001", "--cluster-bind", bind, "--cluster-secret-file", l.secret, "--join", l.stations[0].ip}
 	if advertised {
 		p.args = append(p.args, "--cluster-advertise", s.ip)
 	}
-	p.process = start(l.t, p.alone, "nsenter", s.enter(p.args...)...)
-	l.t.Cleanup(p.kill)
+	p.restart()
+	l.t.Cleanup(p.Kill)
 	l.members = append(l.members, p)
-	p.await(l.t, "tidepool is ready", func() bool { return answers("http://" + p.admin + "/readyz") })
 }

@@ -59,10 +59,10 @@ func (k *killer) run(visible func() bool, args ...string) {
 	for done := false; !done && k.left > 0; {
 		p := start(k.t, nil, "env", append(append(k.env[:len(k.env):len(k.env)], bin), args...)...)
 		select {
-		case <-p.exited:
+		case <-p.Ended():
 			done = p.ProcessState.Success()
 		case <-time.After(time.Duration(k.random.Int64N(int64(300 * time.Millisecond)))): // any moment will do
-			p.kill()
+			p.Kill()
 			k.left--
 			done = visible()
 		}

@@ -93,7 +93,7 @@ func TestBalancer(t *testing.T) {
 	}
 	more()
 	kill.Store(true)
-	c.members[1].kill()
+	c.members[1].Kill()
 	killed = time.Now()
 	close(gone)
 	more()

@@ -51,7 +51,7 @@ func TestNewServerStartsWarm(t *testing.T) {
 	if n := cached(second); n.Found != 5 || n.Missing != 0 {
 		t.Errorf("the second server has read %+v", n)
 	}
-	registry.kill()
+	registry.Kill()
 	pull(serve(t, args...))
 }
 
@@ -62,7 +62,7 @@ func TestStoredImagesGoIntoTheBucket(t *testing.T) {
 	registry, img := registryWithApp(t, 56, 2)
 	first := serve(t, "--upstream", "docker.io=http://"+registry.addr)
 	pushed(t, first.addr+"/docker.io/library/app:1", img.digest)
-	registry.kill()
+	registry.Kill()
 	first.stop(t)
 	first.args = append(first.args, "--config", s.with("cached: true"))
 	first.restart()

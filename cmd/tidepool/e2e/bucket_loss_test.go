@@ -243,13 +243,13 @@ tags: [{match: "**", fresh: never}]
 			break
 		}
 		if kills%5 == 4 {
-			s.kill()
+			s.Kill()
 			time.Sleep(time.Duration(rand.IntN(2000)) * time.Millisecond)
 			s.restart()
 			continue
 		}
 		p := servers[rand.IntN(len(servers))]
-		p.kill()
+		p.Kill()
 		must(t, os.RemoveAll(p.data))
 		p.restart()
 	}

@@ -109,7 +109,7 @@ func TestBucketWithChangedKey(t *testing.T) {
 	digest, err := image.Digest()
 	must(t, err)
 	must(t, crane.Push(image, at, crane.Insecure))
-	s.kill()
+	s.Kill()
 	s.restartWith("another")
 	pushed(t, at, digest.String())
 	if _, err := crane.Manifest(pool.addr+"/"+hosted+"/app:2", crane.Insecure); err == nil || !strings.Contains(err.Error(), "UNAVAILABLE") {
@@ -159,7 +159,7 @@ func TestDeleteAsksBucket(t *testing.T) {
 			t.Errorf("%s has the tags %q, %v", repo, tags, err)
 		}
 	}
-	s.kill()
+	s.Kill()
 	if out, err := try(nil, a.Path, "delete", hosted+"/web:latest", "--dry-run", "--from", "http://"+a.addr); err == nil {
 		t.Errorf("without the bucket, it says %q", out)
 	}
@@ -194,7 +194,7 @@ func TestNewServerShowsBucket(t *testing.T) {
 	if out := say("report", "--output", "json"); regexp.MustCompile(`"\w*spent\w*": ?[1-9]`).MatchString(out) || !strings.Contains(out, "spent") {
 		t.Errorf("a pull from the bucket counts as one from a registry: %s", out)
 	}
-	s.kill()
+	s.Kill()
 	if out := say("ls"); !strings.Contains(out, "the bucket did not answer") {
 		t.Errorf("without the bucket, it says %q", out)
 	}

@@ -115,7 +115,7 @@ func TestBucketDown(t *testing.T) {
 	must(t, crane.Push(first, at("1"), crane.Insecure))
 	known := digest("1")
 
-	s.kill()
+	s.Kill()
 	pushed(t, at("1"), known)
 	done := make(chan error)
 	go func() { done <- crane.Push(second, at("2"), crane.Insecure) }()
@@ -186,7 +186,7 @@ func TestDeletedImageIsNotMoved(t *testing.T) {
 		must(t, crane.Push(k.oci(own(), types.OCILayer, 1, 1<<10), at(pool, tag), crane.Insecure))
 	}
 	pool.stop(t)
-	s.kill()
+	s.Kill()
 	pool.args = append(pool.args, "--config", s.conf)
 	pool.restart()
 	status := func() string { return run(t, nil, pool.Path, "status", "--admin", pool.admin) }
@@ -241,12 +241,12 @@ func TestBucketCopy(t *testing.T) {
 	}
 	pool.stop(t)
 	pool.args = slices.DeleteFunc(pool.args, func(arg string) bool { return arg == "--config" || arg == s.conf })
-	if out, err := try(nil, pool.Path, pool.args...); err == nil || !strings.Contains(err.Error(), "tidepool bucket copy --to DIR") {
+	if out, err := try(nil, pool.Path, pool.command().Args[1:]...); err == nil || !strings.Contains(err.Error(), "tidepool bucket copy --to DIR") {
 		t.Errorf("a start without the bucket: %v, %s", err, out)
 	}
-	s.kill()
+	s.Kill()
 	alone := prepare(t, "--hosted", hosted)
-	alone.args[slices.Index(alone.args, alone.data)], alone.data = dir, dir
+	alone.data = dir
 	alone.restart()
 	pushed(t, at(alone, "moved"), digest(first))
 	pushed(t, at(alone, "index"), digest(first))

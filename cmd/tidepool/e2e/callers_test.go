@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // guests is tidepool before a docker-registry with a token server, which is docker.io and is asked with the clients' own
@@ -190,7 +191,7 @@ func (g *guests) pulled(t *testing.T, w wayIn, img *image, users ...string) {
 		err := w.pull(t, user, img)
 		switch may := user == "alice" || user == "carol"; {
 		case may && err != nil:
-			t.Errorf("%s of %s: %v\n%s", img.tag, user, err, tail(g.pool.log))
+			t.Errorf("%s of %s: %v\n%s", img.tag, user, err, programtest.Tail(g.pool.Log))
 		case !may && err == nil:
 			t.Errorf("LEAK: %s of %q came", img.tag, user)
 		}
@@ -249,7 +250,7 @@ func TestLoginsOfClients(t *testing.T) {
 			t.Errorf("LEAK: while the registry is down: %q", user)
 		}
 	}
-	b, err := os.ReadFile(g.pool.log)
+	b, err := os.ReadFile(g.pool.Log)
 	must(t, err)
 	for _, secret := range []string{login("alice"), "alice:alice"} {
 		if strings.Contains(string(b), secret) {

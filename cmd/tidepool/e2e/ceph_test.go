@@ -58,7 +58,7 @@ func newCeph(t *testing.T) *storage {
 	must(t, os.Mkdir(filepath.Join(s.dir, "osd"), 0o755))
 	daemon := func(name string, args ...string) *process {
 		p := start(t, nil, name, append([]string{"-c", conf, "-f"}, args...)...)
-		t.Cleanup(p.kill) // an orderly stop waits for the others
+		t.Cleanup(p.Kill) // an orderly stop waits for the others
 		return p
 	}
 	run(t, nil, "monmaptool", "-c", conf, "--create", "--fsid", id, "--addv", "a", "[v2:"+monitor+"]", monitors)

@@ -20,6 +20,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -218,7 +219,7 @@ func TestNodesOfClients(t *testing.T) {
 					err := w.pull(t, v, img)
 					switch {
 					case v.may && err != nil:
-						t.Errorf("%s of %s: %v\n%s", img.tag, v.name, err, tail(at.pool.log))
+						t.Errorf("%s of %s: %v\n%s", img.tag, v.name, err, programtest.Tail(at.pool.Log))
 					case !v.may && err == nil:
 						t.Errorf("LEAK: %s of %s came", img.tag, v.name)
 					}
@@ -237,7 +238,7 @@ func TestNodesOfClients(t *testing.T) {
 		})
 	}
 	at.renewed(t, g)
-	b, err := os.ReadFile(at.pool.log)
+	b, err := os.ReadFile(at.pool.Log)
 	must(t, err)
 	if !strings.Contains(string(b), "clients     https://"+at.pool.addr+"\n") {
 		t.Error("the greeting does not say https")

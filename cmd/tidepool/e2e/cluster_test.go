@@ -59,7 +59,7 @@ func (c *cluster) settle(n int) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("each member sees %d", n), func() bool {
 		for _, p := range c.members {
-			if p.running() && ready(p) != n {
+			if p.Running() && ready(p) != n {
 				return false
 			}
 		}

@@ -96,7 +96,7 @@ func TestClusterCopies(t *testing.T) {
 			}
 			return sent >= objects && stored >= 2*objects // an object may be sent twice
 		})
-		c.members[0].kill()
+		c.members[0].Kill()
 		s.pull(t, c.members[1:])
 		c.settle(2)
 		s.pull(t, c.members[1:])

@@ -134,7 +134,7 @@ func TestLargeBlob(t *testing.T) {
 			t.Errorf("tidepool took %d MiB of memory", peak>>20)
 		}
 		hold(t, o, registry)
-		pool.kill()
+		pool.Kill()
 		o.Pace(0)
 		pool.restart()
 	}
@@ -170,7 +170,7 @@ func hold(t *testing.T, o *origintest.Origin, registry *origintest.Server) {
 // peak is the most memory that p ever had since it started, in bytes.
 func (p *process) peak(t *testing.T) int64 {
 	t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
 	must(t, err)
 	m := regexp.MustCompile(`VmHWM:\s+([0-9]+) kB`).FindSubmatch(status)
 	if m == nil {
@@ -205,7 +205,7 @@ func TestKilledAmongPulls(t *testing.T) {
 	}
 	eventually(t, "half of it has come", func() bool { return o.Bytes(origintest.Blob) > content/2 })
 	hold(t, o, registry)
-	pool.kill()
+	pool.Kill()
 	running.Wait()
 	held, before := allocated(t, pool.data), o.Bytes() // the upstream has also sent what was still in the kernel's buffers
 	pool.restart()

@@ -8,7 +8,8 @@ package e2e
 
 import (
 	"bytes"
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,19 +17,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"sync"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // patience is how long anything may take that takes well under a second on an idle machine. It is only ever waited
 // out by a test that fails.
-const patience = 90 * time.Second
+const patience = programtest.Patience
 
 // needs skips t where one of the programs is missing, or fails it where the whole set is asked for.
 func needs(t *testing.T, programs ...string) {
@@ -51,101 +52,39 @@ func needsRoot(t *testing.T) {
 	}
 }
 
-// process is a running program. It dies with the test at the latest, and with the test binary should that be killed.
-type process struct {
-	*exec.Cmd
-	name   string
-	log    string        // the file that both its outputs go to
-	exited chan struct{} // closed when it has been waited for
-}
+// process is a running program, with methods that fail a test.
+type process struct{ *programtest.Process }
 
-// start runs a program; adjust may change the command before.
+// start runs a program until the test ends; adjust may change the command before.
 func start(t *testing.T, adjust func(*exec.Cmd), name string, args ...string) *process {
 	t.Helper()
-	p := &process{Cmd: exec.Command(name, args...), name: filepath.Base(name), exited: make(chan struct{})}
-	log, err := os.CreateTemp(t.TempDir(), p.name+"-*.log")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	p.log, p.Stdout, p.Stderr = log.Name(), log, log
-	p.SysProcAttr = testenv.EndsWithUs()
+	cmd := exec.Command(name, args...)
 	if adjust != nil {
-		adjust(p.Cmd)
+		adjust(cmd)
 	}
-	if err := p.launch(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		p.stop(t)
-		if t.Failed() {
-			t.Logf("%s said:\n%s", p.name, tail(p.log))
-		}
-	})
-	return p
+	return &process{programtest.Run(t, cmd)}
 }
 
-// launch starts p from a thread that lives as long as p does: a death signal counts the parent's thread, not its
-// process.
-func (p *process) launch() error {
-	started := make(chan error)
-	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
-		err := p.Start()
-		started <- err
-		if err == nil {
-			p.Wait()
-			close(p.exited)
-		}
-	}()
-	return <-started
-}
-
-// running reports whether p has not exited.
-func (p *process) running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
-
-// stop asks p to end and waits until it has; the exit status says how it went. A program that does not listen is
-// killed, which fails the test.
+// stop asks p to end, and returns its exit status.
 func (p *process) stop(t *testing.T) int {
 	t.Helper()
-	p.Process.Signal(syscall.SIGTERM)
+	p.Cmd.Process.Signal(syscall.SIGTERM)
 	return p.wait(t)
 }
 
-// wait waits for p to end, and returns its exit status.
+// wait waits for p to end, and returns its exit status. A program that does not end is killed, which fails the test.
 func (p *process) wait(t *testing.T) int {
 	t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(patience):
-		t.Errorf("%s did not end", p.name)
-		p.kill()
+	if err := p.Wait(); errors.Is(err, programtest.ErrHung) {
+		t.Error(err)
 	}
 	return p.ProcessState.ExitCode()
-}
-
-// kill ends p as a power cut would.
-func (p *process) kill() {
-	p.Process.Kill()
-	<-p.exited
 }
 
 // await polls until ok, which the program is expected to reach by itself.
 func (p *process) await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	eventually(t, what, func() bool {
-		if !p.running() {
-			t.Fatalf("%s ended (%s) before: %s\n%s", p.name, p.ProcessState, what, tail(p.log))
-		}
-		return ok()
-	})
+	must(t, p.Await(context.Background(), what, ok)) // the test's context has ended in its clean-ups
 }
 
 // eventually polls another process's state, which nothing but polling can tell.
@@ -158,16 +97,6 @@ func eventually(t *testing.T, what string, ok func() bool) {
 			t.Fatalf("waited %v in vain for: %s", patience, what)
 		}
 	}
-}
-
-// tail is the end of a file, for the message of a test that failed.
-func tail(name string) string {
-	const most = 8 << 10
-	b, err := os.ReadFile(name)
-	if err != nil {
-		return err.Error()
-	}
-	return string(b[max(0, len(b)-most):])
 }
 
 // run runs a program to its end and returns what it printed on standard output.
@@ -220,28 +149,15 @@ func reachable(addr string) bool {
 	return true
 }
 
-// program is tidepool as `go build` makes it, built once, into the directory that git ignores. $TIDEPOOL_BINARY names
-// one that is there already.
-var program = sync.OnceValues(func() (string, error) {
-	if b := os.Getenv("TIDEPOOL_BINARY"); b != "" {
-		return b, nil
-	}
-	out, err := filepath.Abs(filepath.Join("..", "..", "..", "dist", "tidepool-under-test"))
-	if err != nil {
-		return "", err
-	}
-	msg, err := exec.Command("go", "build", "-trimpath", "-o", out, "..").CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("go build: %w\n%s", err, msg)
-	}
-	return out, err
-})
+// program returns the tidepool under test.
+var program = programtest.Binary
 
 // tidepool is a running `tidepool serve`.
 type tidepool struct {
 	*process
 	t     *testing.T
-	args  []string
+	args  []string // besides the addresses and the data directory
+	under []string // a command that runs it
 	env   []string // besides what keeps it alone
 	addr  string   // where clients come in
 	admin string
@@ -263,30 +179,33 @@ func serve(t *testing.T, args ...string) *tidepool {
 // prepare is serve without the start.
 func prepare(t *testing.T, args ...string) *tidepool {
 	t.Helper()
-	p := &tidepool{t: t, addr: address(t), admin: address(t), data: filepath.Join(t.TempDir(), "data")}
-	p.args = append([]string{"serve", "--listen", p.addr, "--admin", p.admin, "--data", p.data}, args...)
-	return p
+	return &tidepool{t: t, addr: address(t), admin: address(t), data: filepath.Join(t.TempDir(), "data"), args: slices.Clone(args)}
 }
 
-// restart starts what was stopped or killed, as it was, and waits until it is ready.
-func (p *tidepool) restart() {
+// command returns the command that runs p.
+func (p *tidepool) command() *exec.Cmd {
 	p.t.Helper()
-	bin, err := program()
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	p.process = start(p.t, p.alone, cmp.Or(p.binary, bin), p.args...)
-	p.await(p.t, "tidepool is ready", func() bool { return answers("http://" + p.admin + "/readyz") })
-}
-
-// alone keeps the machine's own configuration out of the test.
-func (p *tidepool) alone(cmd *exec.Cmd) {
-	home := filepath.Dir(p.data)
+	s := programtest.Server{Binary: p.binary, Dir: filepath.Dir(p.data), Data: p.data, Listen: p.addr, Admin: p.admin,
+		Flags: p.args, Env: p.env, Under: p.under}
+	cmd, err := s.Command()
+	must(p.t, err)
 	if p.stderr != nil {
 		cmd.Stderr = p.stderr
 	}
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "XDG_CONFIG_HOME=" + home, "XDG_CACHE_HOME=" + home}
-	cmd.Env = append(cmd.Env, p.env...)
+	return cmd
+}
+
+// launch starts p and returns at once.
+func (p *tidepool) launch() {
+	p.t.Helper()
+	p.process = &process{programtest.Run(p.t, p.command())}
+}
+
+// restart starts what was prepared, stopped or killed, and waits until it is ready.
+func (p *tidepool) restart() {
+	p.t.Helper()
+	p.launch()
+	p.await(p.t, "tidepool is ready", func() bool { return programtest.Ready(p.admin) })
 }
 
 func glob(t *testing.T, pattern string) []string {

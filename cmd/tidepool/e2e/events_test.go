@@ -172,7 +172,7 @@ func TestClusterPurge(t *testing.T) {
 	entries := func(p *tidepool) int { return state[upstreamsDoc](t, p, "/api/v1/status").Disk.Entries }
 	gone := func() bool {
 		for _, p := range g.members {
-			if p.running() && entries(p) > 0 {
+			if p.Running() && entries(p) > 0 {
 				return false
 			}
 		}

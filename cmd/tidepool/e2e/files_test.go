@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -18,19 +19,17 @@ func TestFilesOfOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bin, err := program()
-			must(t, err)
 			o := origintest.New()
 			const size = 1 << 20
 			blob := o.PutBlob("test/files", origintest.Synthetic(1, size))
 			p := prepare(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL)
 			call, _, _ := strings.Cut(c.call, ":")
-			p.process = start(t, p.alone, "strace", append([]string{"-D", "-f", "-o", "/dev/null", "-e", "trace=" + call, "-e", "inject=" + c.call, bin}, p.args...)...)
-			p.await(t, "tidepool is ready", func() bool { return answers("http://" + p.admin + "/readyz") })
+			p.under = []string{"strace", "-D", "-f", "-o", "/dev/null", "-e", "trace=" + call, "-e", "inject=" + c.call}
+			p.restart()
 			if _, err := fetch("http://"+p.addr+"/v2/test/files/blobs/"+blob.Digest().String(), blob, 0, size); err != nil {
 				t.Error(err)
 			}
-			if log := tail(p.log); !strings.Contains(log, c.want) {
+			if log := programtest.Tail(p.Log); !strings.Contains(log, c.want) {
 				t.Errorf("no word of %q in\n%s", c.want, log)
 			}
 		})

@@ -105,7 +105,7 @@ func TestClusterUnderFire(t *testing.T) {
 	share := f.share(dead)
 	f.well(c.members[:2])
 	f.besides(share, "one is dead, and comes back", func() { // the last ones are asked for while it does
-		dead.kill()
+		dead.Kill()
 		lasting(5 * time.Second)
 		dead.restart()
 		c.settle(3)
@@ -188,7 +188,7 @@ func TestClusterThirdRestarts(t *testing.T) {
 			p.stopped(t)
 		}
 		for _, p := range c.members[4:] {
-			p.kill()
+			p.Kill()
 		}
 		lasting(time.Second)
 		for _, p := range c.members[4:] {

@@ -119,7 +119,7 @@ func TestProxyOfClients(t *testing.T) {
 			t.Logf("%-24s alice, carol: pulled; bob, nobody: refused", w.name)
 		})
 	}
-	log := read(t, g.pool.log)
+	log := read(t, g.pool.Log)
 	if !strings.Contains(log, "CONNECT") {
 		t.Error("nobody came by a tunnel")
 	}

@@ -20,7 +20,7 @@ func TestIdleMembers(t *testing.T) {
 	registry := origintest.Serve(t, origintest.New())
 	alone := serve(t, "--upstream", "docker.io="+registry.URL)
 	for i, p := range append(gather(t, 3, registry.URL).members, alone) {
-		status := read(t, fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+		status := read(t, fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
 		m := regexp.MustCompile(`VmRSS:\s+([0-9]+) kB`).FindStringSubmatch(status)
 		if m == nil {
 			t.Fatalf("no VmRSS in %s", status)

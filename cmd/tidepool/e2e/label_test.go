@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // TestLabelsKeepClustersApart has a member of one cluster take over the gossip address of a dead member of another, which has
@@ -27,13 +28,13 @@ func TestLabelsKeepClustersApart(t *testing.T) {
 	stays := start("cache/one", first)
 	dies := start("cache/one", taken, "--join", first)
 	eventually(t, "the first cluster has two members", func() bool { return ready(stays) == 2 && ready(dies) == 2 })
-	must(t, dies.Process.Kill())
+	must(t, dies.Cmd.Process.Kill())
 	dies.wait(t)
 	eventually(t, "the death is known", func() bool { return ready(stays) == 1 })
 
 	other := start("cache/two", taken)
 	eventually(t, "they have met", func() bool {
-		return strings.Contains(tail(other.log), "another label") || ready(stays) > 1 || ready(other) > 1
+		return strings.Contains(programtest.Tail(other.Log), "another label") || ready(stays) > 1 || ready(other) > 1
 	})
 	if a, b := ready(stays), ready(other); a != 1 || b != 1 {
 		t.Errorf("the two clusters have merged: their members see %d and %d", a, b)

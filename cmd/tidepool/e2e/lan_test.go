@@ -66,7 +66,7 @@ func (l *lan) station() *station {
 	l.stations = append(l.stations, s)
 	here, there := l.name("h", i), l.name("t", i)
 	run(l.t, nil, "ip", "link", "add", here, "type", "veth", "peer", "name", there)
-	run(l.t, nil, "ip", "link", "set", there, "netns", strconv.Itoa(s.holder.Process.Pid))
+	run(l.t, nil, "ip", "link", "set", there, "netns", strconv.Itoa(s.holder.Cmd.Process.Pid))
 	run(l.t, nil, "ip", "link", "set", here, "master", l.name("br", 0), "up")
 	s.run(l.t, "ip", "addr", "add", s.ip+"/24", "dev", there)
 	s.run(l.t, "ip", "link", "set", there, "up")
@@ -76,7 +76,7 @@ func (l *lan) station() *station {
 
 // enter is the command line that runs a program at s.
 func (s *station) enter(args ...string) []string {
-	return append([]string{"-t", strconv.Itoa(s.holder.Process.Pid), "-n"}, args...)
+	return append([]string{"-t", strconv.Itoa(s.holder.Cmd.Process.Pid), "-n"}, args...)
 }
 
 func (s *station) run(t *testing.T, args ...string) {
@@ -121,12 +121,11 @@ func (l *lan) heal() {
 func (l *lan) memberAt(s *station) *tidepool {
 	l.t.Helper()
 	p := &tidepool{t: l.t, addr: s.ip + ":5000", admin: s.ip + ":5001", data: filepath.Join(l.t.TempDir(), "data")}
-	bin, err := program()
-	must(l.t, err)
-	p.args = []string{bin, "serve", "--listen", p.addr, "--admin", p.admin, "--data", p.data, "--upstream", "docker.io=" + l.registry,
+	p.under = append([]string{"nsenter"}, s.enter()...)
+	p.args = []string{"--upstream", "docker.io=" + l.registry,
 		"--cluster-bind", s.ip + ":7946", "--peer-listen", s.ip + ":7947", "--cluster-secret-file", l.secret, "--join", l.ip(10)}
-	p.process = start(l.t, p.alone, "nsenter", s.enter(p.args...)...)
-	l.t.Cleanup(p.kill) // in no order, and at once
+	p.launch()
+	l.t.Cleanup(p.Kill) // in no order, and at once
 	l.members = append(l.members, p)
 	return p
 }
@@ -227,18 +226,18 @@ func late(to io.Writer, from io.Reader, delay time.Duration) {
 // stopped has a process stand still until it is let go on, as one whose machine hangs.
 func (p *process) stopped(t *testing.T) (goOn func()) {
 	t.Helper()
-	must(t, p.Process.Signal(syscall.SIGSTOP))
+	must(t, p.Cmd.Process.Signal(syscall.SIGSTOP))
 	// On a busy machine it is a while until the first thread sees the signal, and until then the others run on: one may still
 	// answer that it is at work, for which a member is given ten seconds more.
-	eventually(t, p.name+" stands still", func() bool {
-		for _, thread := range glob(t, fmt.Sprintf("/proc/%d/task/*/status", p.Process.Pid)) {
+	eventually(t, "tidepool stands still", func() bool {
+		for _, thread := range glob(t, fmt.Sprintf("/proc/%d/task/*/status", p.Cmd.Process.Pid)) {
 			if b, err := os.ReadFile(thread); err == nil && !strings.Contains(string(b), "State:\tT") { // else it has ended
 				return false
 			}
 		}
 		return true
 	})
-	return sync.OnceFunc(func() { _ = p.Process.Signal(syscall.SIGCONT) })
+	return sync.OnceFunc(func() { _ = p.Cmd.Process.Signal(syscall.SIGCONT) })
 }
 
 // ringVersion counts the views that p has had.

@@ -66,7 +66,7 @@ func limitedPool(t *testing.T) *tidepool {
 // refusals is how many requests for each repository were refused because of the limit, since the log had so many bytes.
 func (p *tidepool) refusals(since int64) map[string]int {
 	p.t.Helper()
-	f, err := os.Open(p.log)
+	f, err := os.Open(p.Log)
 	must(p.t, err)
 	defer f.Close()
 	_, err = f.Seek(since, io.SeekStart)
@@ -86,7 +86,7 @@ func (p *tidepool) refusals(since int64) map[string]int {
 
 func (p *tidepool) logged() int64 {
 	p.t.Helper()
-	info, err := os.Stat(p.log)
+	info, err := os.Stat(p.Log)
 	must(p.t, err)
 	return info.Size()
 }

@@ -141,7 +141,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 
 	p.ask(1000, "the last ones") // more than the pipe holds
-	must(t, p.Process.Signal(unix.SIGTERM))
+	must(t, p.Cmd.Process.Signal(unix.SIGTERM))
 	last, down := 0, false
 	u.read(func(l logged) bool {
 		if l.UserAgent == "the last ones" {

@@ -62,7 +62,7 @@ http: {addr: %q, secret: x}
 	loop := regexp.MustCompile(`(?s)for repo in .*?done`).FindString(read(t, "../../../docs/moving.md"))
 	loop = strings.NewReplacer("127.0.0.1:5002", old.addr, "registry.corp/registry.corp", pool.addr+"/registry.local").Replace(loop)
 	run(t, []string{"HOME=" + t.TempDir()}, "sh", "-ec", loop)
-	old.kill()
+	old.Kill()
 	mustWrite(t, conf, strings.Replace(text, "default_upstream: both.", "default_upstream: ", 1))
 	app = serve(t, "--config", conf).addr + "/acme/app:"
 	for tag, image := range map[string]v1.Image{"1": base, "latest": next, "index": next, "other": second} {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -44,12 +43,12 @@ func TestStoreOnOverlay(t *testing.T) {
 		return len(glob(t, filepath.Join(p.data, "store", "blobs", "*", "*", "*"))) == len(blobs)
 	})
 
-	second := exec.Command(p.Path, "serve", "--listen", address(t), "--admin", address(t), "--data", p.data)
-	p.alone(second)
-	if out, err := second.CombinedOutput(); err == nil || !strings.Contains(string(out), "another tidepool") {
+	second := prepare(t)
+	second.data = p.data
+	if out, err := second.command().CombinedOutput(); err == nil || !strings.Contains(string(out), "another tidepool") {
 		t.Errorf("a second process: %v, %s", err, out)
 	}
-	p.kill()
+	p.Kill()
 	registry.Close()
 	p.restart()
 	pull()

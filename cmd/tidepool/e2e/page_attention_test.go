@@ -66,13 +66,11 @@ func registryDown(t *testing.T, _ *origintest.Origin, at *origintest.Server) *ti
 func diskFull(t *testing.T, _ *origintest.Origin, at *origintest.Server) *tidepool {
 	needsRoot(t)
 	pool := prepare(t, "--upstream", "docker.io="+at.URL)
-	bin, err := program()
-	must(t, err)
 	must(t, os.Mkdir(pool.data, 0o700))
-	pool.process = start(t, pool.alone, "unshare",
-		append([]string{"--mount", "sh", "-c", `mount -t tmpfs -o size=64m none "$0" && exec "$@"`, pool.data, bin}, pool.args...)...)
+	pool.under = []string{"unshare", "--mount", "sh", "-c", `mount -t tmpfs -o size=64m none "$0" && exec "$@"`, pool.data}
+	pool.launch()
 	pool.await(t, "the image is served", pool.pullsApp)
-	if os.WriteFile(fmt.Sprintf("/proc/%d/root%s/log", pool.Process.Pid, pool.data), make([]byte, 64<<20), 0o600) == nil {
+	if os.WriteFile(fmt.Sprintf("/proc/%d/root%s/log", pool.Cmd.Process.Pid, pool.data), make([]byte, 64<<20), 0o600) == nil {
 		t.Fatal("the file system has more room than its size")
 	}
 	return pool
@@ -81,7 +79,7 @@ func diskFull(t *testing.T, _ *origintest.Origin, at *origintest.Server) *tidepo
 func memberLost(t *testing.T, _ *origintest.Origin, at *origintest.Server) *tidepool {
 	c := gather(t, 3, at.URL, "--hosted", hosted)
 	c.members[0].pullsApp()
-	c.members[2].kill()
+	c.members[2].Kill()
 	return c.members[0]
 }
 

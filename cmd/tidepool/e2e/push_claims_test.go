@@ -131,20 +131,20 @@ func TestPushedImagesStayRight(t *testing.T) {
 		{"3 to 4", 3, false, func(c *checked) { c.grow(4) }},
 		{"2 to 10", 2, true, func(c *checked) { c.grow(10) }},
 		{"one killed", 3, true, func(c *checked) {
-			c.members[0].kill()
+			c.members[0].Kill()
 			c.serve(c.members[1:]...)
 		}},
 		{"one frozen", 3, false, func(c *checked) {
 			c.serve(c.members[1:]...)
-			must(c.t, c.members[0].Process.Signal(syscall.SIGSTOP))
+			must(c.t, c.members[0].Cmd.Process.Signal(syscall.SIGSTOP))
 			defer c.serve(c.members...)
-			defer c.members[0].Process.Signal(syscall.SIGCONT)
+			defer c.members[0].Cmd.Process.Signal(syscall.SIGCONT)
 			c.tryAll()
 		}},
 		{"all stopped and started", 3, false, func(c *checked) {
 			c.serve()
 			for _, m := range c.members {
-				must(c.t, m.Process.Signal(syscall.SIGTERM))
+				must(c.t, m.Cmd.Process.Signal(syscall.SIGTERM))
 			}
 			for _, m := range c.members {
 				m.wait(c.t)
@@ -182,7 +182,7 @@ func TestLostMember(t *testing.T) {
 	if _, err := command("ring", "--lost", name); err == nil || !strings.Contains(err.Error(), "nothing waits") {
 		t.Errorf("a member that runs is lost: %v", err)
 	}
-	dead.kill()
+	dead.Kill()
 	c.serve(other)
 	for _, what := range []string{"ring", "status"} {
 		eventually(t, what+" says what to do", func() bool {
@@ -195,7 +195,7 @@ func TestLostMember(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	c.tryAll()
-	other.kill()
+	other.Kill()
 	other.restart() // it still knows
 	c.tryAll()
 	dead.restart()
@@ -214,7 +214,7 @@ func TestUpgradeWithPushes(t *testing.T) {
 	for earlier := range strings.FieldsSeq(os.Getenv("TIDEPOOL_EARLIER")) {
 		t.Run(filepath.Base(earlier), func(t *testing.T) {
 			for _, m := range rollingRestart(t, earlier, earlier).members {
-				m.kill()
+				m.Kill()
 			}
 			c := rollingRestart(t, earlier, "")
 			c.newClients("b")

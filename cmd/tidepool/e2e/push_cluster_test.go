@@ -85,7 +85,7 @@ func TestPushToCluster(t *testing.T) {
 		must(t, crane.Push(img, at+"/"+tag, crane.Insecure))
 		pushed(t, at+"/"+tag, digest)
 	}
-	c.members[0].kill()
+	c.members[0].Kill()
 	c.members = c.members[1:]
 	c.settle(3)
 	all(c.members)

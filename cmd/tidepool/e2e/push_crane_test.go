@@ -61,7 +61,7 @@ func TestCraneOutlivesMember(t *testing.T) {
 	if owner < 0 {
 		t.Fatalf("no member has the upload %s", res.Header.Get("Location"))
 	}
-	entry, kill := c.members[(owner+1)%3], sync.OnceFunc(c.members[owner].kill)
+	entry, kill := c.members[(owner+1)%3], sync.OnceFunc(c.members[owner].Kill)
 	between := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: entry.addr})
 		if r.Out.Body != nil {
@@ -70,7 +70,7 @@ func TestCraneOutlivesMember(t *testing.T) {
 	}})
 	defer between.Close()
 	digest := cranePush(t, 70, between.Listener.Addr().String()+"/"+hosted+"/app:1")
-	if c.members[owner].running() {
+	if c.members[owner].Running() {
 		t.Error("no member was killed")
 	}
 	pushed(t, entry.addr+"/"+hosted+"/app:1", digest)
@@ -82,7 +82,7 @@ func TestCraneOutlivesBucket(t *testing.T) {
 	t.Parallel()
 	s := newStorage(t)
 	pool := serve(t, "--hosted", hosted, "--config", s.conf)
-	s.kill()
+	s.Kill()
 	var away sync.WaitGroup
 	defer away.Wait()
 	away.Go(func() {

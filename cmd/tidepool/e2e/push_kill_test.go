@@ -42,7 +42,7 @@ func TestPushSurvivesKill(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Duration(100+rand.IntN(200)) * time.Millisecond) // it is killed at any moment
-		pool.kill()
+		pool.Kill()
 		clients.Wait()
 		pool.restart()
 	}

@@ -170,7 +170,7 @@ func TestPushesAmongDeaths(t *testing.T) {
 	for i := 1; i*each < pushers*steps; i++ {
 		eventually(t, "the pushes go on", func() bool { return done.Load() >= int64(i*each) })
 		m := c.members[i%3]
-		m.kill()
+		m.Kill()
 		m.restart()
 		c.settle(3)
 	}

@@ -249,7 +249,7 @@ func (l *registriesTest) checkSecrets(t *testing.T) {
 	defer resp.Body.Close()
 	metrics, err := io.ReadAll(resp.Body)
 	must(t, err)
-	log, err := os.ReadFile(l.pool.log)
+	log, err := os.ReadFile(l.pool.Log)
 	must(t, err)
 	bin, err := program()
 	must(t, err)

@@ -102,16 +102,16 @@ func (r *registry) reached() []request {
 	r.t.Helper()
 	var log string
 	mark := fmt.Sprintf("/v2/?mark=%d", r.seen)
-	if r.running() {
+	if r.Running() {
 		answers("http://" + r.addr + mark)
 	}
 	eventually(r.t, "docker-registry writes its log", func() bool {
-		b, err := os.ReadFile(r.log)
+		b, err := os.ReadFile(r.Log)
 		if err != nil {
 			r.t.Fatal(err)
 		}
 		log = string(b)
-		return !r.running() || strings.Contains(log[r.seen:], mark)
+		return !r.Running() || strings.Contains(log[r.seen:], mark)
 	})
 	whole := strings.LastIndexByte(log, '\n') + 1
 	since := log[r.seen:whole]

@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -56,7 +57,7 @@ func TestDrain(t *testing.T) {
 	}
 	begun.Wait()
 	terminated := time.Now()
-	must(t, pool.Process.Signal(syscall.SIGTERM))
+	must(t, pool.Cmd.Process.Signal(syscall.SIGTERM))
 	pool.await(t, "/readyz refuses", func() bool { return !answers("http://" + pool.admin + "/readyz") })
 	if !answers("http://"+pool.addr+"/v2/") && time.Since(terminated) < delay {
 		t.Error("the client listener closed before those who watch /readyz could know")
@@ -110,9 +111,9 @@ func TestSendfile(t *testing.T) {
 	})
 
 	calls := filepath.Join(t.TempDir(), "calls")
-	tracer := start(t, nil, "strace", "-f", "-p", strconv.Itoa(pool.Process.Pid), "-o", calls,
+	tracer := start(t, nil, "strace", "-f", "-p", strconv.Itoa(pool.Cmd.Process.Pid), "-o", calls,
 		"-e", "trace=sendfile,write,writev,sendto,sendmsg,splice")
-	tracer.await(t, "strace is attached", func() bool { return strings.Contains(tail(tracer.log), "attached") })
+	tracer.await(t, "strace is attached", func() bool { return strings.Contains(programtest.Tail(tracer.Log), "attached") })
 	if _, err := fetch(url, blob, 0, size); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // listener is what systemd is to a service: a datagram socket that gets a message for each thing told.
@@ -59,9 +61,8 @@ func TestSystemd(t *testing.T) {
 	needs(t, "strace")
 	systemd := listenAsSystemd(t)
 	const within = 2 * time.Second
-	p := &tidepool{t: t, addr: address(t), admin: address(t), data: filepath.Join(t.TempDir(), "data"),
-		env: []string{"NOTIFY_SOCKET=" + systemd.name, "WATCHDOG_USEC=" + strconv.FormatInt(within.Microseconds(), 10)}}
-	p.args = []string{"serve", "--listen", p.addr, "--admin", p.admin, "--data", p.data, "--log-format", "json"}
+	p := prepare(t, "--log-format", "json")
+	p.env = []string{"NOTIFY_SOCKET=" + systemd.name, "WATCHDOG_USEC=" + strconv.FormatInt(within.Microseconds(), 10)}
 	p.restart()
 	if got, want := systemd.next(t, patience), "READY=1\nSTATUS=serves pulls at "+p.addr; got != want {
 		t.Fatalf("systemd was told %q, want %q", got, want)
@@ -69,18 +70,18 @@ func TestSystemd(t *testing.T) {
 	systemd.beats(t, 2)
 
 	// The client listener accepts nobody; all else of the process runs on.
-	tracer := start(t, nil, "strace", "-f", "-p", strconv.Itoa(p.Process.Pid), "-o", "/dev/null",
+	tracer := start(t, nil, "strace", "-f", "-p", strconv.Itoa(p.Cmd.Process.Pid), "-o", "/dev/null",
 		"-e", "trace=accept4", "-e", "inject=accept4:error=EMFILE")
-	tracer.await(t, "strace is attached", func() bool { return strings.Contains(tail(tracer.log), "attached") })
+	tracer.await(t, "strace is attached", func() bool { return strings.Contains(programtest.Tail(tracer.Log), "attached") })
 	p.await(t, "the watchdog goes unanswered for as long as makes systemd act", func() bool { return systemd.next(t, within) == "" })
-	p.await(t, "the log says why", func() bool { return strings.Contains(tail(p.log), "the client listener does not answer") })
+	p.await(t, "the log says why", func() bool { return strings.Contains(programtest.Tail(p.Log), "the client listener does not answer") })
 	tracer.stop(t)
 	systemd.beats(t, 2)
-	if log := tail(p.log); strings.Contains(log, `"msg":"request"`) {
+	if log := programtest.Tail(p.Log); strings.Contains(log, `"msg":"request"`) {
 		t.Errorf("the watchdog is logged as a client:\n%s", log)
 	}
 
-	must(t, p.Process.Signal(syscall.SIGTERM))
+	must(t, p.Cmd.Process.Signal(syscall.SIGTERM))
 	var told string
 	for told = "WATCHDOG=1"; told == "WATCHDOG=1"; told = systemd.next(t, patience) {
 	}
@@ -95,12 +96,11 @@ func TestSystemd(t *testing.T) {
 // Where nobody is to be told, nothing is; where nobody listens, pulls are served all the same.
 func TestSystemdIsGone(t *testing.T) {
 	needs(t)
-	p := &tidepool{t: t, addr: address(t), admin: address(t), data: filepath.Join(t.TempDir(), "data"),
-		env: []string{"NOTIFY_SOCKET=/nowhere/socket", "WATCHDOG_USEC=never"}}
-	p.args = []string{"serve", "--listen", p.addr, "--admin", p.admin, "--data", p.data}
+	p := prepare(t)
+	p.env = []string{"NOTIFY_SOCKET=/nowhere/socket", "WATCHDOG_USEC=never"}
 	p.restart()
 	p.await(t, "the log says so", func() bool {
-		return strings.Contains(tail(p.log), "cannot notify systemd: READY=1") && strings.Contains(tail(p.log), "cannot answer systemd's watchdog")
+		return strings.Contains(programtest.Tail(p.Log), "cannot notify systemd: READY=1") && strings.Contains(programtest.Tail(p.Log), "cannot answer systemd's watchdog")
 	})
 	if code := p.stop(t); code != 0 {
 		t.Errorf("exit status %d", code)
@@ -113,11 +113,11 @@ func TestCrashEndsBySignal(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	p := serve(t)
-	limits := read(t, "/proc/"+strconv.Itoa(p.Process.Pid)+"/limits")
+	limits := read(t, "/proc/"+strconv.Itoa(p.Cmd.Process.Pid)+"/limits")
 	if !regexp.MustCompile(`Max core file size +0 +0`).MatchString(limits) {
 		t.Errorf("a crash may leave a core file:\n%s", limits)
 	}
-	must(t, p.Process.Signal(syscall.SIGABRT))
+	must(t, p.Cmd.Process.Signal(syscall.SIGABRT))
 	p.wait(t)
 	if status := p.ProcessState.Sys().(syscall.WaitStatus); !status.Signaled() || status.Signal() != syscall.SIGABRT {
 		t.Errorf("it ended with %s, want the signal", p.ProcessState)

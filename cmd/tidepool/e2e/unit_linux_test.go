@@ -133,11 +133,10 @@ func TestUnit(t *testing.T) {
 		must(t, os.Chown(p.data, dynamicUser, dynamicUser))
 		bin, err := program()
 		must(t, err)
-		copied := filepath.Join(dir, "program")
-		must(t, os.WriteFile(copied, []byte(read(t, bin)), 0o755))
-		line := s.enter(os.Args[0], "-test.run=^TestUnit$", "--", copied, "serve", "--listen", p.addr, "--admin", p.admin, "--data", p.data)
-		p.process = start(t, p.alone, "nsenter", append(line, args(s, dir)...)...)
-		p.await(t, "tidepool is ready", func() bool { return answers("http://" + p.admin + "/readyz") })
+		p.binary = filepath.Join(dir, "program")
+		must(t, os.WriteFile(p.binary, []byte(read(t, bin)), 0o755))
+		p.under, p.args = append([]string{"nsenter"}, s.enter(os.Args[0], "-test.run=^TestUnit$", "--")...), args(s, dir)
+		p.restart()
 		return s, p
 	}
 	t.Run("a secret that root alone can read", func(t *testing.T) {

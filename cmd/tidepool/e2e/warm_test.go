@@ -29,7 +29,7 @@ func TestWarmThenGone(t *testing.T) {
 	if code != 3 || !strings.Contains(out, "3 images: 2 fetched") || !strings.Contains(out, "docker.io/library/warm:missing: failed: ") {
 		t.Errorf("%d\n%s", code, out)
 	}
-	pool.kill()
+	pool.Kill()
 	must(t, os.Remove(filepath.Join(pool.data, "store", "facts.db")))
 	fetched := map[string]int{}
 	for _, r := range registry.reached() {
@@ -65,7 +65,7 @@ func (p *tidepool) tells(t *testing.T, line ...string) (code int, out string) {
 	bin, err := program()
 	must(t, err)
 	cmd := exec.Command(bin, append(line, "--server", "http://"+p.admin)...)
-	p.alone(cmd)
+	cmd.Env = p.Env
 	cmd.Stderr = nil
 	b, err := cmd.CombinedOutput()
 	var exit *exec.ExitError

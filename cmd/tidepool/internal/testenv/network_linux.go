@@ -59,8 +59,5 @@ func InNetwork(t *testing.T, programs ...string) bool {
 	return false
 }
 
-// EndsWithUs has the kernel kill a program when the thread that started it ends.
-func EndsWithUs() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
-
 // Apart gives a program a network of its own.
-func Apart(cmd *exec.Cmd) { cmd.SysProcAttr.Cloneflags = unix.CLONE_NEWNET }
+func Apart(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET} }

@@ -4,12 +4,8 @@ package testenv
 
 import (
 	"os/exec"
-	"syscall"
 	"testing"
 )
-
-// EndsWithUs returns nothing: only Linux has it.
-func EndsWithUs() *syscall.SysProcAttr { return nil }
 
 // Apart does nothing: only Linux has it.
 func Apart(*exec.Cmd) {}

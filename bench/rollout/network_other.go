@@ -7,6 +7,4 @@ import (
 	"os/exec"
 )
 
-func endWithParent(*exec.Cmd) {}
-
 func ownNetwork(*exec.Cmd) error { return errors.New("this needs the network namespaces of Linux") }
