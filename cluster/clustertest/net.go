@@ -3,7 +3,7 @@
 package clustertest
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // queue is how many packets wait at an address, as in a socket's buffer: one more is lost.
@@ -21,23 +23,24 @@ const queue = 1024
 
 // Net is a network. Hosts are told apart by their address without the port.
 type Net struct {
+	hosts networktest.Net // has the cuts and the streams
+
 	mu       sync.Mutex
 	random   *rand.Rand
 	loss     float64
 	min, max time.Duration
-	cut      map[[2]netip.Addr]bool // from, to
 	at       map[netip.AddrPort]*Transport
-	streams  map[*stream]bool
 	tap      func([]byte)
 	dials    map[netip.AddrPort]int
 }
 
 // New is a network without loss or delay.
 func New(seed uint64) *Net {
-	return &Net{
-		random: rand.New(rand.NewPCG(seed, seed)), cut: map[[2]netip.Addr]bool{}, at: map[netip.AddrPort]*Transport{},
-		streams: map[*stream]bool{}, dials: map[netip.AddrPort]int{},
+	n := &Net{random: rand.New(rand.NewPCG(seed, seed)), at: map[netip.AddrPort]*Transport{}, dials: map[netip.AddrPort]int{}}
+	n.hosts.Wrap = func(c net.Conn, remote string) net.Conn {
+		return conn{c, n, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote))}
 	}
+	return n
 }
 
 // Lose loses that part of all packets from now on; streams lose nothing.
@@ -56,25 +59,17 @@ func (n *Net) Delay(min, max time.Duration) {
 
 // Cut keeps all of hosts a from reaching hosts b, and, unless oneWay, b from reaching a. Streams across break.
 func (n *Net) Cut(a, b []netip.Addr, oneWay bool) {
-	n.mu.Lock()
+	var ways []networktest.Way
 	for _, from := range a {
 		for _, to := range b {
-			n.cut[[2]netip.Addr{from, to}] = true
+			ways = append(ways, networktest.Way{From: from.String(), To: to.String()})
 			if !oneWay {
-				n.cut[[2]netip.Addr{to, from}] = true
+				ways = append(ways, networktest.Way{From: to.String(), To: from.String()})
 			}
 		}
 	}
-	var broken []*stream
-	for s := range n.streams {
-		if n.cut[[2]netip.Addr{s.from, s.to}] || n.cut[[2]netip.Addr{s.to, s.from}] {
-			broken = append(broken, s)
-		}
-	}
-	n.mu.Unlock()
-	for _, s := range broken { // each takes the lock
-		s.end()
-	}
+	n.hosts.Cut(ways...)
+	n.hosts.BreakCut()
 }
 
 // Tap has f see all that is sent from now on, packets and streams alike, one at a time.
@@ -100,23 +95,17 @@ func (n *Net) Dials(there netip.AddrPort) int {
 }
 
 // Heal undoes all cuts.
-func (n *Net) Heal() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	clear(n.cut)
-}
+func (n *Net) Heal() { n.hosts.Heal() }
 
 // Listen is the transport of one member at addr, which must be free.
 func (n *Net) Listen(addr netip.AddrPort) (*Transport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.at[addr] != nil {
+	streams, err := n.hosts.Listen(addr.String())
+	if err != nil {
 		return nil, fmt.Errorf("clustertest: %s is taken", addr)
 	}
-	t := &Transport{
-		net: n, addr: addr, closed: make(chan struct{}),
-		packets: make(chan *memberlist.Packet, queue), accept: make(chan net.Conn),
-	}
+	t := &Transport{net: n, addr: addr, packets: make(chan *memberlist.Packet, queue), streams: streams}
 	n.at[addr] = t
 	return t, nil
 }
@@ -129,7 +118,7 @@ func (n *Net) way(from netip.Addr, to netip.AddrPort) (there *Transport, open, l
 	if n.max > n.min {
 		takes += time.Duration(n.random.Int64N(int64(n.max - n.min)))
 	}
-	return n.at[to], !n.cut[[2]netip.Addr{from, to.Addr()}], n.random.Float64() < n.loss, takes
+	return n.at[to], n.hosts.Open(from.String(), to.Addr().String()), n.random.Float64() < n.loss, takes
 }
 
 // Transport is one member's way into the Net.
@@ -137,8 +126,7 @@ type Transport struct {
 	net     *Net
 	addr    netip.AddrPort
 	packets chan *memberlist.Packet
-	accept  chan net.Conn
-	closed  chan struct{}
+	streams *networktest.Listener
 	once    sync.Once
 }
 
@@ -172,7 +160,7 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 // StreamCh is where streams arrive.
-func (t *Transport) StreamCh() <-chan net.Conn { return t.accept }
+func (t *Transport) StreamCh() <-chan net.Conn { return t.streams.Conns() }
 
 // DialTimeout begins a stream. Nobody there refuses at once; across a cut it times out.
 func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
@@ -183,68 +171,33 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	t.net.mu.Lock()
 	t.net.dials[to]++
 	t.net.mu.Unlock()
-	there, open, _, takes := t.net.way(t.addr.Addr(), to)
+	_, open, _, takes := t.net.way(t.addr.Addr(), to)
 	_, back, _, more := t.net.way(to.Addr(), t.addr)
 	if takes += more; !open || !back || takes > timeout {
 		time.Sleep(timeout)
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
 	}
 	time.Sleep(takes)
-	refused := &net.OpError{Op: "dial", Net: "tcp", Err: errors.New("connection refused")}
-	if there == nil {
-		return nil, refused
-	}
-	s := t.net.connect(t.addr, to)
-	late := time.NewTimer(timeout)
-	defer late.Stop()
-	select {
-	case there.accept <- s.b:
-		return s.a, nil
-	case <-there.closed:
-	case <-late.C:
-	}
-	s.end()
-	return nil, refused
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return t.net.hosts.Dial(ctx, t.addr.String(), to.String())
 }
 
 // Shutdown frees the address.
 func (t *Transport) Shutdown() error {
 	t.once.Do(func() {
 		t.net.mu.Lock()
+		defer t.net.mu.Unlock()
 		delete(t.net.at, t.addr)
-		t.net.mu.Unlock()
-		close(t.closed)
+		_ = t.streams.Close() // it does not fail
 	})
 	return nil
-}
-
-// stream is two ends of one connection.
-type stream struct {
-	from, to netip.Addr
-	a, b     net.Conn
-}
-
-func (s *stream) end() {
-	s.a.Close()
-	s.b.Close()
-}
-
-func (n *Net) connect(from, to netip.AddrPort) *stream {
-	a, b := net.Pipe()
-	s := &stream{from: from.Addr(), to: to.Addr()}
-	s.a = conn{a, n, s, net.TCPAddrFromAddrPort(to)}
-	s.b = conn{b, n, s, net.TCPAddrFromAddrPort(from)}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.streams[s] = true
-	return s
 }
 
 // conn is one end, which knows the address of the other.
 type conn struct {
 	net.Conn
 	net    *Net
-	stream *stream
 	remote net.Addr
 }
 
@@ -253,11 +206,4 @@ func (c conn) RemoteAddr() net.Addr { return c.remote }
 func (c conn) Write(b []byte) (int, error) {
 	c.net.sees(b)
 	return c.Conn.Write(b)
-}
-
-func (c conn) Close() error {
-	c.net.mu.Lock()
-	delete(c.net.streams, c.stream)
-	c.net.mu.Unlock()
-	return c.Conn.Close()
 }

@@ -175,14 +175,15 @@ var importRules = []importRule{
 		"it is the command line, and asks a running tidepool by its admin listener"},
 	{"cmd/tidepool/internal/testenv", nil, []string{"golang.org/x/sys"}, "tests need it, and nothing else"},
 	{"cmd/tidepool/programtest", []string{"proxy/origintest"}, nil, "it knows tidepool only as a process, so it can run earlier versions"},
-	{"proxy/origintest", []string{"cache/content"}, []string{"golang.org/x/"},
+	{"cmd/tidepool/networktest", nil, nil, "it carries bytes, and knows nothing of what they say"},
+	{"proxy/origintest", []string{"cache/content", "cmd/tidepool/networktest"}, []string{"golang.org/x/"},
 		"a test registry that used the tested packages would prove nothing about them"},
 	{"proxy/hubtest", []string{"proxy/origintest"}, nil,
 		"test logins that used the tested packages would prove nothing about them"},
-	{"cluster/clustertest", nil, []string{"github.com/hashicorp/memberlist"},
+	{"cluster/clustertest", []string{"cmd/tidepool/networktest"}, []string{"github.com/hashicorp/memberlist"},
 		"a test network that used the cluster would prove nothing about it"},
 	{"cluster/clustertest/sim", []string{
-		"cache", "cache/content", "cache/system", "cache/sourcetest", "cluster", "cluster/clustertest", "proxy",
+		"cache", "cache/content", "cache/system", "cache/sourcetest", "cluster", "cluster/clustertest", "proxy", "cmd/tidepool/networktest",
 	}, []string{"github.com/anishathalye/porcupine", "go.uber.org/zap", "golang.org/x/"},
 		"it simulates the cluster with a registry of its own, and without real clients"},
 }

@@ -112,7 +112,7 @@ func (s *Sim) quiet() bool {
 func (s *Sim) sides() [][]*running {
 	var sides [][]*running
 	for _, r := range s.live() {
-		i := slices.IndexFunc(sides, func(side []*running) bool { return s.net.connected(side[0].member.host(), r.member.host()) })
+		i := slices.IndexFunc(sides, func(side []*running) bool { return s.net.Connected(side[0].member.host(), r.member.host()) })
 		if i < 0 {
 			sides = append(sides, []*running{r})
 		} else {

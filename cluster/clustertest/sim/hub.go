@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // behavior is how a registry answers.
@@ -48,7 +49,7 @@ const (
 // registry has the corpus, and notes what it is asked for.
 type hub struct {
 	corpus *corpus
-	net    *network
+	net    *networktest.Net
 	seed   uint64
 
 	mu     sync.Mutex
@@ -62,7 +63,7 @@ type hub struct {
 // hubHost is where the registry is on the network.
 const hubHost = "hub"
 
-func newHub(seed uint64, c *corpus, n *network) *hub {
+func newHub(seed uint64, c *corpus, n *networktest.Net) *hub {
 	return &hub{corpus: c, net: n, seed: seed, since: time.Now(), ledger: newLedger()}
 }
 
@@ -264,9 +265,8 @@ func (u *uplink) reach(ctx context.Context, patience time.Duration) bool {
 	late := time.NewTimer(patience)
 	defer late.Stop()
 	for {
-		there, changed := u.hub.net.open(u.host, hubHost)
-		back, _ := u.hub.net.open(hubHost, u.host)
-		if there && back {
+		changed := u.hub.net.Changed()
+		if u.hub.net.Connected(u.host, hubHost) {
 			return ctx.Err() == nil && !over(u.dead)
 		}
 		select {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // script is a simulated cluster to which a test does one thing after the other.
@@ -88,7 +89,7 @@ func (s script) split(side ...int) {
 	for _, a := range s.members {
 		for _, b := range s.members {
 			if in[a] != in[b] {
-				s.net.cut(way{a.host(), b.host()})
+				s.net.Cut(networktest.Way{From: a.host(), To: b.host()})
 			}
 		}
 	}

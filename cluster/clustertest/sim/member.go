@@ -19,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // member is a place in the cluster: a name, a host and a directory, which outlive the processes that run there.
@@ -44,14 +45,8 @@ const (
 	gossipPort = 7946
 )
 
-// hostOf is the host of a member's address.
-func hostOf(addr string) string {
-	ap, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return addr
-	}
-	return ap.Addr().String()
-}
+// travel is how long bytes take from one host to another: that of a rack or two.
+const travel = 300 * time.Microsecond
 
 // running is a member's process.
 type running struct {
@@ -66,7 +61,7 @@ type running struct {
 	server  *http.Server
 	served  chan struct{}
 	up      *uplink
-	line    *listener
+	line    *networktest.Listener
 	alive   context.Context // ends when it is about to end, by a crash or in good order
 	die     context.CancelFunc
 	told    *told // who is there, where the simulation tells
@@ -139,7 +134,9 @@ func (s *Sim) start(m *member) error {
 	}
 	r.server = peer.Server()
 	r.server.Handler = &corruptPeer{m, r.server.Handler}
-	r.line = s.net.listen(m.host())
+	if r.line, err = s.net.Listen(m.addr()); err != nil {
+		return err
+	}
 	go func() {
 		defer close(r.served)
 		_ = r.server.ServeTLS(r.line, "", "") // it ends when it is closed
@@ -161,9 +158,8 @@ func (s *Sim) start(m *member) error {
 
 // dialerOf returns what makes the connections of a process. The remains of one that has ended make none.
 func (s *Sim) dialerOf(r *running) func(context.Context, string, string) (net.Conn, error) {
-	dial := s.net.dialer(r.member.host(), hostOf)
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := dial(ctx, network, addr)
+	return func(ctx context.Context, _, addr string) (net.Conn, error) {
+		c, err := s.net.Dial(ctx, r.member.host(), addr)
 		if err == nil && r.alive.Err() != nil {
 			return nil, errors.Join(net.ErrClosed, c.Close())
 		}
@@ -219,7 +215,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 	_ = r.line.Close() // it does not fail. What is left of the process would acknowledge pushes that the copy does not have
 	m.dark = dark
 	if dark {
-		s.net.power(m.host(), false)
+		s.net.Power(m.host(), false)
 		if s.o.Gossip {
 			s.cutAir()
 		}
@@ -228,7 +224,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 	m.dir = after
 	s.runs(m, nil)
 	if !dark {
-		s.net.hangUp(m.host())
+		s.net.HangUp(m.host())
 	}
 	s.tell(nil)
 	s.after.Go(func() { // what is left of it in this process is of no consequence
@@ -283,7 +279,7 @@ func (s *Sim) leave(m *member) error {
 	_ = r.server.Shutdown(ctx) // what is not over by then is broken off, as it is by a process that ends
 	r.die()
 	err := r.end()
-	s.net.hangUp(m.host())
+	s.net.HangUp(m.host())
 	return err
 }
 
@@ -296,7 +292,7 @@ func (s *Sim) stop(m *member) error {
 	s.tell(nil)
 	time.Sleep(drainTime / 2)
 	err = errors.Join(err, r.end())
-	s.net.hangUp(m.host())
+	s.net.HangUp(m.host())
 	return err
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // pushEvent is what happens to a cluster while clients push.
@@ -84,19 +86,19 @@ func (s *Sim) wipe(m *member) error {
 
 // cutOff keeps n random members from reaching the others, and unless oneWay the others from reaching them.
 func (s *Sim) cutOff(n int, oneWay bool) {
-	var ways []way
+	var ways []networktest.Way
 	order := s.random.Perm(len(s.members))
 	for _, i := range order[:n] {
 		s.logf("%s is cut off; one way: %t", s.members[i].name, oneWay)
 		for _, j := range order[n:] {
 			a, b := s.members[i].host(), s.members[j].host()
-			ways = append(ways, way{a, b})
+			ways = append(ways, networktest.Way{From: a, To: b})
 			if !oneWay {
-				ways = append(ways, way{b, a})
+				ways = append(ways, networktest.Way{From: b, To: a})
 			}
 		}
 	}
-	s.net.cut(ways...)
+	s.net.Cut(ways...)
 	s.cutAir()
 	s.tell(nil)
 }

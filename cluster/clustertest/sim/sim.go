@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // Options say what is simulated.
@@ -62,7 +63,7 @@ type Sim struct {
 	random   *rand.Rand // of the one goroutine that says what happens
 	began    time.Time
 	corpus   *corpus
-	net      *network
+	net      *networktest.Net
 	air      *clustertest.Net // of the gossip
 	hub      *hub
 	replicas int
@@ -103,7 +104,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 
 func newSim(ctx context.Context, o Options) (s *Sim, err error) {
 	s = &Sim{
-		o: o, ctx: ctx, random: rand.New(rand.NewPCG(o.Seed, 11)), began: time.Now(), corpus: newCorpus(), net: newNetwork(),
+		o: o, ctx: ctx, random: rand.New(rand.NewPCG(o.Seed, 11)), began: time.Now(), corpus: newCorpus(), net: &networktest.Net{Travel: travel},
 		air: clustertest.New(o.Seed), log: o.Log, pending: map[*request]bool{}, uplinks: map[*member]time.Time{},
 		wanted: map[content.Digest]int{}, tainted: map[content.Digest]bool{},
 	}
@@ -211,10 +212,10 @@ func (s *Sim) settle() { synctest.Wait() }
 
 // end ends all that still runs.
 func (s *Sim) end() error {
-	s.net.heal()
+	s.net.Heal()
 	for _, m := range s.members {
 		if m.dark {
-			s.net.power(m.host(), true)
+			s.net.Power(m.host(), true)
 		}
 	}
 	var errs []error
@@ -224,7 +225,7 @@ func (s *Sim) end() error {
 		errs = append(errs, r.end())
 	}
 	for _, m := range s.members {
-		s.net.hangUp(m.host())
+		s.net.HangUp(m.host())
 	}
 	s.after.Wait()
 	s.asking.Wait()

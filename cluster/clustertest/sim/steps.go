@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 )
 
 // step has clients ask for objects, perhaps something happen in the midst of it, and then time pass. What must hold is
@@ -164,7 +165,7 @@ func (s *Sim) restart(m *member) error {
 	s.logf("%s starts again", m.name)
 	if m.dark {
 		m.dark = false
-		s.net.power(m.host(), true)
+		s.net.Power(m.host(), true)
 		s.cutAir()
 	}
 	s.linked()
@@ -185,26 +186,26 @@ func (s *Sim) partition() func() error {
 	names := s.corpus.names()
 	tag := names[s.random.IntN(len(names))]
 	return func() error {
-		var ways []way
+		var ways []networktest.Way
 		names := ""
 		for _, m := range a {
 			names += " " + m.name
 			if kind < 2 { // from the registry
-				ways = append(ways, way{m.host(), hubHost}, way{hubHost, m.host()})
+				ways = append(ways, networktest.Way{From: m.host(), To: hubHost}, networktest.Way{From: hubHost, To: m.host()})
 			}
 			for _, o := range b {
 				if kind > 0 {
-					ways = append(ways, way{m.host(), o.host()})
+					ways = append(ways, networktest.Way{From: m.host(), To: o.host()})
 				}
 				if kind > 0 && !oneWay {
-					ways = append(ways, way{o.host(), m.host()})
+					ways = append(ways, networktest.Way{From: o.host(), To: m.host()})
 				}
 			}
 		}
 		s.logf("cut of%s; from the hub: %v, from the others: %v, one way: %v", names, kind < 2, kind > 0, oneWay)
 		still := kind > 1 && !oneWay && s.quiet() && s.calm()
 		s.account(nil)
-		s.net.cut(ways...)
+		s.net.Cut(ways...)
 		s.cutAir()
 		s.linked()
 		if still { // all that follows is the cut's doing, from before anybody has seen it
@@ -220,7 +221,7 @@ func (s *Sim) partition() func() error {
 
 func (s *Sim) heal() {
 	s.logf("all ways are open")
-	s.net.heal()
+	s.net.Heal()
 	s.cutAir()
 	s.linked()
 	s.tell(nil)
@@ -232,7 +233,7 @@ func (s *Sim) linked() {
 	defer s.mu.Unlock()
 	for _, m := range s.members {
 		_, was := s.uplinks[m]
-		switch is := s.net.connected(m.host(), hubHost); {
+		switch is := s.net.Connected(m.host(), hubHost); {
 		case !is:
 			delete(s.uplinks, m)
 		case !was:

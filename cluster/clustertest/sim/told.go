@@ -46,7 +46,7 @@ func (s *Sim) tell(at *running) {
 func (s *Sim) around(r *running) map[string]cluster.Member {
 	all := map[string]cluster.Member{}
 	for _, o := range s.live() {
-		if o == r || s.net.connected(r.member.host(), o.member.host()) {
+		if o == r || s.net.Connected(r.member.host(), o.member.host()) {
 			all[o.member.name] = o.says()
 		}
 	}
@@ -117,7 +117,7 @@ func (s *Sim) cutAir() {
 	s.air.Heal()
 	for _, a := range s.members {
 		for _, b := range s.members {
-			if there, _ := s.net.open(a.host(), b.host()); !there {
+			if !s.net.Open(a.host(), b.host()) {
 				s.air.Cut([]netip.Addr{a.at}, []netip.Addr{b.at}, true)
 			}
 		}
