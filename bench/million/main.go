@@ -71,7 +71,10 @@ type figures struct {
 }
 
 func run(ctx context.Context, o options) error {
-	origin := newOrigin()
+	origin, err := newOrigin()
+	if err != nil {
+		return err
+	}
 	defer origin.Close()
 	r := report{Schema: 1, Few: figures{Blobs: few}, Many: figures{Blobs: o.blobs}}
 	var sites []*site

@@ -4,48 +4,36 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
-	"strconv"
-	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // origin is a registry with the blobs that are pulled for the first time.
 type origin struct {
-	*httptest.Server
-	blobs sync.Map // content by path
-	last  int
+	*origintest.Server
+	registry *origintest.Origin
+	last     int
 }
 
-func newOrigin() *origin {
-	o := &origin{last: int(time.Now().UnixMicro())} // no server has these, also if its data is used again
-	o.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		data, ok := o.blobs.Load(r.URL.Path)
-		if !ok {
-			http.NotFound(w, r)
-			return
-		}
-		w.Header().Set("Content-Type", "application/octet-stream")
-		w.Header().Set("Content-Length", strconv.Itoa(len(data.([]byte))))
-		if r.Method == http.MethodGet {
-			_, _ = w.Write(data.([]byte)) // the client sees that it is incomplete
-		}
-	}))
-	return o
+func newOrigin() (o *origin, err error) {
+	o = &origin{registry: origintest.New(), last: int(time.Now().UnixMicro())} // no server has these, also if its data is used again
+	o.Server, err = origintest.Listen(o.registry, nil)
+	return o, err
 }
 
 func pathOf(data []byte) string { return "/v2/" + repo + "/blobs/" + content.Sum(data).String() }
 
 // add adds n new blobs and returns their paths.
 func (o *origin) add(n int) (paths []string) {
+	o.registry.Forget() // the log of requests would only grow
 	for range n {
 		o.last++
 		paths = append(paths, pathOf(blob(o.last)))
-		o.blobs.Store(paths[len(paths)-1], blob(o.last))
+		o.registry.PutBlob(repo, origintest.Bytes(blob(o.last)))
 	}
 	return paths
 }
