@@ -49,6 +49,8 @@ type town struct {
 	copies  int    // of each object
 	guard   *guard // optional; requires client logins
 	disk    int64  // budget of the next members; 0: 1 GiB
+
+	registries cache.Source // of the next members, in place of world; optional
 }
 
 func newTown(t *testing.T, w *world, n int) *town { return newTownOf(t, w, n, 1) }
@@ -85,6 +87,9 @@ func (c *town) add() *node {
 	n.router = &Router{View: n.view.Load, Remotes: &Remotes{Identity: id, Dial: c.net.DialContext, Traffic: &n.traffic, Heat: n.hotspots},
 		Next: c.world, Replicas: c.copies,
 		Sharing: &Sharing{View: n.view.Load, Traffic: &n.traffic}}
+	if c.registries != nil {
+		n.router.Next = c.registries
+	}
 	var callers func(string) time.Duration
 	if c.guard != nil {
 		n.router.Next, n.router.Alone = c.guard, func(string) bool { return true }

@@ -16,21 +16,6 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// fill adds the stock to an origin.
-func fill(o *origintest.Origin, s *sourcetest.Stock) {
-	for _, r := range s.Repos {
-		for _, b := range r.Blobs {
-			o.PutBlob(r.Name, origintest.Bytes(b.Data).Named(b.Digest))
-		}
-		for _, m := range r.Manifests {
-			o.PutManifest(r.Name, "", m.MediaType, origintest.Bytes(m.Data).Named(m.Digest))
-			for _, tag := range m.Tags {
-				o.Tag(r.Name, tag, m.Digest)
-			}
-		}
-	}
-}
-
 func TestPlainSource(t *testing.T) {
 	for name, spoil := range map[string]func(*origintest.Origin){
 		"as it is": func(*origintest.Origin) {},
@@ -39,8 +24,7 @@ func TestPlainSource(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) cache.Source {
-				o := origintest.New()
-				fill(o, s)
+				o := s.Origin()
 				spoil(o)
 				hub := origintest.Serve(t, o)
 				client := hub.Client()

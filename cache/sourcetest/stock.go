@@ -10,12 +10,30 @@ import (
 	"sync"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // Stock is the content of a registry. A Source under test must serve all of it and nothing else.
 type Stock struct {
 	Registry string // the name in Refs: "hub.test"
 	Repos    []Repo
+}
+
+// Origin returns a registry that has the stock.
+func (s *Stock) Origin() *origintest.Origin {
+	o := origintest.New()
+	for _, r := range s.Repos {
+		for _, b := range r.Blobs {
+			o.PutBlob(r.Name, origintest.Bytes(b.Data).Named(b.Digest))
+		}
+		for _, m := range r.Manifests {
+			o.PutManifest(r.Name, "", m.MediaType, origintest.Bytes(m.Data).Named(m.Digest))
+			for _, tag := range m.Tags {
+				o.Tag(r.Name, tag, m.Digest)
+			}
+		}
+	}
+	return o
 }
 
 // Repo is a repository. No two repositories have common content.

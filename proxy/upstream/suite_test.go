@@ -38,28 +38,12 @@ func TestSource(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) cache.Source {
-				o := origintest.New()
-				fill(o, s)
+				o := s.Origin()
 				c := at(origintest.Serve(t, o))
 				c.Name = s.Registry
 				manner(t, o, &c)
 				return registries(t, upstream.Options{}, c)
 			})
 		})
-	}
-}
-
-// fill puts the stock into an origin.
-func fill(o *origintest.Origin, s *sourcetest.Stock) {
-	for _, r := range s.Repos {
-		for _, b := range r.Blobs {
-			o.PutBlob(r.Name, origintest.Bytes(b.Data).Named(b.Digest))
-		}
-		for _, m := range r.Manifests {
-			o.PutManifest(r.Name, "", m.MediaType, origintest.Bytes(m.Data).Named(m.Digest))
-			for _, tag := range m.Tags {
-				o.Tag(r.Name, tag, m.Digest)
-			}
-		}
 	}
 }
