@@ -89,13 +89,20 @@ func agent() error {
 // link arranges this namespace: an address, and a link of a limited rate.
 func link(name, addr string, rate int64) error {
 	return errors.Join(command("ip", "link", "set", "lo", "up"), command("ip", "addr", "add", addr, "dev", name),
-		command("ip", "link", "set", name, "mtu", packetSize, "up"), limit(name, rate))
+		command("ip", "link", "set", name, "mtu", packetSize, "up"), limit(name, rate, hostQueue))
 }
 
-// limit limits what is sent by a device. The queue has 256 KB, as a small switch.
-func limit(device string, rate int64) error {
+// The queues at the two ends of a link, in bytes. A host has that of Linux, a thousand packets. With a shorter one it would drop its
+// own packets, and the result would show how TCP recovers from that.
+const (
+	hostQueue   = 1000 * 1514
+	switchQueue = 256 << 10 // of a port of a small switch
+)
+
+// limit limits what is sent by a device.
+func limit(device string, rate int64, queue int) error {
 	return command("tc", "qdisc", "replace", "dev", device, "root", "tbf",
-		"rate", strconv.FormatInt(rate, 10)+"bit", "burst", "64kb", "limit", "256kb")
+		"rate", strconv.FormatInt(rate, 10)+"bit", "burst", "64kb", "limit", strconv.Itoa(queue))
 }
 
 func command(name string, args ...string) error {

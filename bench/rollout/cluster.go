@@ -31,7 +31,7 @@ const (
 	adminAddr    = "127.0.0.1:5001"
 	repository   = "library/app"
 	startTime    = 2 * time.Minute
-	packetSize   = "9000" // each packet costs processor time, and a hundred members share one machine
+	packetSize   = "1500" // as on most networks
 	secret       = "a secret of a bench, of more than sixteen bytes\n"
 )
 
@@ -129,7 +129,7 @@ func (c *fleet) connect(i int) (*node, error) {
 	}
 	here := "v" + strconv.Itoa(i)
 	if err := errors.Join(command("ip", "link", "add", here, "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(cmd.Process.Pid)),
-		command("ip", "link", "set", here, "master", bridge, "mtu", packetSize, "up"), limit(here, rate)); err != nil {
+		command("ip", "link", "set", here, "master", bridge, "mtu", packetSize, "up"), limit(here, rate, switchQueue)); err != nil {
 		return nil, err
 	}
 	_, err = n.do(order{Do: "link", Addr: n.addr() + "/16", Rate: rate})

@@ -87,7 +87,8 @@ func (c *fleet) torrent(ctx context.Context, aria string, seeder *node, seed uin
 			"--bt-request-peer-speed-limit=100M", "--on-bt-download-complete=" + done, "--no-conf",
 		}, append(more, meta)...)
 	}
-	if _, err := seeder.do(order{Do: "start", Env: programtest.Environment(dir), Args: args(from, "--check-integrity=true"), Log: filepath.Join(dir, "seeder.log")}); err != nil {
+	env := programtest.Environment(dir)
+	if _, err := seeder.do(order{Do: "start", Env: env, Args: args(from, "--check-integrity=true"), Log: filepath.Join(dir, "seeder.log")}); err != nil {
 		return r, err
 	}
 	if _, err := seeder.do(order{Do: "file", Log: filepath.Join(from, "done")}); err != nil {
@@ -99,7 +100,7 @@ func (c *fleet) torrent(ctx context.Context, aria string, seeder *node, seed uin
 	for _, n := range c.nodes {
 		all.Go(func() {
 			to := filepath.Join(dir, n.name())
-			_, err := n.do(order{Do: "start", Env: programtest.Environment(dir), Args: args(to), Log: filepath.Join(dir, n.name()+".log")})
+			_, err := n.do(order{Do: "start", Env: env, Args: args(to), Log: filepath.Join(dir, n.name()+".log")})
 			took := 0.0
 			if err == nil {
 				took, err = n.do(order{Do: "file", Log: filepath.Join(to, "done")})
