@@ -26,6 +26,8 @@ const (
 	reportInterval = 500 * time.Millisecond
 	// A member that has not reported for missedReports intervals is not in the list any more.
 	missedReports = 6
+	// joinTime is how long the owner waits at most before it names the sources of a new member.
+	joinTime = 50 * time.Millisecond
 )
 
 // blobKey identifies a blob of a registry. Each registry has its own downloads.
@@ -88,14 +90,20 @@ func (r *receiver) close() {
 }
 
 // join adds a member to the list of a blob. b stays open until it leaves.
-func (r *receivers) join(v *View, member string, ref content.Ref, b io.Closer) receiverPlan {
+func (r *receivers) join(v *View, member string, ref content.Ref, b io.Closer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.listOf(v, blobKeyOf(ref), v.Self)
 	l.all[member].close()
 	l.all[member], l.repo = &receiver{b, time.Now()}, ref.Repo
 	l.add(v, member)
-	return l.plan(member)
+}
+
+// planOf returns the sources of a member.
+func (r *receivers) planOf(v *View, member string, ref content.Ref) receiverPlan {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.listOf(v, blobKeyOf(ref), v.Self).plan(member)
 }
 
 // listOf returns the list for a blob. If there is none, it creates one with this origin. r.mu must be held.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/relay"
 )
 
 // Sharing lets members that receive the same blob at the same time get it from each other, and not all of them from its owner.
@@ -74,9 +75,15 @@ func (s *Sharing) admit(ctx context.Context, member string, ref content.Ref, b *
 	if err != nil {
 		return plan, false
 	}
-	_ = f.Close()
+	defer func() { _ = f.Close() }()
 	defer s.watch()
-	return s.receivers.join(s.View(), member, ref, b), true
+	s.receivers.join(s.View(), member, ref, b)
+	// Members that begin at the same time change each other's sources. To change one later takes several round trips over full
+	// links, so they are named when there is a block of each stripe to send.
+	ctx, cancel := context.WithTimeout(ctx, joinTime)
+	defer cancel()
+	_, _, _ = f.Wait(ctx, relay.Stripes*blockSize-1) // a download that fails is noticed by the requests for blocks
+	return s.receivers.planOf(s.View(), member, ref), true
 }
 
 // goOn runs f in the background until Close. It returns false after Close.
