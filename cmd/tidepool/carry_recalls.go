@@ -13,9 +13,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 // recalls returns what the registry's server has recalled, and the client that has asked it.
@@ -120,7 +120,7 @@ func (x *importing) recallsOf(ctx context.Context, b *bundle.Bundle) (events []r
 
 func (t *adminClient) recall(ctx context.Context, r bundle.Recall) error {
 	var answer server.Recalled
-	order := admin.RecallOrder{Images: []string{r.Image}, Because: r.Because, Undo: r.Undone}
+	order := recalls.Order{Images: []string{r.Image}, Because: r.Because, Undo: r.Undone}
 	if _, err := t.call(ctx, http.MethodPost, "/api/v1/recall", order, &answer); err != nil {
 		return err
 	}

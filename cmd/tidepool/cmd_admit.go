@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 func admitCmd() *cobra.Command {
@@ -28,7 +28,7 @@ With --dry-run, the command explains what a client gets that pulls the image, an
 	}
 	find, asJSON := adminClientFlag(cmd), output(cmd)
 	files := fileFlag(cmd.Flags())
-	var o admin.AdmitOrder
+	var o newimages.Order
 	cmd.Flags().StringVar(&o.Because, "because", "", "`REASON`, which tidepool history shows")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only explain what a client gets")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

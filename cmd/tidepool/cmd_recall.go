@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 func recallCmd() *cobra.Command {
@@ -32,7 +32,7 @@ Without an image it lists what is recalled. It shows what will be refused and as
 	}
 	find, asJSON := adminClientFlag(cmd), output(cmd)
 	files := fileFlag(cmd.Flags())
-	var o admin.RecallOrder
+	var o recalls.Order
 	cmd.Flags().StringVar(&o.Because, "because", "", "`REASON` that clients see, such as the name of the advisory")
 	cmd.Flags().BoolVar(&o.Undo, "undo", false, "serve the images again")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be refused")
@@ -80,7 +80,7 @@ Without an image it lists what is recalled. It shows what will be refused and as
 	return cmd
 }
 
-func recallBy(cmd *cobra.Command, t *adminClient, o admin.RecallOrder, asJSON bool) error {
+func recallBy(cmd *cobra.Command, t *adminClient, o recalls.Order, asJSON bool) error {
 	var answer server.Recalled
 	raw, err := t.call(cmd.Context(), http.MethodPost, "/api/v1/recall", o, &answer)
 	if err != nil {
@@ -109,7 +109,7 @@ func recallBy(cmd *cobra.Command, t *adminClient, o admin.RecallOrder, asJSON bo
 
 // recallError returns the error for images that were not recalled and for members that have not confirmed it, and writes the reasons
 // to why.
-func recallError(answer server.Recalled, o admin.RecallOrder, why io.Writer) error {
+func recallError(answer server.Recalled, o recalls.Order, why io.Writer) error {
 	bad, done := 0, "recalled"
 	if o.Undo {
 		done = "served again"
@@ -144,7 +144,7 @@ func showRecalls(out io.Writer, list server.Recalls) error {
 	return table.Flush()
 }
 
-func showRecalled(out io.Writer, doc server.Recalled, o admin.RecallOrder) error {
+func showRecalled(out io.Writer, doc server.Recalled, o recalls.Order) error {
 	state := "refused"
 	switch {
 	case o.Undo && o.DryRun:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os/exec"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,25 @@ type importRule struct {
 	may  []string // of the module
 	with []string // of others, and what is below them
 	why  string
+}
+
+// anyFeature stands for each package of a feature.
+const anyFeature = "cmd/tidepool/internal/feature/*"
+
+// belowServer are the packages that the server and its features use.
+var belowServer = []string{
+	"cache", "cache/bucket", "cache/content", "cache/system", "cache/textfile", "cache/trace", "cache/warm", "cluster", "deploy", "metrics",
+	"proxy", "proxy/access", "proxy/admin", "proxy/admin/page", "proxy/plain", "proxy/upstream", "proxy/upstream/cloud",
+	"cmd/tidepool/bundle", "cmd/tidepool/config", "cmd/tidepool/logwriter", "cmd/tidepool/setup", "cmd/tidepool/webhook",
+	"cmd/tidepool/internal/feature", "cmd/tidepool/internal/guard", "cmd/tidepool/internal/node", "cmd/tidepool/internal/shared",
+}
+
+// ruleName returns the name of a package as the rules have it.
+func ruleName(name string) string {
+	if is, _ := path.Match(anyFeature, name); is {
+		return anyFeature
+	}
+	return name
 }
 
 var importRules = []importRule{
@@ -142,23 +162,16 @@ var importRules = []importRule{
 	{"cmd/tidepool/logwriter", nil, nil, "it writes lines, and knows nothing of what they say"},
 	{"cmd/tidepool/internal/shared", []string{"cache", "cache/system"}, []string{"go.uber.org/zap"},
 		"it exchanges lists, and knows neither what they say nor how members are reached"},
-	{"cmd/tidepool/internal/missing", []string{"cluster", "cmd/tidepool/internal/shared"}, nil,
-		"it is about missing members, and knows nothing of the server"},
-	{"cmd/tidepool/internal/recalls", []string{"cache", "cache/bucket", "cache/content", "cache/system", "cmd/tidepool/internal/shared", "proxy/admin"},
-		[]string{"github.com/klauspost/compress/zstd"}, "a feature knows neither the server nor other features"},
-	{"cmd/tidepool/internal/newimages", []string{"cache", "cache/bucket", "cache/content", "cmd/tidepool/internal/shared", "proxy/admin"}, nil,
+	{"cmd/tidepool/internal/node", []string{"cache", "cache/content", "cache/system", "cluster", "cmd/tidepool/config", "cmd/tidepool/internal/shared"},
+		[]string{"go.uber.org/zap", "golang.org/x/"}, "it makes a server a member, and knows no feature"},
+	{"cmd/tidepool/internal/guard", []string{
+		"cache/content", "cache/system", "cluster", "cmd/tidepool/config", "cmd/tidepool/internal/feature", "proxy/access", "proxy/admin",
+	}, []string{"go.uber.org/zap"}, "it says who may do what, and knows no feature"},
+	{"cmd/tidepool/internal/feature", belowServer, []string{"go.uber.org/zap", "go.yaml.in/yaml/v4"}, "it has what features get, and knows none"},
+	{anyFeature, belowServer, []string{"go.uber.org/zap", "github.com/dustin/go-humanize", "github.com/klauspost/compress/zstd", "golang.org/x/"},
 		"a feature knows neither the server nor other features"},
-	{"cmd/tidepool/server", []string{
-		"cmd/tidepool/internal/shared", "cmd/tidepool/internal/recalls", "cmd/tidepool/internal/newimages",
-		"cmd/tidepool/internal/missing",
-		"cache", "cache/content", "cache/bucket", "cache/textfile", "cache/trace", "cache/warm", "cluster", "proxy", "proxy/access",
-		"proxy/plain", "proxy/upstream", "proxy/upstream/cloud", "proxy/admin", "proxy/admin/page", "metrics", "cmd/tidepool/bundle",
-		"cmd/tidepool/config", "cmd/tidepool/logwriter", "cmd/tidepool/setup", "cmd/tidepool/webhook", "deploy", "cache/system",
-	},
-		[]string{
-			"go.uber.org/zap", "github.com/dustin/go-humanize", "github.com/coreos/go-systemd/v22/daemon",
-			"github.com/klauspost/compress/zstd", "golang.org/x/",
-		},
+	{"cmd/tidepool/server", append([]string{anyFeature}, belowServer...),
+		[]string{"go.uber.org/zap", "github.com/dustin/go-humanize", "github.com/coreos/go-systemd/v22/daemon"},
 		"it connects the packages, and knows no command line"},
 	{"cache/signature/signaturetest", []string{"cache/content", "cache/signature"}, []string{"github.com/sigstore/", "google.golang.org/protobuf"},
 		"it signs as cosign does, and knows no registry"},
@@ -166,7 +179,7 @@ var importRules = []importRule{
 		"cache/content", "cache/signature", "cache/warm", "cluster", "metrics", "proxy/access", "proxy/access/accounts", "proxy/admin",
 		"proxy/origintest", "proxy/upstream", "deploy", "docs", "cache/textfile", "cmd/tidepool/bundle", "cmd/tidepool/config",
 		"cmd/tidepool/convert", "cmd/tidepool/doctor", "cmd/tidepool/inspect", "cmd/tidepool/localca", "cmd/tidepool/logwriter",
-		"cmd/tidepool/server", "cmd/tidepool/setup", "cmd/tidepool/site", "cache/system",
+		"cmd/tidepool/server", "cmd/tidepool/setup", "cmd/tidepool/site", "cache/system", anyFeature,
 	},
 		[]string{
 			"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/opencontainers/", "go.uber.org/zap",
@@ -212,7 +225,7 @@ func TestImports(t *testing.T) {
 		if name == "cache/sourcetest" || name == "cmd/tidepool/compattest" || name == "cmd/tidepool/e2e" || strings.HasPrefix(name, "bench/") {
 			continue
 		}
-		i := slices.IndexFunc(importRules, func(r importRule) bool { return r.name == name })
+		i := slices.IndexFunc(importRules, func(r importRule) bool { return r.name == ruleName(name) })
 		if i < 0 {
 			t.Errorf("%s: say in this test whom it may import, and why nobody else", name)
 			continue
@@ -235,7 +248,7 @@ func TestImports(t *testing.T) {
 
 func allowed(imported string, may, with []string) bool {
 	if ours, ok := strings.CutPrefix(imported, module); ok {
-		return slices.Contains(may, ours)
+		return slices.Contains(may, ruleName(ours))
 	}
 	first, _, _ := strings.Cut(imported, "/")
 	return !strings.Contains(first, ".") || // the standard library

@@ -13,6 +13,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -46,6 +47,9 @@ type buildInfo struct {
 //
 //go:embed openapi.yaml
 var openapi string
+
+// OpenAPI returns the description of the API. That of the tidepool server has more: it adds the parts about recalls and new images.
+func OpenAPI() string { return openapi }
 
 // Handler serves the admin API.
 type Handler struct {
@@ -92,12 +96,18 @@ type Handler struct {
 	Saved     func() any                // statistics about saved traffic, as JSON
 	Status    func(context.Context) any // status of all components, as JSON
 	Build     Build
+
+	// Paths has more handlers, by http.ServeMux pattern. They replace those of the fields above, and are guarded like them.
+	Paths map[string]http.HandlerFunc
+	// OfflineOfAll returns the document of offline mode, in place of this server's own. order is nil if nothing was changed. Optional.
+	OfflineOfAll func(r *http.Request, order any) any
 }
 
 // Routes returns the handler for all paths.
 func (h Handler) Routes() http.Handler {
-	mux := http.NewServeMux()
-	for pattern, serve := range h.paths() {
+	mux, paths := http.NewServeMux(), h.paths()
+	maps.Copy(paths, h.Paths)
+	for pattern, serve := range paths {
 		mux.HandleFunc(pattern, h.guarded(serve))
 	}
 	page.Routes(mux, h.Chart)
@@ -131,40 +141,40 @@ func (h Handler) paths() map[string]http.HandlerFunc {
 		"GET /metrics":                   h.Metrics.ServeHTTP,
 		"GET /api/openapi.yaml":          describe,
 		"GET /api/v1/status/buildinfo":   show(func() any { return buildInfo{1, h.Build} }),
-		"GET /api/v1/status":             answered(0, func(r *http.Request) (any, error) { return h.Status(r.Context()), nil }),
+		"GET /api/v1/status":             Answered(0, func(r *http.Request) (any, error) { return h.Status(r.Context()), nil }),
 		"GET /api/v1/saved":              show(h.Saved),
 		"GET /api/v1/offline":            h.showOffline,
 		"PUT /api/v1/offline":            h.setOffline,
 		"PUT /api/v1/offline/{upstream}": h.setOffline,
 		"POST /api/v1/warm":              h.warm,
 		"GET /api/v1/pins":               show(func() any { return h.Warmer.Pins() }),
-		"GET /api/v1/ring": answered(http.StatusNotFound, func(r *http.Request) (any, error) {
+		"GET /api/v1/ring": Answered(http.StatusNotFound, func(r *http.Request) (any, error) {
 			q := r.URL.Query()
 			return h.Ring(r.Context(), cmp.Or(q.Get("digest"), q.Get("image")))
 		}),
-		"GET /api/v1/history": answered(http.StatusBadRequest, func(r *http.Request) (any, error) {
+		"GET /api/v1/history": Answered(http.StatusBadRequest, func(r *http.Request) (any, error) {
 			return h.History(r.URL.Query().Get("image"))
 		}),
-		"GET /api/v1/report":          answered(http.StatusBadRequest, h.Report),
-		"GET /api/v1/clients":         answered(http.StatusForbidden, h.Clients),
+		"GET /api/v1/report":          Answered(http.StatusBadRequest, h.Report),
+		"GET /api/v1/clients":         Answered(http.StatusForbidden, h.Clients),
 		"GET /api/v1/setup":           show(h.Setup),
 		"GET /api/v1/about":           show(h.About),
 		"GET /api/v1/days":            show(h.Days),
 		"GET /api/v1/downloads":       show(h.Downloads),
-		"GET /api/v1/failures":        answered(0, func(r *http.Request) (any, error) { return h.Failures(r.URL.Query().Get("request")), nil }),
+		"GET /api/v1/failures":        Answered(0, func(r *http.Request) (any, error) { return h.Failures(r.URL.Query().Get("request")), nil }),
 		"GET /api/v1/images":          h.images,
 		"GET /api/v1/inventory":       h.inventory,
 		"GET /api/v1/log":             h.logLevel,
 		"PUT /api/v1/log":             h.setLogLevel,
 		"GET /api/v1/profiles/{name}": h.profile,
-		"POST /api/v1/unpin":          ordered(func(ctx context.Context, o unpinOrder) (any, error) { return h.Warmer.Unpin(ctx, o.Images), nil }),
-		"POST /api/v1/purge":          ordered(func(ctx context.Context, o PurgeOrder) (any, error) { return h.Warmer.Purge(ctx, o) }),
-		"POST /api/v1/lost":           ordered(h.Lost),
-		"POST /api/v1/tag":            ordered(h.Tag),
-		"POST /api/v1/recall":         ordered(h.Recall),
-		"POST /api/v1/admit":          ordered(h.Admit),
+		"POST /api/v1/unpin":          Ordered(func(ctx context.Context, o unpinOrder) (any, error) { return h.Warmer.Unpin(ctx, o.Images), nil }),
+		"POST /api/v1/purge":          Ordered(func(ctx context.Context, o PurgeOrder) (any, error) { return h.Warmer.Purge(ctx, o) }),
+		"POST /api/v1/lost":           Ordered(h.Lost),
+		"POST /api/v1/tag":            Ordered(h.Tag),
+		"POST /api/v1/recall":         Ordered(h.Recall),
+		"POST /api/v1/admit":          Ordered(h.Admit),
 		"GET /api/v1/recalls":         show(h.Recalls),
-		"POST /api/v1/pulls":          ordered(h.Pulls), // not GET: it names clients
+		"POST /api/v1/pulls":          Ordered(h.Pulls), // not GET: it names clients
 	}
 }
 
@@ -214,8 +224,8 @@ func (h Handler) healthy(w http.ResponseWriter, r *http.Request) {
 	writeText(w, status, lines.String())
 }
 
-// answered returns a handler that responds with a document or, with the status, an error.
-func answered(status int, document func(*http.Request) (any, error)) http.HandlerFunc {
+// Answered returns a handler that responds with a document or, with the status, an error.
+func Answered[D any](status int, document func(*http.Request) (D, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		doc, err := document(r)
 		respond(w, doc, err, status)
@@ -224,7 +234,7 @@ func answered(status int, document func(*http.Request) (any, error)) http.Handle
 
 // show returns a handler that responds with a document.
 func show(document func() any) http.HandlerFunc {
-	return answered(0, func(*http.Request) (any, error) { return document(), nil })
+	return Answered(0, func(*http.Request) (any, error) { return document(), nil })
 }
 
 // maxImages is the length of the longest list of images.

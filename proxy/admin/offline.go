@@ -25,7 +25,13 @@ type offlineState struct {
 	Upstreams map[string]bool `json:"upstreams"` // settings of single upstreams
 }
 
-func (h Handler) showOffline(w http.ResponseWriter, _ *http.Request) {
+func (h Handler) showOffline(w http.ResponseWriter, r *http.Request) { h.writeOffline(w, r, nil) }
+
+func (h Handler) writeOffline(w http.ResponseWriter, r *http.Request, order any) {
+	if h.OfflineOfAll != nil {
+		writeJSON(w, http.StatusOK, h.OfflineOfAll(r, order))
+		return
+	}
 	s := offlineState{Schema: 1}
 	s.Offline, s.Upstreams = h.Offline.Offline()
 	writeJSON(w, http.StatusOK, s)
@@ -42,7 +48,7 @@ func (h Handler) setOffline(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusNotFound, fmt.Errorf("there is no upstream %q in the configuration: GET /api/v1/offline lists them", name))
 		return
 	}
-	h.showOffline(w, r)
+	h.writeOffline(w, r, map[string]bool{"offline": on})
 }
 
 // maxBody is much more than any valid body.

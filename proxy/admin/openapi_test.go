@@ -24,6 +24,8 @@ func TestDescribed(t *testing.T) {
 			described = append(described, method+" "+path)
 		}
 	}
+	// The tidepool server adds the description of these.
+	described = append(described, "GET /api/v1/recalls", "POST /api/v1/admit", "POST /api/v1/pulls", "POST /api/v1/recall")
 	slices.Sort(described)
 	if paths := slices.Sorted(maps.Keys(Handler{Metrics: http.NotFoundHandler()}.paths())); !slices.Equal(described, paths) {
 		t.Errorf("described are %q\n    there are %q", described, paths)

@@ -68,8 +68,8 @@ type PullsOrder struct {
 	Images []string `json:"images"` // recalled ones with their digests; none: all of them
 }
 
-// ordered returns a handler that executes the order in a request's body, and responds with the result.
-func ordered[O any](execute func(ctx context.Context, o O) (any, error)) http.HandlerFunc {
+// Ordered returns a handler that executes the order in a request's body, and responds with the result.
+func Ordered[O, D any](execute func(ctx context.Context, o O) (D, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var o O
 		if err := read(r.Body, &o); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // TestStartAfterFailure checks that a start that fails late releases the data directory and all addresses, also those of a member.
 func TestStartAfterFailure(t *testing.T) {
-	bad := filepath.Join(t.TempDir(), forwardCert)
+	bad := filepath.Join(t.TempDir(), "forward-ca.crt")
 	secret := filepath.Join(filepath.Dir(bad), "secret")
 	for path, text := range map[string]string{bad: "no certificate\n", secret: "a secret of this test, of more than 16 bytes\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -30,7 +30,7 @@ func TestStartAfterFailure(t *testing.T) {
 	}
 	p := plan{dir: filepath.Dir(bad), flags: flags}
 	cfg := (&pool{t: t, plan: p}).configuration()
-	if _, err := Start(t.Context(), cfg, zap.NewNop(), Environment{}); err == nil || !strings.Contains(err.Error(), forwardCert) {
+	if _, err := Start(t.Context(), cfg, zap.NewNop(), Environment{}); err == nil || !strings.Contains(err.Error(), "forward-ca.crt") {
 		t.Fatalf("the first start returned %v", err)
 	}
 	if err := os.Remove(bad); err != nil {

@@ -157,12 +157,12 @@ func TestRuleAddedMemberByMember(t *testing.T) {
 		for _, w := range all {
 			w.head(at(name(i), "1")).has(t, "Docker-Content-Digest", waits[i].Served)
 			if own := docOf[Status](t, w, "/api/v1/status").Waiting; !slices.Equal(own, waits) {
-				t.Errorf("%s: %+v, want %+v", w.cluster.name, own, waits)
+				t.Errorf("%s: %+v, want %+v", w.cluster.Name, own, waits)
 			}
 			was := docOf[History](t, w, "/api/v1/history?image="+name(i)+":1").Places[0].Was
 			served := slices.IndexFunc(was, func(v HistoryVersion) bool { return v.Served })
 			if served < 1 || was[served].Digest != waits[i].Served || was[0].Digest != waits[i].Newest || !was[0].From.Equal(waits[i].From) {
-				t.Errorf("%s: %+v, want %+v", w.cluster.name, was, waits[i])
+				t.Errorf("%s: %+v, want %+v", w.cluster.Name, was, waits[i])
 			}
 		}
 	}

@@ -159,8 +159,8 @@ func TestAdmitInCluster(t *testing.T) {
 		other.get(digestPath(first.Variants[1].Manifest.Digest)).is(t, http.StatusOK)
 	}
 
-	owner := all[0].cluster.router.Order(tag)[0]
-	i := slices.IndexFunc(all, func(w *pool) bool { return w.cluster.name == owner })
+	owner := all[0].cluster.Router.Order(tag)[0]
+	i := slices.IndexFunc(all, func(w *pool) bool { return w.cluster.Name == owner })
 	all[i].close()
 	all = slices.Delete(all, i, i+1)
 	for _, w := range all {

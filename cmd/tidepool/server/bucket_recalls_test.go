@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -89,16 +89,13 @@ func (o *objects) List(_ context.Context, prefix, after string, _ int) (list []b
 
 func (o *objects) DropUnfinished(context.Context, string, time.Time) error { return nil }
 
-// shareWith has the server keep its lists in a bucket, as if it had started with it.
-func (w *pool) shareWith(storage *objects) {
-	w.Server.lists.Close()
-	w.Server.lists, w.bucket = shared.NewLists(w.t.Context(), shared.Nobody, w.log), bucket.New(bucket.Options{Objects: storage})
-	w.features = w.openFeatures()
-	w.awaitLists()
-	w.bucket = nil
-	if _, err := w.Reload(w.cfg); err != nil {
-		w.t.Fatal(err)
-	}
+// withBucket returns a plan whose server keeps its lists in a bucket.
+func withBucket(storage *objects, p plan) plan {
+	p.environment.more = []feature.New{func(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+		h.Bucket = bucket.New(bucket.Options{Objects: storage})
+		return feature.Base{}, nil
+	}}
+	return p
 }
 
 // TestRecallsInBucket checks that tidepools with the same bucket refuse the same images, and that a recall is not lost if the bucket
@@ -108,9 +105,8 @@ func TestRecallsInBucket(t *testing.T) {
 		o := origintest.New()
 		one, two := o.PutImage(repo, "1", origintest.Spec{}), o.PutImage(repo, "2", origintest.Spec{Seed: 1})
 		storage := &objects{all: map[string][]byte{}}
-		a, b := inBubble(t, o), inBubble(t, o)
+		a, b := inBubble(t, o, withBucket(storage, plan{})), inBubble(t, o, withBucket(storage, plan{}))
 		for _, w := range []*pool{a, b} {
-			w.shareWith(storage)
 			w.pulls("1", one)
 			w.pulls("2", two)
 		}
@@ -133,14 +129,12 @@ func TestRecallsInBucket(t *testing.T) {
 		time.Sleep(time.Minute + time.Second)
 		b.pulls("1", one)
 
-		fresh := inBubble(t, o)
-		fresh.shareWith(storage)
+		fresh := inBubble(t, o, withBucket(storage, plan{}))
 		fresh.isRecalled(t, digestPath(two.Top.Digest))
 		fresh.pulls("1", one)
 
 		storage.set(true)
-		late := inBubble(t, o)
-		late.shareWith(storage)
+		late := inBubble(t, o, withBucket(storage, plan{}))
 		storage.set(false)
 		time.Sleep(10 * time.Second)
 		late.isRecalled(t, digestPath(two.Top.Digest))
@@ -154,9 +148,7 @@ func TestAdmissionsInBucket(t *testing.T) {
 		old := o.PutImage(repo, "1", origintest.Spec{})
 		storage := &objects{all: map[string][]byte{}}
 		start := func() *pool {
-			w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d}]}"})
-			w.shareWith(storage)
-			return w
+			return inBubble(t, o, withBucket(storage, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d}]}"}))
 		}
 		a, b := start(), start()
 		a.pulls("1", old)

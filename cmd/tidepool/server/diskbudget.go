@@ -32,9 +32,9 @@ func checkVolume(cfg config.Config) error {
 	if err == nil || cache.IsStore(cfg.Data) {
 		return nil
 	}
-	return ConfigError{notMounted{fmt.Errorf("disk: %w, and nothing is stored there yet: if %s is a volume of its own, mount it; "+
+	return config.Unusable(notMounted{fmt.Errorf("disk: %w, and nothing is stored there yet: if %s is a volume of its own, mount it; "+
 		"otherwise write less, or overcommit: true if it grows",
-		err, cfg.Data)}}
+		err, cfg.Data)})
 }
 
 // notMounted counts as a file that does not exist.

@@ -28,6 +28,7 @@ func TestFailures(t *testing.T) {
 			strings.Contains(fmt.Sprint(one[0]), "pass of ann") {
 			t.Errorf("%+v", one)
 		}
+		const maxFailures = 1000
 		for i := range maxFailures + 5 {
 			w.get(fmt.Sprintf("/v2/library/none/tags/%d", i)) // an address that nobody serves
 		}

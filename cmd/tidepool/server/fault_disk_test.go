@@ -199,7 +199,7 @@ func twoProcesses(t *testing.T) {
 	img := o.PutImage(repo, "latest", origintest.Spec{})
 	w := inBubble(t, o)
 	w.pulls("latest", img)
-	cfg := w.cfg
+	cfg := w.host.Config
 	cfg.Listen, cfg.Admin = "127.0.0.1:6000", "127.0.0.1:6001"
 	other := w.plan.environment
 	other.Listen, other.Dial = w.listener, w.plan.net.DialContext

@@ -52,7 +52,7 @@ func (d *dials) only(t *testing.T, addr string) {
 // trusted is what a client makes of the authority in w's data directory.
 func (w *pool) trusted(name string) *tls.Config {
 	w.t.Helper()
-	text, err := os.ReadFile(filepath.Join(w.plan.dir, forwardCert))
+	text, err := os.ReadFile(filepath.Join(w.plan.dir, "forward-ca.crt"))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestForwardProxyIsNotOpen(t *testing.T) {
 		if _, res := w.tunnel("registry-1.docker.io:443"); res.StatusCode != http.StatusMethodNotAllowed {
 			t.Errorf("%d", res.StatusCode)
 		}
-		if _, err := os.Stat(filepath.Join(w.plan.dir, forwardKey)); err == nil {
+		if _, err := os.Stat(filepath.Join(w.plan.dir, "forward-ca.key")); err == nil {
 			t.Error("there is an authority all the same")
 		}
 	})
@@ -226,7 +226,7 @@ func TestTunnelsAtShutdown(t *testing.T) {
 		blob := o.PutBlob("library/app", origintest.Synthetic(1, 1<<20))
 		w := inBubble(t, o, plan{flags: forwarding})
 		before := w.trusted("")
-		for _, file := range []string{forwardKey, forwardCert} {
+		for _, file := range []string{"forward-ca.key", "forward-ca.crt"} {
 			if info, err := os.Stat(filepath.Join(w.plan.dir, file)); err != nil || info.Mode().Perm() != 0o600 {
 				t.Errorf("%v, %v", info.Mode(), err)
 			}

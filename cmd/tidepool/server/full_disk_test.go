@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -181,7 +182,7 @@ func TestShareOfCacheStays(t *testing.T) {
 // purged carries out an order, and returns the bytes that it has freed.
 func (w *pool) purged(o admin.PurgeOrder) (n int64) {
 	w.t.Helper()
-	doc, err := w.live.Load().images.Purge(w.t.Context(), o)
+	doc, err := w.live.Load().routes.Admin.Warmer.Purge(w.t.Context(), o)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -245,10 +246,14 @@ func TestMembersPurgeDeletedImages(t *testing.T) {
 
 func TestMembersSayWhenTagsWerePulled(t *testing.T) {
 	t.Parallel()
-	all := membersOf(t, origintest.New(), 2, withApps)
-	tags := []content.Ref{tagOf(apps + "/app:1"), tagOf(apps + "/app:2")}
+	var wirings []*feature.Wiring
+	all := membersOf(t, origintest.New(), 2, withApps, func(_ *feature.Host, w *feature.Wiring) (feature.Feature, error) {
+		wirings = append(wirings, w)
+		return feature.Base{}, nil
+	})
+	tags := []content.Ref{feature.TagOf(apps + "/app:1"), feature.TagOf(apps + "/app:2")}
 	all[1].store.MarkPulled(tags[1])
-	if at, err := all[0].cluster.pulled(t.Context(), tags); err != nil || !at[0].IsZero() || at[1].IsZero() {
+	if at, err := wirings[0].Cache.PulledElsewhere(t.Context(), tags); err != nil || !at[0].IsZero() || at[1].IsZero() {
 		t.Errorf("%v, %v", at, err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -159,7 +160,7 @@ func TestLimitsAfterRestart(t *testing.T) {
 		w := inBubble(t, o)
 		w.get(manifestPath("a")).is(t, http.StatusOK)
 		w.get(manifestPath("b")).refuses(t, http.StatusTooManyRequests, "TOOMANYREQUESTS")
-		file := filepath.Join(w.plan.dir, limitsFile)
+		file := filepath.Join(w.plan.dir, upstreams.LimitsFile)
 		for _, damaged := range []bool{false, true} {
 			w.close()
 			if damaged {

@@ -1,16 +1,16 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
-	"syscall"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/plain"
@@ -49,41 +49,34 @@ func (all listeners) close() (err error) {
 func listen(w Environment, flag string, addr config.Address) (net.Listener, error) {
 	l, err := w.Listen("tcp", string(addr))
 	if err != nil {
-		return nil, inUse(flag, string(addr), fmt.Errorf("cannot listen on %s (--%s): %w", addr, flag, err))
+		return nil, config.InUse(flag, string(addr), fmt.Errorf("cannot listen on %s (--%s): %w", addr, flag, err))
 	}
 	return l, nil
 }
 
-// inUse adds to err that another program uses the address of flag, if that is the cause.
-func inUse(flag, addr string, err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) { // memberlist returns it only as text
-		return fmt.Errorf("%s is in use by another program: choose another address with --%s", addr, flag)
-	}
-	return err
-}
-
 // makeServers makes the servers for clients, operators and monitoring.
 func (r *Server) makeServers(l *live) {
-	r.clients = proxy.Server(r.counting(r.watched(r.traced(r.current(func(l *live) http.Handler { return l.clients })))), r.log)
-	r.configureTLS(r.clients)
+	r.clients = proxy.Server(r.counting(r.watched(r.current(func(l *live) http.Handler { return l.routes.Clients }))), r.host.Log)
+	if r.host.TLS != nil {
+		r.clients.TLSConfig = r.host.TLS.Config()
+	}
 	r.clients.ConnContext = withAddress(r.clients.ConnContext)
 	r.plain = plain.New(r.clients)
-	r.admin = adminServer(r.current(func(l *live) http.Handler { return l.admin }), r.log.Named("admin"))
-	r.metrics = adminServer(r.operations(l).MonitoringRoutes(), r.log.Named("metrics"))
+	r.admin = adminServer(r.current(func(l *live) http.Handler { return l.routes.Operators }), r.host.Log.Named("admin"))
+	r.metrics = adminServer(l.routes.Admin.MonitoringRoutes(), r.host.Log.Named("metrics"))
 	r.metrics.WriteTimeout = adminTimeout // the admin listener has none, because warm and purge may take long
 }
 
 // serveAll has the servers accept at the listeners.
 func (r *Server) serveAll(open listeners) {
-	r.Addr = open.clients.Addr()
-	clients := proxy.Limit(open.clients, r.cfg.Connections, r.log.Named("proxy"))
-	if r.tls == nil {
+	clients := proxy.Limit(open.clients, r.host.Config.Connections, r.host.Log.Named("proxy"))
+	if r.host.TLS == nil {
 		r.serve(r.clients.Serve, r.plain.Listener(clients))
 	} else {
 		r.serve(byTLS(r.clients), clients)
 	}
-	if r.tunnels != nil {
-		r.serve(r.clients.Serve, r.tunnels.Listener())
+	if tunnels := r.live.Load().routes.Proxy.Tunnels; tunnels != nil {
+		r.serve(r.clients.Serve, tunnels.Listener())
 	}
 	if l := open.admin; l != nil {
 		r.AdminAddr = l.Addr()
@@ -91,7 +84,7 @@ func (r *Server) serveAll(open listeners) {
 	}
 	if l := open.metrics; l != nil {
 		r.MetricsAddr = l.Addr()
-		r.serve(r.metrics.Serve, proxy.Limit(l, r.cfg.Connections, r.log.Named("metrics")))
+		r.serve(r.metrics.Serve, proxy.Limit(l, r.host.Config.Connections, r.host.Log.Named("metrics")))
 	}
 }
 
@@ -115,4 +108,15 @@ const adminTimeout = 10 * time.Second
 func adminServer(h http.Handler, log *zap.Logger) *http.Server {
 	return &http.Server{Handler: h, ReadTimeout: adminTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: zap.NewStdLog(log)}
+}
+
+// withAddress adds the client's address to a request's context, so that the cache sees when a client repeats a request.
+func withAddress(next func(context.Context, net.Conn) context.Context) func(context.Context, net.Conn) context.Context {
+	return func(ctx context.Context, c net.Conn) context.Context {
+		address := c.RemoteAddr().String()
+		if host, _, err := net.SplitHostPort(address); err == nil {
+			address = host
+		}
+		return content.WithClient(next(ctx, c), address)
+	}
 }

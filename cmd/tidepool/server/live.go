@@ -1,177 +1,76 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cache/trace"
-	"github.com/tidepool-oci/tidepool/cache/warm"
-	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/webhook"
-	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
-// live is what follows from the configuration and can change while the server runs. A reload replaces it as a whole, so
-// that each request is served by one configuration.
+// live is a configuration with its handlers and its work.
 type live struct {
-	cfg        config.Config
-	known      map[string]upstreamFlags // of the upstreams; that of "" is for any of them
-	registries *upstream.Registries
-	callers    *access.Callers // identifies clients by certificate or token
-	guard      *access.Guard   // decides who may do what
-	images     *imageService
-	hooks      *webhook.Sender // nil: there are no webhooks
-	traces     *trace.Recorder // nil: nothing is recorded
-	clients    http.Handler
-	operations http.Handler // the admin API of this server, for everybody and without those of other members
-	admin      http.Handler
+	*feature.Live
+	callers  *access.Callers                      // identifies clients by certificate or token
+	pushRule func(tag content.Ref) cache.PushRule // nil: there are no rules
 
-	pushRule  func(tag content.Ref) cache.PushRule    // nil: there are no rules
-	admitRule func(repo content.Ref) *cache.AdmitRule // nil: there are no rules
+	routes         feature.Routes
+	membersClients http.Handler // for the requests of clients that other members pass on
 
-	end     context.CancelFunc // ends the rules under warm, and what is told to other members
+	end     context.CancelFunc // ends the work
 	running sync.WaitGroup
-}
-
-// upstreamFlags are what the cache asks of an upstream for each request. To ask a config.Config would copy it each time.
-type upstreamFlags struct {
-	private, hosted bool
-	callers         time.Duration
-}
-
-func upstreamFlagsOf(cfg config.Config) map[string]upstreamFlags {
-	all := map[string]upstreamFlags{"": {private: cfg.Private("")}}
-	for _, name := range cfg.Aliased() {
-		all[name] = upstreamFlags{}
-	}
-	for name := range cfg.Upstreams {
-		all[name] = upstreamFlags{cfg.Private(name), cfg.Hosted(name), cfg.Callers(name)}
-	}
-	return all
-}
-
-// hosted reports whether a registry has only what was pushed here. Without an upstream that is what was imported.
-func (l *live) hosted(registry string) bool {
-	t, configured := l.known[registry]
-	return t.hosted || !configured && !l.cfg.AnyUpstream
 }
 
 // prepare makes everything of a configuration that needs no store. limits is what is known of upstreams' limits.
 func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) {
-	l = &live{cfg: cfg, known: upstreamFlagsOf(cfg), pushRule: cfg.PushRules(),
-		hooks: webhook.New(r.id, cfg.WebhookTargets(), r.plainTransport(), r.log.Named("webhook")), traces: r.newTraces(cfg)}
-	if l.admitRule, err = cfg.AdmitRules(); err != nil {
-		return nil, ConfigError{err}
+	h := r.host
+	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
+	l.Webhooks = webhook.New(h.ID, cfg.WebhookTargets(), h.Transport(), h.Log.Named("webhook"))
+	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, h.Log.Named("access")); err != nil {
+		return nil, config.Unusable(err)
 	}
-	if l.callers, l.guard, err = r.openAccess(cfg); err != nil {
-		return nil, ConfigError{err}
+	o := upstream.Options{
+		Offline: cfg.Offline, AnyUpstream: cfg.AnyUpstream, Hosted: append(cfg.HostedNames(), content.ListsRegistry),
+		Uplink: cfg.Uplink.At, ID: h.ID, Version: h.Build.Version,
+		Dial: h.Dial, Log: h.Log.Named("upstream"), Ledger: limits, Counters: r.asked,
+		Hold: cmp.Or(time.Duration(cfg.Hold), -1), // requests do not wait
 	}
-	if l.registries, err = newUpstreams(cfg, r.id, limits, r.asked, r.log, r.environment); err != nil {
-		return nil, ConfigError{err}
+	if cfg.Traces.URL.Host != "" {
+		o.Trace = trace.RoundTrip
+	}
+	if l.Registries, err = upstream.New(cfg.RegistryConfigs(), o); err != nil {
+		return nil, config.Unusable(err)
 	}
 	return l, nil
 }
 
-// activate makes the handlers, and starts the rules under warm.
+// activate starts the work of a configuration.
 func (r *Server) activate(l *live) {
-	ctx, end := context.WithCancel(r.ends)
+	ctx, end := context.WithCancel(r.host.Ends)
 	l.end = end
-	l.images = r.newImageService(l)
-	if l.admitRule != nil {
-		r.store.BeginRules(l.cfg.AdmitNames(), l.admitRule)
+	for _, begin := range l.routes.Begins {
+		begin()
 	}
-	l.running.Go(func() { l.images.Keep(ctx, l.cfg.Rules()) })
-	l.running.Go(func() { l.hooks.Run(ctx) })
-	l.running.Go(func() { l.traces.Run(ctx) })
-	l.running.Go(func() { r.watchState(ctx, l) })
-	if r.bucket != nil {
-		l.running.Go(func() { r.bucket.Watch(ctx) })
+	for _, work := range l.routes.Work {
+		l.running.Go(func() { work(ctx) })
 	}
-	if r.cluster != nil {
-		l.registries.Among(len(r.cluster.members.View().Members))
-		l.running.Go(func() {
-			l.registries.TellLimits(ctx, func(limit string, word []byte) {
-				r.cluster.tell(cluster.Event{Kind: cluster.Limited, Of: limit, Body: word})
-			})
-		})
-	}
-	l.clients = r.withSetup(l, r.withAbout(l, access.Forwarded(l.cfg.Door.Proxies, &proxy.Handler{
-		Store: r.store, Names: clientNames(l.cfg), Candidates: l.cfg.Candidates(), DeniedIsMissing: l.cfg.DeniedIsMissing, Memory: r.store,
-		Stead: l.loginMapper(), Guard: l.guard, Pushes: r.pushes(l), Tunnels: r.tunnels, CheckLogin: l.registries.CheckLogin, ID: r.id,
-		Hold: time.Duration(l.cfg.Hold), Log: r.log.Named("proxy"), Direct: r.directly(l.cfg.Bucket.DirectClients),
-		Frozen: func(tag content.Ref) bool {
-			return l.cfg.Aging(tag).Fresh == cache.Forever && !r.inBucket(tag.Registry)
-		},
-		Observe: func(x proxy.Exchange) {
-			r.numbers.Observe(answer(x))
-			saving(r.saved, x, r.inBucket(x.Ref.Registry))
-			r.seen.add(x)
-			r.failures.add(x)
-			if x.Ref.Tag != "" && x.Ref.Kind == content.KindManifest && x.Status == http.StatusOK && !isOfCommand(x.Request) {
-				r.store.MarkPulled(x.Ref)
-			}
-			l.hooked(x)
-			if l.traces != nil {
-				record(x)
-			}
-			r.audit.pull(x, l.guard)
-		},
-	})))
-	l.operations = r.operations(l).Routes()
-	l.admin = access.Forwarded(l.cfg.Door.Proxies, r.audit.orders(l.guard, adminOnly(l.guard, r.ofCluster(l.operations))))
-}
-
-// isOfCommand reports whether a command only looks at a tag. tidepool delete does so with all tags of a repository.
-func isOfCommand(r *http.Request) bool {
-	return r.Method == http.MethodHead && len(r.Header[content.RevalidateHeader]) > 0
-}
-
-// operations returns the handler of the admin API.
-func (r *Server) operations(l *live) admin.Handler {
-	imported := &warm.Warmer{Name: importedName(l.cfg), Places: l.cfg.Candidates()} // also finds images of registries that are not configured
-	return r.features.answerOperators(admin.Handler{
-		Ready: r.ready, Health: r.health, Offline: l.registries, Saved: func() any { return r.saved.Report() },
-		Status: func(ctx context.Context) any { return r.status(ctx) }, Warmer: l.images,
-		Ring:    func(ctx context.Context, what string) (any, error) { return r.cluster.ring(ctx, what, l.images.Find) },
-		History: r.history(l.images), Tag: l.images.tag, Inventory: r.inventory, Failures: r.failures.report, Images: r.images,
-		About: func() any { return r.about(l) }, Lost: r.cluster.lose, Setup: l.setupLines, Report: r.report(l), Clients: r.missingClients(l),
-		Days: r.days, Downloads: r.downloads, Chart: r.chart, OwnName: isOwnName(l.guard, l.cfg.Door.URL),
-		Metrics: r.numbers.Handler(), Build: r.environment.Build, LogLevel: r.environment.LogLevel,
-	}, l.images.Find, imported.Find)
-}
-
-// loginMapper returns what maps clients to upstream logins; nil: there is nothing to map.
-func (l *live) loginMapper() proxy.LoginMapper {
-	if known := l.cfg.Access(); len(known.Rules)+len(known.Issuers) == 0 {
-		return nil
-	}
-	return l.callers
-}
-
-// ruleOfPushes returns how a pushed tag is handled.
-func (r *Server) ruleOfPushes(tag content.Ref) cache.PushRule {
-	if rule := r.live.Load().pushRule; rule != nil && tag.Registry != content.ListsRegistry { // no rule for images is meant for it
-		return rule(tag)
-	}
-	return cache.PushRule{}
-}
-
-// ruleOfNew returns the rule for new images of a repository; nil: there is none.
-func (r *Server) ruleOfNew(repo content.Ref) *cache.AdmitRule {
-	if l := r.live.Load(); l.admitRule != nil {
-		return l.admitRule(repo)
-	}
-	return nil
 }
 
 // current serves a request by the configuration that is in force when it comes.
@@ -184,15 +83,11 @@ func (r *Server) current(of func(*live) http.Handler) http.Handler {
 func (r *Server) Reload(cfg config.Config) (waiting []string, err error) {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
-	if r.ends.Err() != nil {
+	if r.host.Ends.Err() != nil {
 		return nil, errors.New("the server stops")
 	}
 	old := r.live.Load()
-	var l *live
-	if err = cfg.CheckAfter(old.cfg); err == nil {
-		cfg, waiting = cfg.Over(r.cfg)
-		l, err = r.prepare(cfg, old.registries.Ledger())
-	}
+	l, waiting, err := r.prepareNext(old, cfg)
 	if err != nil {
 		r.Refuse(err)
 		return nil, fmt.Errorf("the new configuration cannot be used: %w", err)
@@ -202,8 +97,23 @@ func (r *Server) Reload(cfg config.Config) (waiting []string, err error) {
 	r.activate(l)
 	r.live.Store(l)
 	r.refused.Store(nil)
-	r.retired.Go(func() { r.retire(old.registries) })
+	r.retired.Go(func() { r.retire(old.Registries) })
 	return waiting, nil
+}
+
+// prepareNext makes everything of a changed configuration, and changes nothing.
+func (r *Server) prepareNext(old *live, cfg config.Config) (l *live, waiting []string, err error) {
+	if err := cfg.CheckAfter(old.Config); err != nil {
+		return nil, nil, err
+	}
+	cfg, waiting = cfg.Over(r.host.Config)
+	if l, err = r.prepare(cfg, old.Registries.Ledger()); err != nil {
+		return nil, nil, err
+	}
+	if err := r.route(l); err != nil {
+		return nil, nil, errors.Join(err, l.Registries.Close())
+	}
+	return l, waiting, nil
 }
 
 // Refuse records why a changed configuration is not used, as one that cannot be read. That is a remark in the server's health until a
@@ -217,4 +127,18 @@ func (r *Server) configHealth() admin.Check {
 		c.Err = fmt.Errorf("the changed configuration is refused, and the one before it is used: %w", *err)
 	}
 	return c
+}
+
+// retireCheck is how often to look whether the last downloads of an old configuration have ended. Other requests to
+// upstreams take less than that.
+const retireCheck = time.Minute
+
+// retire closes the clients of upstreams when nobody uses them any more, or when the server stops.
+func (r *Server) retire(registries *upstream.Registries) {
+	busy := func(s upstream.Stats) bool { return s.Fetches > 0 }
+	for system.Sleep(r.host.Ends, retireCheck) == nil && slices.ContainsFunc(registries.Stats(), busy) {
+	}
+	if err := registries.Close(); err != nil {
+		r.host.Log.Warn("cannot close connections of the last configuration", zap.Error(err))
+	}
 }

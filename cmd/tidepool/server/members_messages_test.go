@@ -16,7 +16,7 @@ import (
 // fromMember returns what a server answers to another member.
 func (w *pool) fromMember(path, question string) *httptest.ResponseRecorder {
 	answer := httptest.NewRecorder()
-	w.forMembers().ServeHTTP(answer, httptest.NewRequest(http.MethodPost, path, strings.NewReader(question)))
+	w.live.Load().routes.Members.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, path, strings.NewReader(question)))
 	return answer
 }
 
@@ -47,7 +47,7 @@ func TestListsOfEarlierMembers(t *testing.T) {
 
 // FuzzMemberMessages checks that each message of another member is answered with JSON or refused, and that clients are served afterwards.
 func FuzzMemberMessages(f *testing.F) {
-	paths := []string{"/recalls", "/recalls/user", "/recalls/pulls", "/admissions", "/admissions/admits", "/lists/members-seen", memberPartsPath}
+	paths := []string{"/recalls", "/recalls/user", "/recalls/pulls", "/admissions", "/admissions/admits", "/lists/members-seen", "/parts"}
 	d := `"` + content.Sum(nil).String() + `"`
 	for i, text := range []string{
 		`{"records":[{"digest":` + d + `,"at":"2026-01-01T00:00:00Z","blobs":[` + d + `,"x"]}],"dry_run":true}`,

@@ -13,15 +13,17 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // Members of these tests share a machine that may be busy, and disks that may be slow. Only a member that hangs is waited for so
 // long, and there is none.
-func init() { memberTimeout, imagesTimeout, listsWait = time.Minute, time.Minute, time.Minute }
+func init() { shared.Timeout, shared.StartTimeout = time.Minute, time.Minute }
 
 // membersOf starts n servers on loopback that are members of one cluster. file is their configuration.
-func membersOf(t *testing.T, o *origintest.Origin, n int, file string) (all []*pool) {
+func membersOf(t *testing.T, o *origintest.Origin, n int, file string, more ...feature.New) (all []*pool) {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("a secret of this test, of more than 16 bytes\n"), 0o600); err != nil {
@@ -39,18 +41,18 @@ func membersOf(t *testing.T, o *origintest.Origin, n int, file string) (all []*p
 			flags["join"] = gossip
 		}
 		gossip = append(gossip, at)
-		all = append(all, fill(t, plan{registries: map[string]string{"docker.io": url}, flags: flags, file: file}))
+		all = append(all, fill(t, plan{registries: map[string]string{"docker.io": url}, flags: flags, file: file, environment: Environment{more: more}}))
 	}
 	for _, w := range all {
 		for {
-			changed := w.cluster.members.Changed()
-			if len(w.cluster.members.View().Ring.All()) == n {
+			changed := w.cluster.Gossip.Changed()
+			if len(w.cluster.Gossip.View().Ring.All()) == n {
 				break
 			}
 			select {
 			case <-changed:
 			case <-time.After(time.Minute):
-				t.Fatalf("%s does not see all members", w.cluster.name)
+				t.Fatalf("%s does not see all members", w.cluster.Name)
 			}
 		}
 	}
@@ -95,20 +97,20 @@ func TestImagesOfCluster(t *testing.T) {
 	for _, w := range all {
 		doc := docOf[Images](t, w, "/api/v1/images?here=false")
 		if len(doc.Images) != 2 || len(doc.Silent) > 0 || doc.More {
-			t.Fatalf("%s lists %+v", w.cluster.name, doc)
+			t.Fatalf("%s lists %+v", w.cluster.Name, doc)
 		}
 		if i := doc.Images[0]; i.Image != "docker.io/"+repo+":one" || !i.Whole || i.Size < 120_000 || i.Size > 130_000 || time.Since(i.Pulled) > 2*time.Minute {
-			t.Errorf("%s lists %+v", w.cluster.name, i)
+			t.Errorf("%s lists %+v", w.cluster.Name, i)
 		}
 		if i := doc.Images[1]; i.Whole || !slices.Equal(i.Platforms, []string{"linux/amd64"}) {
-			t.Errorf("%s lists %+v", w.cluster.name, i)
+			t.Errorf("%s lists %+v", w.cluster.Name, i)
 		}
 		if doc := docOf[Images](t, w, "/api/v1/images?here=false&limit=1"); len(doc.Images) != 1 || !doc.More {
-			t.Errorf("%s lists %+v", w.cluster.name, doc)
+			t.Errorf("%s lists %+v", w.cluster.Name, doc)
 		}
 		for _, i := range docOf[Images](t, w, "/api/v1/images").Images {
 			if i.Whole {
-				t.Errorf("%s alone has all of %+v", w.cluster.name, i)
+				t.Errorf("%s alone has all of %+v", w.cluster.Name, i)
 			}
 			sum += i.Size
 		}
@@ -123,7 +125,7 @@ func TestSilentMember(t *testing.T) {
 	t.Parallel()
 	o := origintest.New()
 	all := membersOf(t, o, 3, "")
-	if err := all[2].cluster.server.Close(); err != nil { // it still takes part in gossip
+	if err := all[2].cluster.Server.Close(); err != nil { // it still takes part in gossip
 		t.Fatal(err)
 	}
 	type silent struct{ Silent []string }
@@ -159,12 +161,12 @@ func TestReaderOfCluster(t *testing.T) {
 	}
 	for _, w := range all {
 		if doc := docOf[Images](t, w, "/api/v1/images?here=false", as("bob")...); len(doc.Images) != 12 {
-			t.Errorf("at %s bob sees %+v", w.cluster.name, doc)
+			t.Errorf("at %s bob sees %+v", w.cluster.Name, doc)
 		}
 		for path, n := range map[string]int{"/api/v1/images?here=false": 6, "/api/v1/images?here=false&limit=5": 5} { // the first ones of each member are others'
 			doc := docOf[Images](t, w, path, as("ann")...)
 			if len(doc.Images) != n || slices.ContainsFunc(doc.Images, func(i StoredImage) bool { return !strings.HasPrefix(i.Image, "docker.io/team/m") }) {
-				t.Errorf("at %s ann sees %+v", w.cluster.name, doc)
+				t.Errorf("at %s ann sees %+v", w.cluster.Name, doc)
 			}
 		}
 		w.admin("/api/v1/pins?here=false", as("ann")...).is(t, http.StatusForbidden)
@@ -186,22 +188,22 @@ func TestOrdersToCluster(t *testing.T) {
 			other.get(manifestPath(name)).brings(t, first.Top.Content)
 			doc := docOf[History](t, other, "/api/v1/history?image=app:1")
 			if len(doc.Places) != 1 || !doc.Places[0].Answered || len(doc.Places[0].Was) != 1 || !doc.Places[0].Was[0].Held {
-				t.Errorf("%s says %+v", other.cluster.name, doc)
+				t.Errorf("%s says %+v", other.cluster.Name, doc)
 			}
 		}
 		w.order("POST", "/api/v1/tag", `{"image":"app:`+name+`"}`).is(t, http.StatusOK)
 		w.order("POST", "/api/v1/tag", `{"image":"app:`+name+`","tag":"1"}`).is(t, http.StatusBadRequest)
 	}
 
-	owner := all[0].cluster.router.Order(tagOf("docker.io/" + repo + ":1"))[0]
+	owner := all[0].cluster.Router.Order(feature.TagOf("docker.io/" + repo + ":1"))[0]
 	all[1].order("POST", "/api/v1/warm", `{"images":["app:1"],"pin":true}`).is(t, http.StatusOK)
 	for _, w := range all {
 		pins := docOf[Pins](t, w, "/api/v1/pins?here=false")
-		if len(pins.Pins) != 1 || pins.Pins[0].Owner != manualOwner || !slices.Equal(pins.Pins[0].Members, []string{owner}) || !pins.Pins[0].Whole {
-			t.Errorf("%s lists %+v", w.cluster.name, pins)
+		if len(pins.Pins) != 1 || pins.Pins[0].Owner != "operator" || !slices.Equal(pins.Pins[0].Members, []string{owner}) || !pins.Pins[0].Whole {
+			t.Errorf("%s lists %+v", w.cluster.Name, pins)
 		}
 		if text := string(w.admin("/api/v1/inventory?here=false").body); strings.Count(text, "\nsha256:") != len(first.Blobs) {
-			t.Errorf("%s lists %s", w.cluster.name, text)
+			t.Errorf("%s lists %s", w.cluster.Name, text)
 		}
 	}
 
@@ -209,7 +211,7 @@ func TestOrdersToCluster(t *testing.T) {
 	all[2].order("PUT", "/api/v1/offline/docker.io?here=true", `{"offline":true}`).is(t, http.StatusOK)
 	for _, w := range all {
 		if off, _ := w.registries().Offline(); !off {
-			t.Errorf("%s is online", w.cluster.name)
+			t.Errorf("%s is online", w.cluster.Name)
 		}
 	}
 	if doc := docOf[OfflineMode](t, all[0], "/api/v1/offline"); !doc.Offline || !slices.Equal(doc.Differ, []string{"m2"}) {
@@ -244,7 +246,7 @@ func TestRollout(t *testing.T) {
 			var got []RolloutStatus
 			for end := time.Now().Add(time.Minute); !slices.Equal(got, want); got = docOf[Status](t, w, "/api/v1/status").Cluster.Rollouts {
 				if time.Now().After(end) {
-					t.Fatalf("%s shows %+v, want %+v", w.cluster.name, got, want)
+					t.Fatalf("%s shows %+v, want %+v", w.cluster.Name, got, want)
 				}
 			}
 		}
@@ -272,7 +274,7 @@ func TestPinnedInCluster(t *testing.T) {
 	}
 	for _, w := range all {
 		for tag, img := range images {
-			at := tagOf("docker.io/" + repo + ":" + tag)
+			at := feature.TagOf("docker.io/" + repo + ":" + tag)
 			digests := []cache.Digest{img.Top.Digest}
 			for _, b := range img.Blobs {
 				digests = append(digests, b.Digest)
@@ -280,8 +282,8 @@ func TestPinnedInCluster(t *testing.T) {
 			if _, err := w.store.Drop(t.Context(), at.Repository(), digests, time.Now()); err != nil {
 				t.Fatal(err)
 			}
-			if owner := w.cluster.router.Order(at)[0]; owner != w.cluster.name && slices.ContainsFunc(digests, w.store.Holds) {
-				t.Errorf("%s still has a part of %s", w.cluster.name, at)
+			if owner := w.cluster.Router.Order(at)[0]; owner != w.cluster.Name && slices.ContainsFunc(digests, w.store.Holds) {
+				t.Errorf("%s still has a part of %s", w.cluster.Name, at)
 			}
 		}
 	}
@@ -289,7 +291,7 @@ func TestPinnedInCluster(t *testing.T) {
 	for _, w := range all {
 		for tag, img := range images {
 			if err := w.pull(tag, img); err != nil {
-				t.Errorf("pinned at m%s, pulled at %s: %v", tag, w.cluster.name, err)
+				t.Errorf("pinned at m%s, pulled at %s: %v", tag, w.cluster.Name, err)
 			}
 		}
 	}

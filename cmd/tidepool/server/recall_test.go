@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -232,7 +233,7 @@ func TestOwnListCountsFirst(t *testing.T) {
 	t.Parallel()
 	all := membersOf(t, origintest.New(), 2, "access: {open: true}\nupstreams: {"+apps+": {type: hosted}}")
 	for _, w := range all {
-		w.Server.lists.Close() // as if the other one ran a version without recalls
+		w.host.Lists.Close() // as if the other one ran a version without recalls
 	}
 	for i := range 8 {
 		name := fmt.Sprint(apps, "/app", i)
@@ -285,7 +286,7 @@ func TestRecallInCluster(t *testing.T) {
 		w.pulls("1", bad)
 	}
 	began := time.Now()
-	if doc := all[1].recall("app", bad.Top.Digest.String(), ""); doc.Confirmed != 3 || len(doc.Silent) > 0 || time.Since(began) > memberTimeout ||
+	if doc := all[1].recall("app", bad.Top.Digest.String(), ""); doc.Confirmed != 3 || len(doc.Silent) > 0 || time.Since(began) > shared.Timeout ||
 		len(doc.Tags) != 1 || doc.Tags[0].Now != good.Top.Digest.String() {
 		t.Errorf("%+v after %v", doc, time.Since(began))
 	}
@@ -306,7 +307,7 @@ func TestRecallInCluster(t *testing.T) {
 	all[2].open()
 	all[2].isRecalled(t, digestPath(other.Top.Digest), blobPath(other.Blobs[0].Digest))
 
-	if err := all[1].cluster.server.Close(); err != nil { // it still takes part in gossip
+	if err := all[1].cluster.Server.Close(); err != nil { // it still takes part in gossip
 		t.Fatal(err)
 	}
 	if doc := all[0].recall("app", other.Top.Digest.String(), `,"undo":true`); !slices.Contains(doc.Silent, "m1") {

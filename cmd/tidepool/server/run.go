@@ -5,13 +5,22 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"runtime"
+	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -24,52 +33,95 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 		return nil, fmt.Errorf("a tidepool server runs on Linux, macOS and FreeBSD, not on %s: run it in a container or in WSL; "+
 			"the other commands can use it from here", runtime.GOOS)
 	}
-	r := &Server{environment: w.complete(ctx), cfg: cfg, log: log, id: "tidepool-" + strings.ToLower(rand.Text()[:8]), secret: rand.Text(),
-		serveErrors: make(chan error, maxServers), activated: make(chan struct{}), pushed: proxy.NewRecentPushes(), asked: upstream.NewCounters()}
 	if err := checkVolume(cfg); err != nil {
 		return nil, err
 	}
-	open, err := openListeners(cfg, r.environment) // first, because another tidepool may run here: then nothing else is changed
+	w = w.complete(ctx)
+	open, err := openListeners(cfg, w) // first, because another tidepool may run here: then nothing else is changed
 	if err != nil {
 		return nil, err
 	}
-	if r.audit, err = openAudit(cfg, log); err != nil {
-		return nil, errors.Join(ConfigError{err}, open.close())
+	h := feature.NewHost()
+	r := &Server{Addr: open.clients.Addr(), environment: w, host: h, secret: rand.Text(), serveErrors: make(chan error, maxServers),
+		pushed: proxy.NewRecentPushes(), asked: upstream.NewCounters()}
+	h.Config, h.ID, h.Addr, h.Started = cfg, "tidepool-"+strings.ToLower(rand.Text()[:8]), r.Addr, time.Now()
+	h.Log, h.Build, h.Now, h.Dial = log, w.Build, w.Now, w.Dial
+	h.Live = func() *feature.Live { return r.live.Load().Live }
+	ctx = context.WithoutCancel(ctx)
+	h.Ends, r.stopWork = context.WithCancel(ctx)
+	if err := r.connect(ctx); err != nil {
+		return nil, errors.Join(err, r.abandon(ctx), open.close())
 	}
-	if err := r.connect(context.WithoutCancel(ctx)); err != nil {
-		r.audit.close()
-		return nil, errors.Join(err, open.close())
+	if h.Cluster != nil {
+		h.Cluster.Serve(func(s *http.Server, l net.Listener) { r.serve(byTLS(s), l) })
 	}
 	r.awaitLists()
-	r.uploadStored()
 	r.serveAll(open)
 	return r, nil
 }
 
 // connect makes everything between the listeners and the upstreams, beginning with the upstreams.
 func (r *Server) connect(ctx context.Context) (err error) {
-	r.ends, r.stopWork = context.WithCancel(ctx)
-	if r.tls, err = openTLS(r.cfg, r.log.Named("access")); err != nil {
-		return ConfigError{err}
+	h := r.host
+	if h.TLS, err = guard.OpenTLS(h.Config, h.Log.Named("access")); err != nil {
+		return config.Unusable(err)
 	}
-	l, err := r.prepare(r.cfg, readState(limitsPath(r.cfg), r.log))
+	l, err := r.prepare(h.Config, h.ReadState(upstreams.LimitsFile))
 	if err != nil {
 		return err
 	}
 	r.live.Store(l)
-	if err = r.openBucket(); err == nil {
-		err = r.openStore(ctx)
+	h.Metrics = metrics.Sources{Dropped: r.environment.Dropped, Refused: func() bool { return r.refused.Load() != nil }, Version: h.Build.Version}
+	w := &feature.Wiring{Cache: r.storeOptions(), Source: feature.SourceOf(func(string) content.Source { return h.Live().Registries })}
+	for _, newFeature := range slices.Concat(r.environment.more, features) {
+		f, err := newFeature(h, w)
+		if err != nil {
+			return err
+		}
+		r.features = append(r.features, f)
 	}
-	if err == nil {
-		err = r.openForwardProxy()
+	if err := r.openStore(ctx, w); err != nil {
+		return err
 	}
-	if err != nil {
-		return errors.Join(err, r.abandon(ctx))
+	for _, f := range r.features {
+		if err := f.Start(); err != nil {
+			return err
+		}
 	}
-	r.openStates(ctx)
-	r.numbers = metrics.New(r.metricSources())
+	h.Metrics.Cache = h.Store.Stats
+	r.numbers = metrics.New(h.Metrics)
+	if err := r.route(l); err != nil {
+		return err
+	}
 	r.activate(l)
-	close(r.activated)
 	r.makeServers(l)
 	return nil
+}
+
+// metHint is the key of a hint: there have been other members.
+const metHint = "recalls exchanged"
+
+// awaitLists waits until this server has the lists of another member and of the bucket, before it serves clients: its disk may be new.
+func (r *Server) awaitLists() {
+	defer r.host.Lists.AwaitBucket()
+	if r.host.Cluster == nil {
+		return
+	}
+	r.host.Lists.Go(func(ctx context.Context) {
+		if len(r.host.Lists.Await(ctx)) == 0 {
+			r.host.Store.LeaveHint(metHint, "yes")
+		}
+	})
+	limit := shared.StartTimeout
+	if r.host.Store.Hint(metHint) == "" {
+		if len(r.host.Config.Cluster.Join)+len(r.host.Cluster.Others()) == 0 {
+			return
+		}
+		limit = time.Second // it has never met another member
+	}
+	ctx, cancel := context.WithTimeout(r.host.Ends, limit)
+	defer cancel()
+	if unasked := r.host.Lists.Await(ctx); len(unasked) > 0 {
+		r.host.Log.Warn("no other member has sent its lists: serving by those of this one", zap.Strings("lists", unasked))
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -27,19 +28,19 @@ func TestSavings(t *testing.T) {
 			return sent + img.Top.Content.Size()
 		}
 		pull()
-		if r := w.saved.Report(); len(r.Upstreams) != 1 || r.Upstreams[0] != (metrics.SavedRow{Name: "docker.io", Spent: 1}) {
+		if r := w.host.Metrics.Saved.Report(); len(r.Upstreams) != 1 || r.Upstreams[0] != (metrics.SavedRow{Name: "docker.io", Spent: 1}) {
 			t.Errorf("the first pull saved %+v", r.Upstreams)
 		}
 		sent := pull()
 		w.get("/v2/library/none/manifests/latest")
 		want := metrics.SavedRow{Name: "docker.io", Total: metrics.Sum{Pulls: 1, Bytes: uint64(sent)}, Spent: 1}
 		want.Last = want.Total
-		if got := w.saved.Report().Upstreams; len(got) != 1 || got[0] != want {
+		if got := w.host.Metrics.Saved.Report().Upstreams; len(got) != 1 || got[0] != want {
 			t.Errorf("the second pull saved %+v, want %+v", got, want)
 		}
 		w.close()
 		w.open()
-		if got := w.saved.Report().Upstreams; len(got) != 1 || got[0] != want {
+		if got := w.host.Metrics.Saved.Report().Upstreams; len(got) != 1 || got[0] != want {
 			t.Errorf("after a restart: %+v", got)
 		}
 		a := w.do("GET", "http://"+w.AdminAddr.String()+"/api/v1/saved")
@@ -60,7 +61,7 @@ func TestDamagedStateFiles(t *testing.T) {
 		w := inBubble(t, o)
 		w.pulls("latest", img)
 		w.pulls("latest", img)
-		time.Sleep(stateEvery + time.Second)
+		time.Sleep(feature.StateEvery + time.Second)
 		if b, err := os.ReadFile(filepath.Join(w.plan.dir, "saved.json")); err != nil || !strings.Contains(string(b), repo) {
 			t.Errorf("%q, %v", b, err)
 		}

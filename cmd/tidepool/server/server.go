@@ -1,4 +1,4 @@
-// Package server connects the packages of tidepool by a configuration, and serves clients, operators and monitoring.
+// Package server starts and stops a tidepool, and connects the cache, the upstreams, the cluster and the features by a configuration.
 package server
 
 import (
@@ -12,12 +12,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
-	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/plain"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -35,6 +33,8 @@ type Environment struct {
 	Build admin.Build // version of this program
 
 	LogLevel admin.LogLevel // of the log; nil: it cannot be changed, and changes are ignored
+
+	more []feature.New // features of tests, before the others
 }
 
 // complete returns w with the machine's own parts in place of missing ones.
@@ -55,55 +55,39 @@ func (w Environment) complete(ctx context.Context) Environment {
 }
 
 // ConfigError means that something that the configuration names cannot be used, such as a file. Nothing was started.
-type ConfigError struct{ error }
-
-func (e ConfigError) Unwrap() error { return e.error }
+type ConfigError = config.UnusableError
 
 // Server is a running tidepool. Whoever started it must stop it.
 type Server struct {
 	// The addresses of the listeners for clients, operators and monitoring. One that is off has no address.
 	Addr, AdminAddr, MetricsAddr net.Addr
 
-	id          string // in Via headers; unique, because one tidepool may be the upstream of another
 	environment Environment
-	cfg         config.Config         // of the start; what can change since is in live
-	live        atomic.Pointer[live]  // what the configuration in force has made
-	reloading   sync.Mutex            // held during a reload
-	refused     atomic.Pointer[error] // why the last changed configuration is not used; nil: it is
-	retired     sync.WaitGroup        // clients of upstreams of earlier configurations
-	log         *zap.Logger
-	store       *cache.Cache
-	bucket      *bucket.Bucket // nil: what is pushed here is on the disk
-	cached      *bucket.Cached // nil: what registries have sent is not in the bucket
-	lists       *shared.Lists  // which all members have
-	features    features
-	pushed      *proxy.RecentPushes
-	asked       *upstream.Counters
-	numbers     *metrics.Metrics
-	failures    failures
-	tls         *access.ListenerTLS // nil: clients use plain http
-	audit       *auditLog           // nil: there is none
-	tunnels     *proxy.Tunnels      // nil: clients cannot use this server as their HTTP proxy
-	forwardCA   *access.End         // of the authority of tunnels
-	clients     *http.Server
-	plain       *plain.Server // serves the plain requests of clients, and ends clients too
-	admin       *http.Server
-	metrics     *http.Server
-	servers     sync.WaitGroup
-	serveErrors chan error // errors of listeners that ended by themselves
-	draining    atomic.Bool
-	saved       *metrics.Saved
-	seen        *seenClients
-	began       startSnapshot
-	ends        context.Context    // ends when the server stops
-	stopWork    context.CancelFunc // ends it: no more images are fetched ahead of time
-	written     sync.WaitGroup     // goroutines that save state files
-	write       context.CancelFunc // makes them save their files for the last time
-	cluster     *clusterNode       // nil: this server is not in a cluster
-	activated   chan struct{}      // closed when clients' requests can be answered
-	secret      string             // marks the watchdog's own requests
+	host        *feature.Host
+	features    []feature.Feature
+	stopWork    context.CancelFunc // ends host.Ends
 
-	answers sync.WaitGroup // running requests of clients
-	mu      sync.Mutex     // guards closed
-	closed  bool           // new requests are refused
+	live      atomic.Pointer[live]  // what the configuration in force has made
+	reloading sync.Mutex            // held during a reload
+	refused   atomic.Pointer[error] // why the last changed configuration is not used; nil: it is
+	retired   sync.WaitGroup        // clients of upstreams of earlier configurations
+
+	// These outlast a configuration.
+	pushed  *proxy.RecentPushes
+	asked   *upstream.Counters
+	numbers *metrics.Metrics
+
+	clients, admin, metrics *http.Server
+	plain                   *plain.Server // serves the plain requests of clients, and ends clients too
+	servers                 sync.WaitGroup
+	serveErrors             chan error // errors of listeners that ended by themselves
+	secret                  string     // marks the watchdog's own requests
+
+	draining atomic.Bool
+	answers  sync.WaitGroup // running requests of clients
+	mu       sync.Mutex     // guards closed
+	closed   bool           // new requests are refused
 }
+
+// Scheme returns the scheme of the URLs for clients.
+func (r *Server) Scheme() string { return feature.Scheme(r.host.Config) }

@@ -22,7 +22,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // The tests in this directory run a complete server in this process, with their own registries and clients. Tests that take
@@ -68,6 +70,9 @@ type pool struct {
 	url    string
 	client *http.Client
 	down   bool
+
+	store   *cache.Cache
+	cluster *node.Node
 }
 
 // fill starts a server with the settings in p.
@@ -132,11 +137,14 @@ func (w *pool) open() {
 	if w.Server, err = Start(w.t.Context(), w.configuration(), p.log, p.environment); err != nil {
 		w.t.Fatal(err)
 	}
+	w.store, w.cluster = w.host.Store, w.host.Cluster
 	w.down, w.url, w.client = false, w.Scheme()+"://"+w.Addr.String(), w.newClient()
 	if p.wrap != nil {
 		w.client.Transport = p.wrap(w, w.client.Transport.(*http.Transport))
 	}
 }
+
+func (w *pool) registries() *upstream.Registries { return w.host.Live().Registries }
 
 // configuration reads the configuration in w.plan.
 func (w *pool) configuration() config.Config {

@@ -1,88 +1,95 @@
 package server
 
 import (
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
-
-	"github.com/dustin/go-humanize"
+	"cmp"
+	"context"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
-	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
-var errDraining = errors.New("shutting down")
-
-// ready returns an error if clients should not come.
-func (r *Server) ready() error {
-	if r.draining.Load() {
-		return errDraining
-	}
-	return nil
+// Status is the document GET /api/v1/status. It has no secrets, and nothing about single clients.
+type Status struct {
+	Schema int `json:"schema"`
+	admin.Build
+	Now       time.Time        `json:"now"`
+	Started   time.Time        `json:"started"`
+	Hits      Hits             `json:"hits"`
+	Saved     SavedStatus      `json:"saved"`
+	Downloads int              `json:"downloads"` // running downloads
+	Disk      TierStatus       `json:"disk"`
+	Memory    TierStatus       `json:"memory"`
+	Bucket    *BucketStatus    `json:"bucket,omitempty"`
+	Upstreams []UpstreamStatus `json:"upstreams"`
+	Logins    *LoginStatus     `json:"logins,omitempty"` // what has to be done about them
+	Cluster   *ClusterStatus   `json:"cluster,omitempty"`
+	Waiting   []WaitingImage   `json:"waiting,omitempty"` // tags that do not give what their registries name, see admit.rules
 }
 
-// health returns the state of everything. An upstream that is down does not make tidepool unhealthy, because stored
-// content is still served.
-func (r *Server) health() []admin.Check {
-	checks := []admin.Check{{Name: "disk", Err: r.store.Health()}}
-	if checks[0].Err == nil {
-		checks[0].Err, checks[0].Mild = pinsFill(r.store), true
-	}
-	if r.cluster != nil {
-		checks = append(checks, admin.Check{Name: "cluster", Err: r.cluster.members.Trouble(), Mild: true})
-		if s := r.cluster.missing.Status(); s != nil {
-			checks = append(checks, admin.Check{Name: "pushed images", Err: s.Err(), Mild: true})
-		}
-	}
-	if r.bucket != nil {
-		checks = append(checks, r.bucketHealth())
-	}
-	checks = append(checks, r.loginHealth(), r.configHealth())
-	for _, s := range r.registries().Stats() {
-		_, left := limitsOf(s)
-		checks = append(checks, admin.Check{Name: "upstream " + s.Registry, Err: trouble(s), Mild: true, Note: left})
-	}
-	return checks
+// Hits are the answers since the start, by where their content came from.
+type Hits struct {
+	Memory   uint64 `json:"memory"`
+	Disk     uint64 `json:"disk"`
+	Flight   uint64 `json:"flight"` // a download that was under way already
+	Peer     uint64 `json:"peer"`   // another member of the cluster
+	Upstream uint64 `json:"upstream"`
 }
 
-// pinsFill returns an error if pinned images leave little space for others.
-func pinsFill(store *cache.Cache) error {
-	s := store.Stats()
-	if s.PinnedBytes < s.DiskBudget/10*9 || s.PinnedBytes == 0 {
-		return nil
-	}
-	more, unused := "", store.UnusedBytes()
-	for _, x := range []struct {
-		bytes int64
-		what  string
-	}{
-		{unused[cache.Replaced], "images whose tags were pushed again (push.replaced)"},
-		{unused[cache.Deleted], "deleted images, which tidepool purge --deleted removes"},
-	} {
-		if x.bytes > s.PinnedBytes/100 {
-			more += fmt.Sprintf("; %s of that are %s", humanize.IBytes(uint64(x.bytes)), x.what)
-		}
-	}
-	return fmt.Errorf("pinned images take %s of %s, which leaves little for others: raise --disk, or unpin some%s",
-		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))), more)
+// TierStatus is the size of the disk or memory cache.
+type TierStatus struct {
+	Used    int64  `json:"used_bytes"`
+	Budget  int64  `json:"budget_bytes"`
+	Entries *int   `json:"entries,omitempty"`
+	Pinned  *int64 `json:"pinned_bytes,omitempty"` // part of used that is never evicted
+	// Of pinned: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
+	Replaced int64  `json:"replaced_bytes,omitempty"`
+	Deleted  int64  `json:"deleted_bytes,omitempty"`
+	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
+	Error    string `json:"error,omitempty"`   // what is wrong with it
+
+	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
 }
 
-// trouble returns what is wrong with an upstream.
-func trouble(s upstream.Stats) error {
-	var all []string
-	for _, e := range statusOf(s, true).Endpoints {
-		switch e.State {
-		case StateDown:
-			all = append(all, e.URL+" is "+e.Describe())
-		case StateOffline, StateLogin: // of the whole upstream
-			all = append(all, e.Describe())
+// status collects the document from the cache and all features.
+func (r *Server) status(ctx context.Context) Status {
+	h := r.host
+	store, unused := h.Store.Stats(), h.Store.UnusedBytes()
+	s := Status{
+		Schema: Schema, Build: h.Build, Now: time.Now().UTC(), Started: h.Started.UTC(), Downloads: store.Flights,
+		Hits: Hits{
+			Memory: store.Opened[cache.FromMemory], Disk: store.Opened[cache.FromDisk],
+			Flight: store.Opened[cache.FromFlight], Peer: store.Opened[cache.FromPeer], Upstream: store.Opened[cache.FromUpstream],
+		},
+		Disk: TierStatus{Used: store.DiskBytes, Budget: store.DiskBudget, Entries: &store.DiskEntries, Scanned: &store.Scanned,
+			Pinned: &store.PinnedBytes, Replaced: unused[cache.Replaced], Deleted: unused[cache.Deleted], Since: store.DiskFailedSince.UTC()},
+		Memory: TierStatus{Used: store.MemoryBytes, Budget: int64(h.Config.Memory)},
+	}
+	if err := cmp.Or(h.Store.Health(), pinsFill(h.Store)); err != nil {
+		s.Disk.Error = err.Error()
+	}
+	for _, f := range r.features {
+		switch part := f.Status(ctx).(type) {
+		case SavedStatus:
+			s.Saved = part
+		case *BucketStatus:
+			s.Bucket = part
+		case []UpstreamStatus:
+			s.Upstreams = part
+		case *LoginStatus:
+			s.Logins = part
+		case *ClusterStatus:
+			s.Cluster = part
+		case []WaitingImage:
+			s.Waiting = part
 		}
 	}
-	reached, _ := limitsOf(s)
-	if all = append(slices.Compact(all), reached...); all == nil {
-		return nil
+	return s
+}
+
+// Complete adds to a status what older servers do not say.
+func (s *Status) Complete() {
+	for i := range s.Upstreams {
+		s.Upstreams[i].Complete()
 	}
-	return errors.New(strings.Join(all, "; "))
 }

@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/missing"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -36,8 +37,8 @@ func everything() Status {
 			{Name: "b", Addr: "10.0.0.2:7947", State: "draining", Weight: 1, Share: 0.49, Version: "1.2.1", Offline: "ghcr.io"},
 		}, Lost: []LostStatus{{Name: "c", Since: now.Add(-5 * time.Minute)}},
 			Pushes: &PushStatus{Replicas: 2, Least: 1, Refused: "members of the cluster are missing that may know more of what was pushed: c",
-				Missing:   []missing.Member{{Name: "c", Since: now.Add(-5 * time.Minute), Until: now.Add(5 * time.Minute), Replaced: true}},
-				Conflicts: []missing.Conflict{{Tag: "apps.corp/app:1", Kept: "sha256:4bcf", Other: "sha256:7ce0", At: now.Add(-time.Hour)}}},
+				Missing:   []members.MissingMember{{Name: "c", Since: now.Add(-5 * time.Minute), Until: now.Add(5 * time.Minute), Replaced: true}},
+				Conflicts: []members.Conflict{{Tag: "apps.corp/app:1", Kept: "sha256:4bcf", Other: "sha256:7ce0", At: now.Add(-time.Hour)}}},
 			Rollouts: []RolloutStatus{{Repo: "docker.io/library/app", Digest: "sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1", Size: 300 << 20, Complete: 30, Receiving: 10}}},
 		Logins: &LoginStatus{
 			Faults: []LoginFault{{Key: "htpasswd", Lines: 1, Names: []string{"bob"}, Message: `/etc/tidepool/users has a faulty line, which grants nothing: line 3: the password of "bob" has a damaged hash`}},
@@ -60,7 +61,7 @@ func everything() Status {
 	}, {
 		Registry: "ghcr.io", Offline: true, Endpoints: []upstream.EndpointStats{{URL: "https://ghcr.io", Up: true, Circuit: "closed"}},
 	}} {
-		s.Upstreams = append(s.Upstreams, statusOf(u, u.Registry == "docker.io"))
+		s.Upstreams = append(s.Upstreams, upstreams.StatusOf(u, u.Registry == "docker.io"))
 	}
 	return s
 }
@@ -107,7 +108,7 @@ func TestStatusOfRunningServer(t *testing.T) {
 		s := w.status(t)
 		u := named(t, s, "docker.io")
 		if s.Now.Sub(s.Started) != 90*time.Second || s.Hits.Memory+s.Hits.Disk < 3 || s.Hits.Upstream < 3 || s.Saved.Start.Pulls == 0 ||
-			s.Saved.Start != s.Saved.Last || s.Saved.Ever != w.saved.Report().Upstreams[0].Total || s.Disk.Used < 10_000 || s.Disk.Budget != 2<<30 || *s.Disk.Entries < 3 || !*s.Disk.Scanned || s.Memory.Budget == 0 {
+			s.Saved.Start != s.Saved.Last || s.Saved.Ever != w.host.Metrics.Saved.Report().Upstreams[0].Total || s.Disk.Used < 10_000 || s.Disk.Budget != 2<<30 || *s.Disk.Entries < 3 || !*s.Disk.Scanned || s.Memory.Budget == 0 {
 			t.Errorf("%+v", s)
 		}
 		if a := u.Endpoints[0].Accounts; len(a) != 1 || *a[0].Limit != 100 || *a[0].Remaining < 90 || *a[0].Remaining == 100 || a[0].Account != "acme" || a[0].Source != "192.0.2.7" {

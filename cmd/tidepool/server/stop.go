@@ -36,22 +36,22 @@ func (r *Server) begin() bool {
 // Stop refuses new clients, waits for running requests for as long as configured, and closes everything.
 func (r *Server) Stop(ctx context.Context) error {
 	r.draining.Store(true)
-	cfg := r.live.Load().cfg
-	r.log.Info("shutting down", zap.Duration("delay", time.Duration(cfg.ShutdownDelay)), zap.Duration("drain", time.Duration(cfg.Drain)))
+	cfg := r.live.Load().Config
+	r.host.Log.Info("shutting down", zap.Duration("delay", time.Duration(cfg.ShutdownDelay)), zap.Duration("drain", time.Duration(cfg.Drain)))
 	_ = system.Sleep(ctx, time.Duration(cfg.ShutdownDelay))
 	drain, cancel := context.WithTimeout(ctx, time.Duration(cfg.Drain))
 	defer cancel()
-	r.cluster.drain()
+	r.host.Cluster.Drain()
 	var handover sync.WaitGroup
-	handover.Go(func() { r.cluster.handOver(drain) })
+	handover.Go(func() { r.host.Cluster.HandOver(drain) })
 	if err := r.plain.Shutdown(drain); err != nil {
-		r.log.Warn("requests were cut off: they did not finish in time (--drain)")
+		r.host.Log.Warn("requests were cut off: they did not finish in time (--drain)")
 	}
 	handover.Wait()
-	r.cluster.leave(ctx) // takes five seconds at most, even if the time for draining is over
+	r.host.Cluster.Leave(ctx) // takes five seconds at most, even if the time for draining is over
 	err := r.close(ctx)
 	if err == nil {
-		r.log.Info("stopped")
+		r.host.Log.Info("stopped")
 	}
 	return err
 }
@@ -70,15 +70,12 @@ func (r *Server) close(ctx context.Context) error {
 	r.answers.Wait() // they end, because their connections are closed
 	short, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	r.lists.Close()
-	err = errors.Join(err, r.cluster.close(short), r.admin.Shutdown(short), r.closeMetrics(short))
-	r.closeBucket()
-	err = errors.Join(err, r.store.Close(), r.registries().Close())
+	r.host.Lists.Close()
+	err = errors.Join(err, r.host.Cluster.Close(short), r.admin.Shutdown(short), r.closeMetrics(short))
+	r.host.Close()
+	err = errors.Join(err, r.host.Store.Close(), r.live.Load().Registries.Close())
 	r.servers.Wait()
 	r.retired.Wait()
-	r.write()
-	r.written.Wait()
-	r.audit.close()
 	return err
 }
 
@@ -95,18 +92,20 @@ func (r *Server) closeMetrics(ctx context.Context) error {
 	return r.metrics.Close()
 }
 
-// abandon closes what an unfinished start has opened. Its listeners for clients serve nobody yet.
-func (r *Server) abandon(ctx context.Context) (err error) {
+// abandon closes what an unfinished start has opened. It serves nobody yet.
+func (r *Server) abandon(ctx context.Context) error {
+	h := r.host
 	r.stopWork()
-	if r.store != nil {
-		short, cancel := context.WithTimeout(ctx, adminTimeout)
-		defer cancel()
-		r.lists.Close()
-		err = r.cluster.close(short)
+	if h.Lists != nil {
+		h.Lists.Close()
 	}
-	r.closeBucket()
-	if r.store != nil {
-		err = errors.Join(err, r.store.Close())
+	err := h.Cluster.Close(ctx)
+	h.Close()
+	if h.Store != nil {
+		err = errors.Join(err, h.Store.Close())
 	}
-	return errors.Join(err, r.registries().Close())
+	if l := r.live.Load(); l != nil {
+		err = errors.Join(err, l.Registries.Close())
+	}
+	return err
 }

@@ -22,7 +22,7 @@ import (
 func (r *Server) Wait(ctx context.Context) error {
 	within, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		r.log.Warn("cannot answer systemd's watchdog: its interval cannot be read", zap.Error(err))
+		r.host.Log.Warn("cannot answer systemd's watchdog: its interval cannot be read", zap.Error(err))
 	}
 	r.tell(daemon.SdNotifyReady, "STATUS=serves pulls at "+r.Addr.String())
 	beating, stop := context.WithCancel(ctx)
@@ -40,14 +40,14 @@ func (r *Server) Wait(ctx context.Context) error {
 	}
 	stop() // while a service stops, systemd expects no answers of its watchdog
 	<-ended
-	r.tell(daemon.SdNotifyStopping, "STATUS=lets running answers end, for at most "+time.Duration(r.live.Load().cfg.Drain).String())
+	r.tell(daemon.SdNotifyStopping, "STATUS=lets running answers end, for at most "+time.Duration(r.live.Load().Config.Drain).String())
 	return err
 }
 
 // tell sends systemd one message, if it is there. An error does not stop the server.
 func (r *Server) tell(lines ...string) {
 	if _, err := daemon.SdNotify(false, strings.Join(lines, "\n")); err != nil {
-		r.log.Warn("cannot notify systemd: "+lines[0], zap.Error(err))
+		r.host.Log.Warn("cannot notify systemd: "+lines[0], zap.Error(err))
 	}
 }
 
@@ -68,7 +68,7 @@ func (r *Server) beat(ctx context.Context) {
 	if err := r.serves(ctx); err == nil {
 		r.tell(daemon.SdNotifyWatchdog)
 	} else if !errors.Is(err, context.Canceled) {
-		r.log.Warn("the client listener does not answer; systemd will restart this process unless it does", zap.Error(err))
+		r.host.Log.Warn("the client listener does not answer; systemd will restart this process unless it does", zap.Error(err))
 	}
 }
 
@@ -105,8 +105,8 @@ func (r *Server) watched(h http.Handler) http.Handler {
 			h.ServeHTTP(w, req)
 			return
 		}
-		r.store.Stats()
-		r.registries().Stats()
+		r.host.Store.Stats()
+		r.live.Load().Registries.Stats()
 		w.WriteHeader(http.StatusNoContent)
 	})
 }

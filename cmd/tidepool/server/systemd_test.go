@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -58,7 +59,7 @@ func TestServes(t *testing.T) {
 	answering := func(h http.HandlerFunc) *Server {
 		server := httptest.NewServer(h)
 		t.Cleanup(server.Close)
-		return &Server{Addr: server.Listener.Addr(), secret: "s", log: zap.NewNop()}
+		return &Server{Addr: server.Listener.Addr(), secret: "s", host: &feature.Host{Log: zap.NewNop()}}
 	}
 	login := answering(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) })
 	if err := login.serves(t.Context()); err != nil {

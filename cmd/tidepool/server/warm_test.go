@@ -362,7 +362,7 @@ func TestPinned(t *testing.T) {
 			t.Errorf("nothing says that it is old: %v", a.header)
 		}
 		w.pulls("latest", img)
-		if code, list := w.pinned(); code != 200 || len(list.Pins) != 1 || !list.Pins[0].Whole || list.Pins[0].Owner != manualOwner || list.Pins[0].Image != app+":latest" {
+		if code, list := w.pinned(); code != 200 || len(list.Pins) != 1 || !list.Pins[0].Whole || list.Pins[0].Owner != "operator" || list.Pins[0].Image != app+":latest" {
 			t.Errorf("%d %+v", code, list)
 		}
 		ends, _ = w.warms(admin.WarmOrder{Images: []string{"app"}, Pin: true})

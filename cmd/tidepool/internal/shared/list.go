@@ -50,7 +50,7 @@ func Share[E cache.KeyedEntry[E]](lists *Lists, own *cache.KeyedList[E], o Optio
 		one.compared = l.bucket.begun
 		lists.Go(l.bucket.follow)
 	}
-	if lists.members != Nobody {
+	if lists.members.Self() != "" {
 		lists.Go(l.followMembers)
 	}
 	lists.mu.Lock()
@@ -68,7 +68,7 @@ var ErrSilent = errors.New("it did not answer")
 // Tell returns when all other members and the bucket have saved what this member has, or after a few seconds. It returns those that
 // have not; they get it later. It does not wait for those that are known to be silent.
 func (l *List[E]) Tell(ctx context.Context, known ...string) (silent []string) {
-	silent = l.lists.members.Each(ctx, func(ctx context.Context, member string) error {
+	silent = l.lists.members.Each(ctx, Timeout, func(ctx context.Context, member string) error {
 		err := ErrSilent
 		if !slices.Contains(known, member) {
 			err = l.exchange(ctx, member)

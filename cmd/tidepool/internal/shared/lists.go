@@ -85,10 +85,7 @@ func (s *Lists) AwaitBucket() {
 	}
 }
 
-// Members returns those with whom the lists are shared.
-func (s *Lists) Members() Members { return s.members }
-
-// Go runs the background work of a feature that has a list, until Close.
+// Go runs work until Close.
 func (s *Lists) Go(work func(ctx context.Context)) { s.running.Go(func() { work(s.ends) }) }
 
 // Close ends the exchange of all lists.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
@@ -22,29 +23,46 @@ type Members interface {
 	Changed() <-chan struct{}
 	// Ask posts a question to one of them, and decodes its answer.
 	Ask(ctx context.Context, member, path string, question, answer any) error
-	// Each calls ask for all of them at the same time, for a few seconds. It returns those for which that fails, and those that are away.
-	Each(ctx context.Context, ask func(ctx context.Context, member string) error) (silent []string)
-	// EachWithin is Each for answers that may take longer.
-	EachWithin(ctx context.Context, limit time.Duration, ask func(ctx context.Context, member string) error) (silent []string)
+	// Each calls ask for all of them at the same time. It returns those for which that fails within the limit, and those that are away.
+	Each(ctx context.Context, limit time.Duration, ask func(ctx context.Context, member string) error) (silent []string)
 }
+
+// Timeout is how long the other members may usually take to answer. The commands wait for five seconds. Tests have more time.
+var Timeout = 2500 * time.Millisecond
+
+// StartTimeout is how long a member that starts waits for the lists of the others. Tests have more time.
+var StartTimeout = 3 * time.Second
 
 // ErrUnknownQuestion means that a member runs an earlier version, which does not know a question.
 var ErrUnknownQuestion = errors.New("it runs an earlier version, which does not know this question")
 
-// Nobody are the other members of a server that is in no cluster.
-var Nobody Members = nobody{}
+// Gather calls ask for all members at the same time. It returns their answers by their names, and the members that gave none.
+func Gather[A any](ctx context.Context, members Members, limit time.Duration, ask func(ctx context.Context, member string, answer *A) error,
+) (answers map[string]A, silent []string) {
+	var mu sync.Mutex
+	answers = map[string]A{}
+	return answers, members.Each(ctx, limit, func(ctx context.Context, member string) error {
+		var a A
+		if err := ask(ctx, member, &a); err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		answers[member] = a
+		return nil
+	})
+}
 
-type nobody struct{}
+// AskAll is Gather with the same question for all members.
+func AskAll[A any](ctx context.Context, members Members, limit time.Duration, path string, question any) (map[string]A, []string) {
+	return Gather(ctx, members, limit, func(ctx context.Context, member string, a *A) error {
+		return members.Ask(ctx, member, path, question, a)
+	})
+}
 
-func (nobody) Self() string                                        { return "" }
-func (nobody) Others() []string                                    { return nil }
-func (nobody) Changed() <-chan struct{}                            { return nil }
-func (nobody) Ask(context.Context, string, string, any, any) error { return errors.ErrUnsupported }
-
-func (nobody) Each(context.Context, func(context.Context, string) error) []string { return nil }
-
-func (nobody) EachWithin(context.Context, time.Duration, func(context.Context, string) error) []string {
-	return nil
+// Union returns the names that some lists have, sorted.
+func Union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
 // AskAny asks all members at the same time, and returns the first answer that is not zero.
@@ -52,7 +70,7 @@ func AskAny[A comparable](ctx context.Context, members Members, path string, que
 	ctx, found := context.WithCancel(ctx)
 	defer found()
 	var once sync.Once
-	members.Each(ctx, func(ctx context.Context, member string) error {
+	members.Each(ctx, Timeout, func(ctx context.Context, member string) error {
 		var a, zero A
 		err := members.Ask(ctx, member, path, question, &a)
 		if err == nil && a != zero {

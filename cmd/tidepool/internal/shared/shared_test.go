@@ -70,10 +70,6 @@ type view struct {
 
 func (v view) Self() string { return v.self }
 
-func (v view) EachWithin(ctx context.Context, _ time.Duration, ask func(context.Context, string) error) []string {
-	return v.Each(ctx, ask)
-}
-
 func (v view) Others() []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -105,7 +101,7 @@ func (v view) Ask(_ context.Context, member, path string, question, answer any) 
 	return json.Unmarshal(w.Body.Bytes(), answer)
 }
 
-func (v view) Each(ctx context.Context, ask func(context.Context, string) error) []string {
+func (v view) Each(ctx context.Context, _ time.Duration, ask func(context.Context, string) error) []string {
 	return slices.DeleteFunc(v.Others(), func(name string) bool { return ask(ctx, name) == nil })
 }
 
@@ -269,7 +265,7 @@ func TestServersWithOneBucketHaveOneList(t *testing.T) {
 		var mu sync.Mutex
 		bucket := map[string]string{}
 		start := func() member {
-			lists := NewLists(t.Context(), Nobody, zap.NewNop())
+			lists := NewLists(t.Context(), alone{}, zap.NewNop())
 			t.Cleanup(lists.Close)
 			s := OpenStatements(lists, t.TempDir(), time.Now, Options[Statement[string]]{Name: "notes",
 				Bucket: objects{&mu, bucket, map[string]string{}}, Object: func(Statement[string]) string { return "all" }})
@@ -291,7 +287,7 @@ func FuzzMessages(f *testing.F) {
 	f.Add(`{"records":null,"unsaved":"full"}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		n := newNetwork(t)
-		lists := NewLists(t.Context(), Nobody, zap.NewNop())
+		lists := NewLists(t.Context(), alone{}, zap.NewNop())
 		own, _ := cache.OpenKeyedList[Statement[string]]("")
 		l := Share(lists, own, Options[Statement[string]]{Name: "notes"})
 		Answer(l.Answer).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte(text))))
@@ -302,4 +298,13 @@ func FuzzMessages(f *testing.F) {
 			t.Errorf("%d of %d entries are read again: %v", len(again), own.Len(), err)
 		}
 	})
+}
+
+// alone are the other members of a server that is in no cluster.
+type alone struct{ Members }
+
+func (alone) Self() string { return "" }
+
+func (alone) Each(context.Context, time.Duration, func(context.Context, string) error) []string {
+	return nil
 }

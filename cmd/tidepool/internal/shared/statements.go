@@ -18,7 +18,7 @@ import (
 type Statement[V any] struct {
 	Of     string    `json:"of"` // what it is about
 	At     time.Time `json:"at"`
-	Undone bool      `json:"undone,omitempty"` // the one before it is taken back
+	Undone bool      `json:"undone,omitempty"` // the one before it does not count any more
 	Value  V         `json:"value,omitzero"`
 }
 

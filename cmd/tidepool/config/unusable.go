@@ -1,0 +1,24 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+)
+
+// UnusableError means that something that the configuration names cannot be used, such as a file.
+type UnusableError struct{ error }
+
+func (e UnusableError) Unwrap() error { return e.error }
+
+// Unusable returns err as an UnusableError.
+func Unusable(err error) error { return UnusableError{err} }
+
+// InUse returns in place of err that another program uses the address of flag, if that is the cause.
+func InUse(flag, addr string, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) { // memberlist returns it only as text
+		return fmt.Errorf("%s is in use by another program: choose another address with --%s", addr, flag)
+	}
+	return err
+}

@@ -1,0 +1,124 @@
+// Package about tells commands and other machines how to use a server: its address, what names stand for, and scripts that configure clients.
+package about
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+)
+
+type service struct {
+	feature.Base
+	*feature.Host
+}
+
+// New makes the feature.
+func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+	return &service{Host: h}, nil
+}
+
+const adminPath = "/api/v1/about"
+
+func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
+	r.Handle("GET "+adminPath, feature.Merged(s.Host, feature.AllMembers, func(*http.Request) (About, error) { return s.about(l), nil }, mergeAbout))
+	r.Admin.Setup = func() any { return setupLines(l.Config) }
+	r.Clients = s.withSetup(l, s.withAbout(l, r.Clients))
+	return nil
+}
+
+// About is the document GET /api/v1/about. Clients get a part of it at AboutPath.
+type About struct {
+	Schema   int      `json:"schema"`
+	IDs      []string `json:"ids"`                // one for each member
+	URL      string   `json:"url,omitempty"`      // of the clients' listener; without a host if that is the one of the admin listener
+	Imported []string `json:"imported,omitempty"` // registries that are not configured and have imported images
+
+	Name      string `json:"name,omitempty"`       // the registry and the repository that ?name= stands for here
+	NameError string `json:"name_error,omitempty"` // why it stands for none
+}
+
+// AboutPath is where commands that know only the clients' listener ask: for what a name stands for (?name=), or else for the IDs.
+const AboutPath = "/v2/_tidepool/about"
+
+func (s *service) about(l *feature.Live) About {
+	doc := About{Schema: feature.Schema, IDs: s.IDs(), URL: s.clientsURL(l)}
+	for _, p := range s.Store.PinsOf(cache.PushOwner) {
+		name := p.Ref.Registry
+		if name != content.ListsRegistry && l.Config.Upstreams[name] == nil && !slices.Contains(doc.Imported, name) {
+			doc.Imported = append(doc.Imported, name)
+		}
+	}
+	slices.Sort(doc.Imported)
+	return doc
+}
+
+func (s *service) clientsURL(l *feature.Live) string {
+	if u := url.URL(l.Config.Door.URL); u.Host != "" {
+		return u.Scheme + "://" + u.Host
+	}
+	host, port, _ := net.SplitHostPort(s.Addr.String())
+	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() || ip.IsLoopback() {
+		host = ""
+	}
+	return feature.Scheme(l.Config) + "://" + net.JoinHostPort(host, port)
+}
+
+func mergeAbout(doc *About, others map[string]About, _ []string) {
+	for _, other := range others {
+		doc.IDs, doc.Imported = append(doc.IDs, other.IDs...), append(doc.Imported, other.Imported...)
+	}
+	slices.Sort(doc.IDs)
+	doc.Imported = shared.Union(doc.Imported)
+}
+
+// aboutCluster returns the document of all members that answer.
+func (s *service) aboutCluster(ctx context.Context, l *feature.Live) About {
+	doc := s.about(l)
+	feature.AddOthers(ctx, s.Host, http.MethodGet, adminPath+"?here=true", nil, &doc, mergeAbout)
+	return doc
+}
+
+// withAbout answers requests for AboutPath, which need no login, and passes on all others.
+func (s *service) withAbout(l *feature.Live, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path != AboutPath || req.URL.Host != "" || req.Method != http.MethodGet {
+			next.ServeHTTP(w, req)
+			return
+		}
+		doc := About{Schema: feature.Schema, IDs: []string{}}
+		if name := req.URL.Query().Get("name"); name == "" {
+			doc.IDs = s.aboutCluster(req.Context(), l).IDs
+		} else if registry, repo, err := s.imageName(req, l, name); err != nil {
+			doc.NameError = err.Error()
+		} else {
+			doc.Name = registry + "/" + repo
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		_ = json.NewEncoder(w).Encode(doc) // an error means that the client left
+	})
+}
+
+// imageName returns what a name stands for in a client's request. A registry that is not configured counts if images of it were imported.
+func (s *service) imageName(req *http.Request, l *feature.Live, name string) (registry, repo string, err error) {
+	registry, repo, err = feature.Names(l.Config).Image(name)
+	host := strings.ToLower(req.Host)
+	if own := cmp.Or(l.Config.Hosts[host], l.Config.Hosts[(&url.URL{Host: host}).Hostname()]); own != "" {
+		return feature.Names(l.Config).Image(own + "/" + strings.TrimPrefix(name, own+"/"))
+	}
+	first, _, _ := strings.Cut(name, "/")
+	if err != nil && slices.Contains(s.aboutCluster(req.Context(), l).Imported, first) {
+		return feature.ClientNames(l.Config).Image(name)
+	}
+	return registry, repo, err
+}

@@ -1,0 +1,80 @@
+package buckets
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+// BucketStatus says whether the bucket can be used.
+type BucketStatus struct {
+	URL               string    `json:"url"`
+	Since             time.Time `json:"since,omitzero"`               // when it became so
+	Error             string    `json:"error,omitempty"`              // why it cannot be used; pushes wait
+	IgnoresConditions bool      `json:"ignores_conditions,omitempty"` // immutable tags take no pushes
+
+	Moving *MovingStatus `json:"moving,omitempty"`
+	Cached *CachedStatus `json:"cached,omitempty"`
+}
+
+// MovingStatus says how far the upload of images is that were pushed before there was a bucket.
+type MovingStatus struct {
+	Images     int    `json:"images"`
+	Moved      int    `json:"moved"`
+	Bytes      int64  `json:"bytes"`
+	MovedBytes int64  `json:"moved_bytes"`
+	Error      string `json:"error,omitempty"` // of the last image that failed; it is tried again
+}
+
+// CachedStatus counts the blobs and manifests of upstream registries since the start.
+type CachedStatus struct {
+	Found    uint64 `json:"found"`   // read from the bucket
+	Missing  uint64 `json:"missing"` // fetched from their registry
+	Uploaded uint64 `json:"uploaded"`
+	Dropped  uint64 `json:"dropped"` // not uploaded, because the bucket was slow or down
+}
+
+// Health reports a bucket that cannot be used. Stored content is still served.
+func (s *service) Health() []admin.Check {
+	state := s.Bucket.State()
+	c := admin.Check{Name: "bucket", Mild: true}
+	switch {
+	case state.Err != nil:
+		effect := "pushes wait"
+		if len(s.Config.HostedNames()) == 0 {
+			effect = "new content comes from its registry"
+		}
+		c.Err = fmt.Errorf("it cannot be used since %s, so %s: %w", state.Since.Format(time.RFC3339), effect, state.Err)
+	case state.IgnoresConditions:
+		c.Note = "its storage ignores conditional writes: the last push of a tag counts, and immutable tags take no pushes"
+	}
+	return []admin.Check{c}
+}
+
+func (s *service) Status(context.Context) any {
+	now := s.Bucket.State()
+	doc := &BucketStatus{URL: s.Config.Bucket.URL.String(), Since: now.Since.UTC(), IgnoresConditions: now.IgnoresConditions}
+	if now.Err != nil {
+		doc.Error = now.Err.Error()
+	}
+	if m := s.Store.Moving(); m != nil {
+		doc.Moving = &MovingStatus{Images: m.Images, Moved: m.Moved, Bytes: m.Bytes, MovedBytes: m.MovedBytes}
+		if m.Err != nil {
+			doc.Moving.Error = m.Err.Error()
+		}
+	}
+	if s.cached != nil {
+		doc.Cached = new(CachedStatus(s.cached.Stats()))
+	}
+	return doc
+}
+
+func (s *service) counted() map[string]uint64 {
+	if s.cached == nil {
+		return nil
+	}
+	n := s.cached.Stats()
+	return map[string]uint64{"found": n.Found, "missing": n.Missing, "uploaded": n.Uploaded, "dropped": n.Dropped}
+}

@@ -1,0 +1,43 @@
+package feature
+
+import (
+	"strings"
+
+	"github.com/tidepool-oci/tidepool/proxy"
+)
+
+// MaxText limits each text of an event, a trace or a report that may come from a client.
+const MaxText = 1 << 10
+
+// Shorten cuts a client's text off after MaxText.
+func Shorten(text string) string { return text[:min(len(text), MaxText)] }
+
+// StatusClientLeft is the status of a request whose client left before the answer (proxy.Exchange).
+const StatusClientLeft = 499
+
+// maxName is longer than names of accounts, and shorter than most tokens.
+const maxName = 128
+
+// NotLogged replaces what may be a secret.
+const NotLogged = "(not logged)"
+
+// MayBeToken reports whether a login's username may be its secret: some registries take a token there.
+func MayBeToken(user, password string) bool {
+	return password == "" || password == "x-oauth-basic" || len(user) > maxName
+}
+
+// Reason returns why a request failed; "": it did not. That may quote an upstream, so the secret of the client's login is removed.
+func Reason(x proxy.Exchange) string {
+	if x.Err == nil {
+		return ""
+	}
+	reason := x.Err.Error()
+	user, password, _ := x.Request.BasicAuth()
+	if user != "" && MayBeToken(user, password) {
+		reason = strings.ReplaceAll(reason, user, NotLogged)
+	}
+	if password != "" {
+		reason = strings.ReplaceAll(reason, password, NotLogged)
+	}
+	return reason
+}

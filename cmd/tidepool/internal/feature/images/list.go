@@ -1,0 +1,79 @@
+package images
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
+)
+
+// Images is the document GET /api/v1/images.
+type Images struct {
+	Schema int           `json:"schema"`
+	Images []StoredImage `json:"images"`
+	More   bool          `json:"more"`             // there are more than are listed
+	Silent []string      `json:"silent,omitempty"` // members that did not answer
+}
+
+// StoredImage is a tag whose manifest is stored.
+type StoredImage struct {
+	Image     string    `json:"image"`
+	Digest    string    `json:"digest"`
+	Whole     bool      `json:"whole"`
+	Platforms []string  `json:"platforms,omitempty"` // of an image for several: those that are stored whole
+	Size      int64     `json:"size_bytes"`          // what is stored
+	Pinned    bool      `json:"pinned"`
+	Pushed    bool      `json:"pushed"`
+	Pulled    time.Time `json:"last_pull,omitzero"`
+}
+
+// images returns the first stored images whose names contain a text.
+func (s *service) images(ctx context.Context, search string, most int) Images {
+	q := imagesQuery{search: search, most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
+	if s.Bucket == nil {
+		return s.storedImages(ctx, q)
+	}
+	return s.withBucket(ctx, q, func() Images { return s.storedImages(ctx, q) })
+}
+
+func (s *service) storedImages(ctx context.Context, q imagesQuery) Images {
+	own := s.listImages(ctx, q)
+	if s.IsAboutAll(ctx, feature.ThisMember) {
+		return s.imagesOfAll(ctx, q, own)
+	}
+	doc := Images{Schema: feature.Schema, Images: []StoredImage{}, More: own.More}
+	for _, i := range own.Images {
+		doc.Images = append(doc.Images, i.StoredImage)
+	}
+	return doc
+}
+
+// listImages returns the first images that are stored here. Signatures and the like belong to their images, and are listed only if
+// the text is a part of their tags.
+func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberImages) {
+	isListed := func(ref cache.Ref) bool {
+		image, attached := content.AttachedTo(ref.Tag)
+		name := ref.String()
+		return (!attached || strings.Contains(q.search, "sha256-") || !s.Store.Holds(image)) && strings.Contains(name, q.search) &&
+			name > q.after && (q.mayRead == nil || q.mayRead(ref)) && ref.Registry != content.ListsRegistry
+	}
+	s.Store.Images(ctx, isListed, func(i cache.Image) bool {
+		if list.More = len(list.Images) == q.most; list.More {
+			return false
+		}
+		one := memberImage{StoredImage: StoredImage{
+			Image: i.Ref.String(), Digest: i.Digest.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
+			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled,
+		}}
+		for _, m := range i.Missing {
+			one.Missing = append(one.Missing, missingPart{m.Digest.String(), m.Size, m.Platform, m.Manifest})
+		}
+		list.Images = append(list.Images, one)
+		return true
+	})
+	return list
+}

@@ -1,0 +1,84 @@
+package feature
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/webhook"
+	"github.com/tidepool-oci/tidepool/proxy/access"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
+)
+
+// Live is what follows from the configuration and can change while the server runs. A reload replaces it as a whole, so that each request
+// is served by one configuration.
+type Live struct {
+	Config     config.Config
+	Registries *upstream.Registries
+	Guard      *access.Guard   // decides who may do what
+	Webhooks   *webhook.Sender // nil: there are none
+
+	upstreams map[string]Upstream // that of "" is for any of them
+}
+
+// Upstream is what the cache asks of an upstream for each request. To ask a config.Config would copy it each time.
+type Upstream struct {
+	Private, Hosted bool
+	Callers         time.Duration
+}
+
+// NewLive returns what follows from a configuration alone.
+func NewLive(cfg config.Config) *Live {
+	all := map[string]Upstream{"": {Private: cfg.Private("")}}
+	for _, name := range cfg.Aliased() {
+		all[name] = Upstream{}
+	}
+	for name := range cfg.Upstreams {
+		all[name] = Upstream{cfg.Private(name), cfg.Hosted(name), cfg.Callers(name)}
+	}
+	return &Live{Config: cfg, upstreams: all}
+}
+
+// Upstream returns the settings of a registry.
+func (l *Live) Upstream(registry string) Upstream { return l.upstreams[registry] }
+
+// Hosted reports whether a registry has only what was pushed here. Without an upstream that is what was imported.
+func (l *Live) Hosted(registry string) bool {
+	u, configured := l.upstreams[registry]
+	return u.Hosted || !configured && !l.Config.AnyUpstream
+}
+
+// TakesPushes returns nil if clients can push to a registry here, else the reason.
+func (l *Live) TakesPushes(registry string) error {
+	return TakesPushes(l.Config, registry, l.Registries.IsOffline(registry))
+}
+
+// TakesPushes returns nil if clients can push to a registry by a configuration, else the reason.
+func TakesPushes(cfg config.Config, registry string, offline bool) error {
+	u := cfg.Upstreams[registry]
+	if cfg.Hosted(registry) || u != nil && u.Push || offline || registry == content.ListsRegistry {
+		return nil
+	}
+	return fmt.Errorf("this registry only serves pulls from %s: push to %[1]s itself, or set upstreams.%[1]s.push: true", registry)
+}
+
+// Notify sends an event to the webhooks.
+func (l *Live) Notify(kind, subject string, data map[string]any) {
+	l.Webhooks.Send(webhook.Event{Type: kind, Subject: subject, Data: data, Time: time.Now()})
+}
+
+// ShowsClients reports whether the answer to a request for the admin API may name clients. The rules say who may use that API. Without
+// rules, only this machine may see them.
+func (l *Live) ShowsClients(r *http.Request) bool {
+	return l.Guard.HasRules() || IsFromMember(r.Context()) || l.Guard.AddressOf(r).IsLoopback()
+}
+
+// Scheme returns the scheme of the URLs for clients.
+func Scheme(cfg config.Config) string {
+	if _, ok := cfg.Files(); ok {
+		return "https"
+	}
+	return "http"
+}

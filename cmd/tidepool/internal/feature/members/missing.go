@@ -1,0 +1,109 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cluster"
+)
+
+// lostMember is a member with one data directory, as it was when it went missing. The entry does not count any more once it was back.
+type lostMember struct {
+	Name    string `json:"name"`
+	Disk    string `json:"disk"`
+	Version uint64 `json:"version"`
+}
+
+// followLost has the claims follow the list, until ctx ends.
+func (s *service) followLost(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := s.lost.Changed()
+		s.applyLost()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *service) applyLost() {
+	for _, x := range s.lost.Values() {
+		s.Cluster.Claims.Lose(x.Name, x.Disk, x.Version)
+	}
+}
+
+// lose has all members go on without a missing one. Those that have not confirmed it hear of it later.
+func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
+	if s.Cluster == nil {
+		return doc, errNoCluster
+	}
+	s.Cluster.Claims.Refresh(ctx) // it may have died a moment ago
+	status, _ := s.Cluster.Claims.Status()
+	lost := slices.DeleteFunc(status.Missing, func(x cluster.MissingMember) bool { return x.Name != name })
+	if len(lost) == 0 {
+		return doc, fmt.Errorf("nothing waits for a member %q: it answers, has left in good order or is lost already; "+
+			"tidepool ring shows who is missing", name)
+	}
+	var silent []string
+	for _, x := range lost {
+		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version})
+		s.applyLost() // it counts even if it is not saved
+		if err != nil {
+			return doc, err
+		}
+	}
+	doc, err = s.ring(ctx, "", nil)
+	doc.Silent = slices.DeleteFunc(silent, func(other string) bool { return other == name })
+	return doc, err
+}
+
+// PushStatus says whether pushed images have their copies, and what waits for missing members.
+type PushStatus struct {
+	Replicas  int             `json:"replicas"`          // how many members keep a pushed image
+	Least     int             `json:"least_copies"`      // some images of this member may have only so many copies
+	Upgrading bool            `json:"upgrading"`         // members of an earlier version run, so repositories are not claimed
+	Refused   string          `json:"refused,omitempty"` // why pushes, deletions and pulls by a tag that may have moved are refused
+	Missing   []MissingMember `json:"missing,omitempty"`
+	Conflicts []Conflict      `json:"conflicts,omitempty"` // the latest first
+}
+
+// MissingMember is one that does not answer and has not left in good order.
+type MissingMember struct {
+	Name     string    `json:"name"`
+	Since    time.Time `json:"since"`
+	Until    time.Time `json:"until"`              // when it counts as lost
+	Replaced bool      `json:"replaced,omitempty"` // a member of its name runs, with another data directory
+}
+
+// Conflict is a tag to which members pushed different images while they were lost to each other.
+type Conflict = cluster.TagConflict
+
+// pushStatus returns nil if nothing can have been pushed to the cluster.
+func (s *service) pushStatus() *PushStatus {
+	c, ok := s.Cluster.Claims.Status()
+	if !ok {
+		return nil
+	}
+	p := &PushStatus{Replicas: c.Copies, Least: c.Least, Upgrading: c.Older, Conflicts: c.Conflicts}
+	if c.Blocked != nil {
+		p.Refused = c.Blocked.Error()
+	}
+	for _, x := range c.Missing {
+		p.Missing = append(p.Missing, MissingMember{x.Name, x.Since.UTC(), x.Until.UTC(), x.Replaced})
+	}
+	return p
+}
+
+// Err returns what an operator should know of; nil: nothing.
+func (s *PushStatus) Err() error {
+	switch {
+	case s.Refused != "":
+		return errors.New("pushes, deletions and pulls by a tag that may have moved are refused: " + s.Refused)
+	case len(s.Missing) > 0:
+		return fmt.Errorf("pushes go on without the member %s; if it will not come back: tidepool ring --lost %[1]s", s.Missing[0].Name)
+	}
+	return nil
+}

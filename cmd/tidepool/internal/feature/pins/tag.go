@@ -1,0 +1,51 @@
+package pins
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+const tagPath = "/api/v1/tag"
+
+// Tagged is the answer of POST /api/v1/tag.
+type Tagged struct {
+	Schema   int    `json:"schema"`
+	Image    string `json:"image"` // with the tag
+	Digest   string `json:"digest,omitempty"`
+	Held     bool   `json:"held"`     // it does not follow its registry until it is released
+	Released bool   `json:"released"` // it follows its registry again
+}
+
+// tag makes a tag stand for another stored digest, or releases it. In a cluster, the member that owns the tag does that.
+func (s *service) tag(ctx context.Context, o admin.TagOrder) (Tagged, error) {
+	ref, places, err := s.find(o.Image)
+	if err != nil {
+		return Tagged{}, err
+	}
+	at := places[0]
+	if s.Cluster != nil && !o.Here {
+		if owners := s.Cluster.Claims.Order(at); len(owners) > 0 && owners[0] != s.Cluster.Name {
+			o.Here = true
+			return node.PassOn[Tagged](ctx, s.Cluster, owners[0], tagPath, o)
+		}
+	}
+	if o.Tag == "" {
+		if at.Tag == "" || !ref.Digest.IsZero() {
+			return Tagged{}, fmt.Errorf("%q has no tag to release: write it as alpine:3", o.Image)
+		}
+		err := s.Store.ReleaseContext(ctx, at)
+		return Tagged{Schema: feature.Schema, Image: at.String(), Released: true}, err
+	}
+	if at.Digest.IsZero() || !content.ValidTag(o.Tag) {
+		return Tagged{}, errors.New("say which digest, and the tag for it, as in alpine@sha256:… and 3")
+	}
+	tag := content.Ref{Registry: at.Registry, Repo: at.Repo, Kind: content.KindManifest, Tag: o.Tag}
+	desc, err := s.Store.Retag(ctx, tag, at.Digest)
+	return Tagged{Schema: feature.Schema, Image: tag.String(), Digest: desc.Digest.String(), Held: !s.Live().Config.Hosted(at.Registry)}, err
+}

@@ -1,0 +1,148 @@
+# This part is added to proxy/admin/openapi.yaml.
+paths:
+  /api/v1/recall:
+    post:
+      operationId: recall
+      summary: Refuse harmful images to all clients, at all members, or serve them again
+      requestBody: {$ref: "#/components/requestBodies/recall"}
+      responses:
+        "200":
+          description: What is refused, and which members have confirmed it.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Recalled"}}}
+        "400": {$ref: "#/components/responses/error"}
+        "403": {$ref: "#/components/responses/error"}
+        "415": {$ref: "#/components/responses/error"}
+
+  /api/v1/recalls:
+    get:
+      operationId: recalls
+      summary: The recalled images
+      responses:
+        "200":
+          description: The last recalled one first.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Recalls"}}}
+
+  /api/v1/pulls:
+    post:
+      operationId: pulls
+      summary: Who has pulled recalled images, by the members' audit logs
+      requestBody: {$ref: "#/components/requestBodies/pulls"}
+      responses:
+        "200":
+          description: What each member knows.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RecallPulls"}}}
+        "400": {$ref: "#/components/responses/error"}
+        "403": {$ref: "#/components/responses/error"}
+        "415": {$ref: "#/components/responses/error"}
+
+components:
+  requestBodies:
+    recall:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            required: [images]
+            properties:
+              images: {type: array, items: {type: string}, description: "With their digests."}
+              because: {type: string, description: "Clients see it. Required, unless undo is set."}
+              undo: {type: boolean, description: Serve the images again.}
+              dry_run: {type: boolean, description: Change nothing.}
+    pulls:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            properties:
+              images: {type: array, items: {type: string}, description: "Recalled ones, with their digests. None: all of them."}
+  schemas:
+    Recalled:
+      type: object
+      additionalProperties: false
+      required: [schema, dry_run, confirmed, images]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        dry_run: {type: boolean, description: Nothing was changed.}
+        confirmed: {type: integer, minimum: 0, description: "Members that have confirmed it, this one too."}
+        silent: {type: array, items: {type: string}, description: "Members that have not. They are told as soon as they answer."}
+        images:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [image, known]
+            properties:
+              image: {type: string}
+              digest: {type: string}
+              platforms: {type: array, items: {type: string}, description: Digests that are refused with it.}
+              known: {type: boolean, description: It is known what belongs to the image.}
+              error: {type: string, description: Why nothing was changed for it.}
+        tags:
+          type: array
+          description: Tags that stand for one of the images.
+          items:
+            type: object
+            additionalProperties: false
+            required: [image, was]
+            properties:
+              image: {type: string}
+              was: {type: string, description: The recalled digest.}
+              now: {type: string, description: "The digest that clients get in place of it; none: no earlier one is stored."}
+    Recalls:
+      type: object
+      additionalProperties: false
+      required: [schema, images]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        images:
+          type: array
+          items: {$ref: "#/components/schemas/Recall"}
+        undone:
+          type: array
+          description: Recalls that were taken back, with the time of that.
+          items: {$ref: "#/components/schemas/Recall"}
+    Recall:
+      type: object
+      additionalProperties: false
+      required: [image, digest, because, recalled]
+      properties:
+        image: {type: string}
+        digest: {type: string}
+        because: {type: string}
+        recalled: {type: string, format: date-time}
+        by: {type: string}
+    RecallPulls:
+      type: object
+      additionalProperties: false
+      required: [schema, members]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        members:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [pulls]
+            properties:
+              member: {type: string}
+              unknown: {type: string, description: Why nothing is known.}
+              since: {type: string, format: date-time, description: When the audit log begins.}
+              missing: {type: array, items: {type: string}, description: "What is not in the log, or cannot be read."}
+              pulls:
+                type: array
+                items:
+                  type: object
+                  additionalProperties: false
+                  required: [image, digest, client, requests, first, last]
+                  properties:
+                    image: {type: string}
+                    digest: {type: string, description: "Of the image, a platform of it, or an index with it."}
+                    client: {type: string}
+                    user: {type: string}
+                    requests: {type: integer, minimum: 1}
+                    first: {type: string, format: date-time}
+                    last: {type: string, format: date-time}

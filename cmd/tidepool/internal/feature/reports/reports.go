@@ -1,0 +1,61 @@
+// Package reports counts the requests of clients: what was saved at upstreams and for whom, what failed, and who has stopped pulling.
+package reports
+
+import (
+	"net/http"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+type service struct {
+	feature.Base
+	*feature.Host
+	saved    *metrics.Saved
+	before   metrics.Sum // saved by earlier processes
+	clients  *seenClients
+	failures failures
+}
+
+// New makes the feature.
+func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+	return &service{Host: h}, nil
+}
+
+// The state files, in the data directory.
+const (
+	savedFile   = "saved.json"
+	clientsFile = "clients.json"
+)
+
+// Start reads the counters of the last process.
+func (s *service) Start() (err error) {
+	if s.saved, err = metrics.NewSaved(s.ReadState(savedFile), s.Now); err != nil {
+		s.Log.Warn("cannot read the saved counters; counting from 0", zap.String("file", filepath.Join(s.Config.Data, savedFile)), zap.Error(err))
+	}
+	if s.clients, err = newSeenClients(s.ReadState(clientsFile), s.Now); err != nil {
+		s.Log.Warn("cannot read which clients have pulled; beginning anew", zap.String("file", filepath.Join(s.Config.Data, clientsFile)), zap.Error(err))
+	}
+	s.before, s.Metrics.Saved = s.sums().Ever, s.saved
+	s.KeepState(savedFile, s.saved.Written)
+	s.KeepState(clientsFile, s.clients.written)
+	return nil
+}
+
+func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
+	r.Observe(s.count)
+	r.Observe(s.clients.add)
+	r.Observe(s.failures.add)
+	r.Admin.Chart = s.chart
+	r.Handle("GET /api/v1/saved", feature.Merged(s.Host, feature.ThisMember, s.savedTraffic, mergeSaved))
+	r.Handle("GET "+daysPath, feature.Merged(s.Host, feature.ThisMember, s.days, mergeDays))
+	r.Handle("GET /api/v1/failures", feature.Merged(s.Host, feature.ThisMember, s.failures.report, mergeFailures))
+	r.Handle("GET /api/v1/report", feature.Merged(s.Host, feature.AllMembers, s.report, mergeReport))
+	r.Handle("GET /api/v1/clients", admin.Answered(http.StatusForbidden, s.missingClients))
+	r.Members.Handle("GET "+memberClientsPath, admin.Answered(0, func(*http.Request) (memberClients, error) { return s.clients.report(), nil }))
+	return nil
+}

@@ -1,0 +1,80 @@
+package reports
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy"
+)
+
+// count counts what a request saved: all of it, unless its content was fetched from the upstream. The bucket of a hosted
+// registry is no upstream.
+func (s *service) count(x proxy.Exchange) {
+	if x.Ref.Registry == "" || x.Tier == "" || x.Method != http.MethodGet || x.Status != http.StatusOK && x.Status != http.StatusPartialContent {
+		return
+	}
+	c := metrics.Count{Sent: uint64(max(x.Sent, 0)), User: userOf(x)}
+	pulls := uint64(0)
+	if x.Ref.Kind == content.KindManifest {
+		pulls = 1
+	}
+	if x.Tier == cache.FromUpstream.String() && !s.InBucket(x.Ref.Registry) {
+		c.Spent, c.Fetched = pulls, x.Took
+	} else {
+		c.Saved = metrics.Sum{Pulls: pulls, Bytes: c.Sent}
+	}
+	s.saved.Count(x.Ref.Registry, x.Ref.Repo, x.Client, c)
+}
+
+// userOf returns who the client of a request is, for reports; empty: it has not logged in to this server.
+func userOf(x proxy.Exchange) string {
+	if x.Identity == nil || x.Identity.Anonymous() {
+		return ""
+	}
+	by, name := x.Identity.Name()
+	return strings.ReplaceAll(strings.Replace(by, "login", "user", 1), "_", " ") + " " + content.OneLine(name)
+}
+
+// SavedStatus is what was saved at upstreams.
+type SavedStatus struct {
+	Start metrics.Sum `json:"since_start"`
+	Last  metrics.Sum `json:"last_30_days"`
+	Ever  metrics.Sum `json:"total"`
+	Since time.Time   `json:"since"` // start of the total
+}
+
+func (s *service) Status(context.Context) any { return s.sums() }
+
+// sums adds up what was saved at all upstreams.
+func (s *service) sums() SavedStatus {
+	r := s.saved.Report()
+	sum := SavedStatus{Since: r.Since}
+	for _, row := range r.Upstreams {
+		sum.Ever.Pulls, sum.Ever.Bytes = sum.Ever.Pulls+row.Total.Pulls, sum.Ever.Bytes+row.Total.Bytes
+		sum.Last.Pulls, sum.Last.Bytes = sum.Last.Pulls+row.Last.Pulls, sum.Last.Bytes+row.Last.Bytes
+	}
+	sum.Start = metrics.Sum{Pulls: sum.Ever.Pulls - s.before.Pulls, Bytes: sum.Ever.Bytes - s.before.Bytes}
+	return sum
+}
+
+// SavedTraffic is the document GET /api/v1/saved.
+type SavedTraffic struct {
+	metrics.SavedReport
+	Silent []string `json:"silent,omitempty"` // members that did not answer
+}
+
+func (s *service) savedTraffic(*http.Request) (SavedTraffic, error) {
+	return SavedTraffic{SavedReport: s.saved.Report()}, nil
+}
+
+func mergeSaved(doc *SavedTraffic, others map[string]SavedTraffic, silent []string) {
+	doc.Silent = silent
+	for _, other := range others {
+		doc.Add(other.SavedReport)
+	}
+}

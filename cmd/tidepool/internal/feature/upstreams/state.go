@@ -1,0 +1,49 @@
+package upstreams
+
+import (
+	"cmp"
+	"strings"
+)
+
+// The states of an upstream's endpoint. Every view shows these words: tidepool status, the web page, /healthz and tidepool doctor.
+const (
+	StateOK      = "ok"
+	StateUnasked = "not asked yet"
+	StateDown    = "down" // its last request failed, or it is not asked for a time after several failures
+	StateLogin   = "login refused"
+	StateOffline = "offline"
+)
+
+// stateOf returns the state of an endpoint, and the reason.
+func (u UpstreamStatus) stateOf(e EndpointStatus) (state, reason string) {
+	switch {
+	case u.Offline:
+		return StateOffline, "only stored content is served"
+	case !e.Up && !e.Until.IsZero():
+		return StateDown, cmp.Or(e.Error, "no answer") + "; asked again at " + clock(e.Until)
+	case !e.Up:
+		return StateDown, cmp.Or(e.Error, "no answer")
+	case len(u.RefusedLogins) > 0:
+		return StateLogin, strings.Join(u.RefusedLogins, ", ")
+	case u.Requests == 0:
+		return StateUnasked, ""
+	}
+	return StateOK, ""
+}
+
+// Describe returns the state with its reason.
+func (e EndpointStatus) Describe() string {
+	if e.Reason == "" {
+		return e.State
+	}
+	return e.State + ": " + e.Reason
+}
+
+// Complete adds the states of the endpoints. A server of another version may have left them out.
+func (u *UpstreamStatus) Complete() {
+	for i, e := range u.Endpoints {
+		if e.State == "" {
+			u.Endpoints[i].State, u.Endpoints[i].Reason = u.stateOf(e)
+		}
+	}
+}

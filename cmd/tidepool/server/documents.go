@@ -1,0 +1,99 @@
+package server
+
+import (
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
+)
+
+// The documents of the admin API, for programs that read them. Their packages describe them.
+type (
+	Recalled      = recalls.Recalled
+	RecalledImage = recalls.RecalledImage
+	Recalls       = recalls.Document
+	Recall        = recalls.Recall
+	RecallPulls   = recalls.Pulls
+	MemberPulls   = recalls.MemberPulls
+	RecallPull    = recalls.Pull
+
+	Admitted     = newimages.Admitted
+	WaitingImage = newimages.WaitingImage
+
+	Pins          = pins.Pins
+	PinnedImage   = pins.PinnedImage
+	Unpinned      = pins.Unpinned
+	UnpinnedImage = pins.UnpinnedImage
+	Purged        = pins.Purged
+	PurgedImage   = pins.PurgedImage
+	Tagged        = pins.Tagged
+	WarmEvent     = pins.WarmEvent
+	WarmSummary   = pins.WarmSummary
+
+	Images         = images.Images
+	StoredImage    = images.StoredImage
+	History        = images.History
+	HistoryPlace   = images.HistoryPlace
+	HistoryVersion = images.HistoryVersion
+	Downloads      = images.Downloads
+	Download       = images.Download
+
+	Report         = reports.Report
+	SavedStatus    = reports.SavedStatus
+	SavedTraffic   = reports.SavedTraffic
+	Days           = reports.Days
+	Failures       = reports.Failures
+	Failure        = reports.Failure
+	MissingClients = reports.MissingClients
+	MissingClient  = reports.MissingClient
+
+	Ring          = members.Ring
+	ClusterStatus = members.ClusterStatus
+	MemberStatus  = members.MemberStatus
+	LostStatus    = members.LostStatus
+	CopiesStatus  = members.CopiesStatus
+	RolloutStatus = members.RolloutStatus
+	PushStatus    = members.PushStatus
+
+	BucketStatus     = buckets.BucketStatus
+	MovingStatus     = buckets.MovingStatus
+	CachedStatus     = buckets.CachedStatus
+	CopiedRepository = buckets.CopiedRepository
+
+	UpstreamStatus = upstreams.UpstreamStatus
+	EndpointStatus = upstreams.EndpointStatus
+	PaceStatus     = upstreams.PaceStatus
+	AccountStatus  = upstreams.AccountStatus
+	OfflineMode    = upstreams.OfflineMode
+
+	LoginStatus = logins.LoginStatus
+	LoginFault  = logins.LoginFault
+	LoginEnd    = logins.LoginEnd
+
+	About        = about.About
+	SetupLines   = about.SetupLines
+	ClientsSetup = about.ClientsSetup
+
+	AccessAnswer = guard.AccessAnswer
+)
+
+const (
+	Schema        = feature.Schema // the version of all documents
+	StateOver     = pins.StateOver
+	SilentMembers = images.SilentMembers
+	AboutPath     = about.AboutPath
+
+	StateOK      = upstreams.StateOK
+	StateUnasked = upstreams.StateUnasked
+	StateDown    = upstreams.StateDown
+	StateLogin   = upstreams.StateLogin
+	StateOffline = upstreams.StateOffline
+)

@@ -1,0 +1,55 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+var errDraining = errors.New("shutting down")
+
+// ready returns an error if clients should not come.
+func (r *Server) ready() error {
+	if r.draining.Load() {
+		return errDraining
+	}
+	return nil
+}
+
+// health returns the checks of the cache, of all features and of the configuration.
+func (r *Server) health() []admin.Check {
+	checks := []admin.Check{{Name: "disk", Err: r.host.Store.Health()}}
+	if checks[0].Err == nil {
+		checks[0].Err, checks[0].Mild = pinsFill(r.host.Store), true
+	}
+	for _, f := range r.features {
+		checks = append(checks, f.Health()...)
+	}
+	return append(checks, r.configHealth())
+}
+
+// pinsFill returns an error if pinned images leave little space for others.
+func pinsFill(store *cache.Cache) error {
+	s := store.Stats()
+	if s.PinnedBytes < s.DiskBudget/10*9 || s.PinnedBytes == 0 {
+		return nil
+	}
+	more, unused := "", store.UnusedBytes()
+	for _, x := range []struct {
+		bytes int64
+		what  string
+	}{
+		{unused[cache.Replaced], "images whose tags were pushed again (push.replaced)"},
+		{unused[cache.Deleted], "deleted images, which tidepool purge --deleted removes"},
+	} {
+		if x.bytes > s.PinnedBytes/100 {
+			more += fmt.Sprintf("; %s of that are %s", humanize.IBytes(uint64(x.bytes)), x.what)
+		}
+	}
+	return fmt.Errorf("pinned images take %s of %s, which leaves little for others: raise --disk, or unpin some%s",
+		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))), more)
+}
