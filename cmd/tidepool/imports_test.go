@@ -58,7 +58,7 @@ var importRules = []importRule{
 		"it stores files, and knows neither permissions nor where content comes from"},
 	{"cache/internal/manifest", []string{"cache/content"}, nil,
 		"it reads bytes, and does not know where they come from or are stored"},
-	{"cache/internal/hosted", []string{"cache/content", "cache/system", "cache/internal/disk", "cache/internal/manifest"},
+	{"cache/internal/hosted", []string{"cache/content", "cache/system", "cache/internal/disk", "cache/internal/keyed", "cache/internal/manifest"},
 		[]string{"github.com/google/btree", "go.uber.org/zap", "golang.org/x/"},
 		"it stores what clients push and pin, and knows neither who may do that nor any registry"},
 	{"cache/internal/download", []string{"cache/content", "cache/internal/disk", "cache/retry", "cache/system"},

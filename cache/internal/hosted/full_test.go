@@ -4,8 +4,11 @@ import (
 	"errors"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -129,5 +132,33 @@ func TestDeleteOnFullDisk(t *testing.T) {
 	}
 	if _, err := s.Put(t.Context(), p); !errors.Is(err, ErrRemoved) {
 		t.Errorf("the deletion before is forgotten: %v", err)
+	}
+}
+
+// TestRemovalsOfEarlierVersions reads a record as released versions write it, and checks that it is continued in the same form.
+func TestRemovalsOfEarlierVersions(t *testing.T) {
+	d, err := disk.OpenStore(t.TempDir(), 1<<30, disk.OS{}, zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = d.Close() }()
+	at, digest := time.Unix(1_800_000_000, 5), content.Sum(nil)
+	tag := content.Ref{Registry: "apps.corp", Repo: "team/app", Kind: content.KindManifest, Tag: "1.2"}
+	text := "1800000000000000005\tpush\tapps.corp\tteam/app\t1.2\n1800000000000000005\tunused push\tapps.corp\tteam/app\t" + digest.String() + "\n"
+	torn := "1800000000000000009\tpush\tapps.corp\tteam/app\t1.2" // of the tag 1.2.3
+	if err := errors.Join(os.MkdirAll(d.In("pins"), 0o700), os.WriteFile(d.In("pins/removed"), []byte(text+torn), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r := loadRemovals(d, func() time.Time { return at })
+	if !r.Removed(PushOwner, tag).Equal(at) || !r.Removed(UnusedOwner, tag.At(digest)).Equal(at) {
+		t.Errorf("%+v", r.RemovedSince(time.Time{}))
+	}
+	if err := r.add(Removal{"operator", tag, at.Add(1)}); err != nil {
+		t.Fatal(err)
+	}
+	got, _ := os.ReadFile(d.In("pins/removed"))
+	want := text + "1800000000000000006\toperator\tapps.corp\tteam/app\t1.2\n"
+	if !slices.Equal(slices.Sorted(strings.Lines(string(got))), slices.Sorted(strings.Lines(want))) {
+		t.Errorf("the file has %q", got)
 	}
 }

@@ -292,11 +292,11 @@ func TestRemovals(t *testing.T) {
 	if _, err := s.UnpinOlder(PushOwner, byDigest.Ref.At(p.Manifest()), now); err != nil {
 		t.Fatal(err)
 	}
-	f, err := s.disk.FS.OpenFile(s.removals.path(), 2, 0)
+	f, err := os.OpenFile(s.disk.In("pins/removed"), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteAt([]byte("17345\tpush"), s.removals.size); err != nil {
+	if _, err := f.WriteString("17345\tpush"); err != nil {
 		t.Fatal(err)
 	}
 	_ = f.Close()

@@ -1,15 +1,8 @@
 package hosted
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
-	"maps"
-	"math"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,20 +10,18 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
 
 // removals records which pins were removed, so that no copy of them comes back from another member of the cluster. A member
 // that was away for longer than removalTTL may bring some back.
 type removals struct {
-	disk *disk.Store
+	list *keyed.List[removal]
+	log  *zap.Logger
 	now  func() time.Time
 
-	file  chan struct{} // full while the file is written; guards the next fields
-	size  int64         // of its whole lines
-	lines int
-
-	mu  sync.Mutex                            // guards all; locked only briefly
-	all map[content.Ref]map[Removal]time.Time // by repository, and without At
+	mu     sync.Mutex                            // guards byRepo; locked only briefly
+	byRepo map[content.Ref]map[Removal]time.Time // what the list has, without At
 }
 
 // Removal says that the pin of an owner and a name was removed, if it was set up to a time. If the name is the digest of a pushed
@@ -44,103 +35,50 @@ type Removal struct {
 // ErrRemoved means that a pin was removed or replaced after it was set.
 var ErrRemoved = errors.New("it was deleted or replaced since")
 
-const (
-	removalTTL  = 30 * 24 * time.Hour
-	maxRemovals = 1 << 30 // bytes
-)
+const removalTTL = 30 * 24 * time.Hour
 
-// loadRemovals reads the record. Each line of the file has a time, an owner, a registry, a repository, and a tag or a digest.
+// loadRemovals reads the record.
 func loadRemovals(d *disk.Store, now func() time.Time) *removals {
-	r := &removals{disk: d, now: now, file: make(chan struct{}, 1), all: map[content.Ref]map[Removal]time.Time{}}
-	b, err := d.ReadFile(r.path(), maxRemovals)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	r := &removals{log: d.Log, now: now, byRepo: map[content.Ref]map[Removal]time.Time{}}
+	var err error
+	if r.list, err = keyed.OpenIn(removalFiles{d}, d.In("pins/removed"), r.index); err != nil {
 		d.Log.Warn("deleted images may come back from other members, because the record of deletions cannot be read", zap.Error(err))
-		if fi, err := d.FS.Lstat(r.path()); err == nil { // the next start may read it, so it is not written anew
-			r.size, r.lines = fi.Size(), math.MinInt
-			return r
-		}
 	}
-	for line := range bytes.Lines(b) {
-		r.lines++
-		if x, ok := parseRemoval(string(line)); ok {
-			r.note(x)
-		}
-	}
-	r.size = int64(bytes.LastIndexByte(b, '\n') + 1) // the process may have been killed while it wrote a line
 	r.Compact()
 	return r
 }
 
-func (r *removals) path() string { return r.disk.In("pins/removed") }
-
-func (x Removal) line() string {
-	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\n", x.At.UnixNano(), x.Owner, x.Ref.Registry, x.Ref.Repo, x.Ref.Tag+x.Ref.Digest.String())
-}
-
-func parseRemoval(line string) (x Removal, ok bool) {
-	fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
-	if len(fields) != 5 || !strings.HasSuffix(line, "\n") {
-		return x, false
-	}
-	nanos, err := strconv.ParseInt(fields[0], 10, 64)
-	x = Removal{fields[1], content.Ref{Registry: fields[2], Repo: fields[3], Kind: content.KindManifest, Tag: fields[4]}, time.Unix(0, nanos)}
-	if d, err := content.ParseDigest(fields[4]); err == nil {
-		x.Ref.Tag, x.Ref.Digest = "", d
-	}
-	return x, err == nil && x.Ref.Check() == nil
-}
-
-// note records x in memory.
-func (r *removals) note(x Removal) {
+func (r *removals) index(changed []removal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	repo, key := x.Ref.Repository(), Removal{Owner: x.Owner, Ref: x.Ref}
-	if r.all[repo] == nil {
-		r.all[repo] = map[Removal]time.Time{}
+	for _, x := range changed {
+		repo := x.Ref.Repository()
+		if r.byRepo[repo] == nil {
+			r.byRepo[repo] = map[Removal]time.Time{}
+		}
+		r.byRepo[repo][Removal{Owner: x.Owner, Ref: x.Ref}] = x.At
 	}
-	r.all[repo][key] = later(r.all[repo][key], x.At)
 }
 
 // add records removals durably.
 func (r *removals) add(list ...Removal) error {
-	list = slices.DeleteFunc(slices.Clone(list), func(x Removal) bool { return !x.At.After(r.Removed(x.Owner, x.Ref)) })
-	if len(list) == 0 {
+	var later []removal
+	for _, x := range list {
+		if x.At.After(r.Removed(x.Owner, x.Ref)) {
+			later = append(later, removal(x))
+		}
+	}
+	if len(later) == 0 {
 		return nil
 	}
-	r.file <- struct{}{}
-	defer func() { <-r.file }()
-	lines := linesOf(list)
-	err := r.disk.Retry(func() error {
-		f, err := r.disk.FS.OpenFile(r.path(), os.O_CREATE|os.O_RDWR, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = f.WriteAt(lines, r.size)
-		return errors.Join(err, f.Sync(), f.Close())
-	})
-	if err != nil {
-		return err
-	}
-	for _, x := range list {
-		r.note(x)
-	}
-	r.size += int64(len(lines))
-	r.lines += len(list)
-	return nil
-}
-
-func linesOf(list []Removal) (b []byte) {
-	for _, x := range list {
-		b = append(b, x.line()...)
-	}
-	return b
+	return r.list.Commit(later...)
 }
 
 // Removed returns when the pin of an owner and a name was removed last, or zero.
 func (r *removals) Removed(owner string, ref content.Ref) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.all[ref.Repository()][Removal{Owner: owner, Ref: ref}]
+	return r.byRepo[ref.Repository()][Removal{Owner: owner, Ref: ref}]
 }
 
 // removedAt returns when p, or content without which it cannot be, was removed last, or zero.
@@ -155,13 +93,9 @@ func (r *removals) removedAt(p Pin) time.Time {
 
 // RemovedSince returns the removals after a time.
 func (r *removals) RemovedSince(t time.Time) (list []Removal) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, removed := range r.all {
-		for key, at := range removed {
-			if at.After(t) {
-				list = append(list, Removal{key.Owner, key.Ref, at})
-			}
+	for _, x := range r.list.All() {
+		if x.At.After(t) {
+			list = append(list, Removal(x))
 		}
 	}
 	return list
@@ -171,7 +105,7 @@ func (r *removals) RemovedSince(t time.Time) (list []Removal) {
 func (r *removals) in(repo content.Ref) (list []Removal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, at := range r.all[repo.Repository()] {
+	for key, at := range r.byRepo[repo.Repository()] {
 		if IsPushOwner(key.Owner) {
 			list = append(list, Removal{key.Owner, key.Ref, at})
 		}
@@ -184,7 +118,7 @@ func (r *removals) repositories() map[content.Ref]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	repos := map[content.Ref]bool{}
-	for repo, removed := range r.all {
+	for repo, removed := range r.byRepo {
 		for key := range removed {
 			if IsPushOwner(key.Owner) {
 				repos[repo] = true
@@ -196,30 +130,31 @@ func (r *removals) repositories() map[content.Ref]bool {
 }
 
 // forget forgets the removals of a repository's pushed content. The file has them until it is written anew.
-func (r *removals) forget(repo content.Ref) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.all[repo.Repository()], func(x Removal, _ time.Time) bool { return IsPushOwner(x.Owner) })
+func (r *removals) forget(repo content.Ref) { r.drop(r.in(repo)) }
+
+// drop forgets removals, unless a later one has replaced them.
+func (r *removals) drop(list []Removal) {
+	for _, x := range list {
+		r.list.ForgetIf(removal(x).Key(), func(now removal) bool {
+			if now.At.After(x.At) {
+				return false
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			repo := x.Ref.Repository()
+			delete(r.byRepo[repo], Removal{Owner: x.Owner, Ref: x.Ref})
+			if len(r.byRepo[repo]) == 0 {
+				delete(r.byRepo, repo)
+			}
+			return true
+		})
+	}
 }
 
 // Compact forgets what is so old that no member has a copy, and writes the file anew if half of it does not count any more.
 func (r *removals) Compact() {
-	r.file <- struct{}{}
-	defer func() { <-r.file }()
-	r.mu.Lock()
-	maps.DeleteFunc(r.all, func(_ content.Ref, removed map[Removal]time.Time) bool {
-		maps.DeleteFunc(removed, func(_ Removal, at time.Time) bool { return r.now().Sub(at) >= removalTTL })
-		return len(removed) == 0
-	})
-	r.mu.Unlock()
-	all := r.RemovedSince(time.Time{})
-	if r.lines <= 2*len(all) {
-		return
+	r.drop(slices.DeleteFunc(r.RemovedSince(time.Time{}), func(x Removal) bool { return r.now().Sub(x.At) < removalTTL }))
+	if err := r.list.Compact(); err != nil {
+		r.log.Warn("the record of deletions cannot be written anew", zap.Error(err))
 	}
-	b := linesOf(all)
-	if err := r.disk.ReplaceFile(r.path(), b); err != nil {
-		r.disk.Log.Warn("the record of deletions cannot be written anew", zap.Error(err))
-		return
-	}
-	r.size, r.lines = int64(len(b)), len(all)
 }

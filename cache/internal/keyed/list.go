@@ -3,10 +3,10 @@
 package keyed
 
 import (
+	"bytes"
 	"container/list"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -52,7 +52,13 @@ type Version struct {
 // Open reads a list from its file; with an empty path it has none. The list can be used even if there is an error, which says what
 // could not be read. observe gets all entries that are read or changed, before anybody else does; it may be nil, and must not use the list.
 func Open[E Entry[E]](path string, observe func(changed []E)) (*List[E], error) {
-	l := &List[E]{file: file{path: path}, observe: observe, byKey: map[string]*list.Element{}, changed: make(chan struct{})}
+	return OpenIn(machine{}, path, observe)
+}
+
+// OpenIn is Open with other files than those of the operating system.
+func OpenIn[E Entry[E]](files Files, path string, observe func(changed []E)) (*List[E], error) {
+	l := &List[E]{observe: observe, byKey: map[string]*list.Element{}, changed: make(chan struct{})}
+	l.file = file{Files: files, path: path, busy: make(chan struct{}, 1)}
 	if path == "" {
 		return l, nil
 	}
@@ -95,8 +101,8 @@ func (l *List[E]) merged(e E) (item[E], error) {
 	if at := l.byKey[e.Key()]; at != nil {
 		e = at.Value.(item[E]).entry.Merge(e)
 	}
-	text, err := json.Marshal(e)
-	sum := sha256.Sum256(text)
+	line, err := encode(e)
+	sum := sha256.Sum256(bytes.TrimSuffix(line, []byte("\n")))
 	return item[E]{entry: e, sum: binary.BigEndian.Uint64(sum[:])}, err
 }
 
@@ -128,12 +134,17 @@ func (l *List[E]) Add(entries ...E) (isNew bool, err error) {
 
 // Forget removes entries that are too old to matter. Other copies keep theirs, and the file until it is written anew.
 func (l *List[E]) Forget(keys ...string) {
+	for _, key := range keys {
+		l.ForgetIf(key, func(E) bool { return true })
+	}
+}
+
+// ForgetIf is Forget for an entry that may have changed meanwhile. isOld must not use the list.
+func (l *List[E]) ForgetIf(key string, isOld func(E) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, key := range keys {
-		if at := l.byKey[key]; at != nil {
-			l.remove(key, at)
-		}
+	if at := l.byKey[key]; at != nil && isOld(at.Value.(item[E]).entry) {
+		l.remove(key, at)
 	}
 }
 
