@@ -36,6 +36,7 @@ type Exception struct {
 	At      time.Time `json:"at"`
 	Because string    `json:"because"`
 	By      string    `json:"by,omitempty"`
+	Extra   string    `json:"extra,omitempty"` // as that of a recall: it is kept and sent unchanged
 }
 
 // Listing has the tags that a repository had when it was first seen.
