@@ -12,9 +12,6 @@ import (
 	"testing"
 )
 
-// TEMPORARY: these folders still have hidden statements. Remove the list when they have none.
-var notCheckedYet = []string{"../../cmd/tidepool/server", "../../cmd/tidepool/internal"}
-
 // In "if a.x = b; c {" a reader takes the assignment for a part of the condition, or overlooks it.
 func TestNoStatementIsHiddenInAnIf(t *testing.T) {
 	files, checked := token.NewFileSet(), 0
@@ -22,7 +19,7 @@ func TestNoStatementIsHiddenInAnIf(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (d.Name() == ".git" || slices.Contains(notCheckedYet, filepath.ToSlash(path))):
+		case d.IsDir() && d.Name() == ".git":
 			return filepath.SkipDir
 		case !strings.HasSuffix(path, ".go"):
 			return nil

@@ -241,7 +241,7 @@ func TestRollout(t *testing.T) {
 	}
 	shows := func(complete, receiving int) {
 		t.Helper()
-		want := []RolloutStatus{{"docker.io/" + repo, blob.Digest().String(), 8 << 20, complete, receiving}}
+		want := []RolloutStatus{{Repo: "docker.io/" + repo, Digest: blob.Digest().String(), Size: 8 << 20, Complete: complete, Receiving: receiving}}
 		for _, w := range all {
 			var got []RolloutStatus
 			for end := time.Now().Add(time.Minute); !slices.Equal(got, want); got = docOf[Status](t, w, "/api/v1/status").Cluster.Rollouts {

@@ -214,3 +214,37 @@ func (w *pool) accepts(t *testing.T, img *origintest.Image, accept string) {
 		}
 	}
 }
+
+// TestWhatReachesARegistry sends a mark in each part of a pull. The registry gets it only in Via and in the ID of the trace, and gets no
+// header field that docs/architecture.md does not name.
+func TestWhatReachesARegistry(t *testing.T) {
+	const mark = "0af7651916cd43dd8448eb211c80319c"
+	own := []string{"Accept", "Accept-Encoding", "If-None-Match", "Range", "User-Agent"}
+	for file, passed := range map[string][]string{"": {"Via"}, "traces: {url: 'http://collector.test/v1/traces'}": {"Via", "Traceparent"}} {
+		bubble(t, file, func(t *testing.T) {
+			o := origintest.New()
+			img := o.PutImage(repo, "1", origintest.Spec{})
+			w := inBubble(t, o, plan{file: file})
+			headers := []string{"Via", "1.1 " + mark, "Traceparent", "00-" + mark + "-b7ad6b7169203331-01", "Range", "bytes=1-"}
+			for _, name := range []string{"Accept", "Accept-Language", "Baggage", "Cookie", "Origin", "Referer", "Tracestate", "User-Agent", "X-Request-Id"} {
+				headers = append(headers, name, mark)
+			}
+			for _, path := range []string{manifestPath("1"), blobPath(img.Blobs[0].Digest), "/v2/" + repo + "/tags/list"} {
+				if a := w.get(path+"?"+mark+"="+mark, headers...); a.status/100 != 2 {
+					t.Errorf("%s: %v", path, a)
+				}
+			}
+			for _, r := range o.Requests() {
+				for name, values := range r.Header {
+					isMarked := strings.Contains(fmt.Sprint(values), mark)
+					if !slices.Contains(passed, name) && (isMarked || !slices.Contains(own, name)) || strings.Contains(r.Query, mark) {
+						t.Errorf("%s?%s has %s: %q", r.Path, r.Query, name, values)
+					}
+				}
+			}
+			if n := len(o.Requests()); n < 3 {
+				t.Errorf("%d requests", n)
+			}
+		})
+	}
+}

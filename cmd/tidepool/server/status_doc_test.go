@@ -42,7 +42,7 @@ func everything() Status {
 			Rollouts: []RolloutStatus{{Repo: "docker.io/library/app", Digest: "sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1", Size: 300 << 20, Complete: 30, Receiving: 10}}},
 		Logins: &LoginStatus{
 			Faults: []LoginFault{{Key: "htpasswd", Lines: 1, Names: []string{"bob"}, Message: `/etc/tidepool/users has a faulty line, which grants nothing: line 3: the password of "bob" has a damaged hash`}},
-			Ending: []LoginEnd{{"certificate", "access.tls_cert registry.corp", now.Add(-time.Hour)}, {"token", "ci", now.Add(50 * time.Hour)}},
+			Ending: []LoginEnd{{Kind: "certificate", Name: "access.tls_cert registry.corp", Until: now.Add(-time.Hour)}, {Kind: "token", Name: "ci", Until: now.Add(50 * time.Hour)}},
 		},
 		Disk:   TierStatus{Used: 30 << 30, Budget: 40 << 30, Entries: &entries, Scanned: &scanned, Pinned: &pinned, Error: "read-only file system"},
 		Memory: TierStatus{Used: 32 << 20, Budget: 64 << 20},
