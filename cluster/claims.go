@@ -18,7 +18,7 @@ import (
 )
 
 // One member at a time answers for the pushed content of a repository: its holder, which has claimed it from all others. The ring says who
-// should do that, so that requests meet, but nothing relies on it. docs/architecture.md has the reasons.
+// should do that, so that requests meet, but nothing relies on it. docs/decisions.md has the reasons.
 //
 //   - A claim has a number. A member grants it if it has granted no higher one, and from then on takes entries only under this number
 //     (claim_grant.go). The holder merges what all of them have, and brings its replicas to the same state (claim_take.go).
