@@ -89,7 +89,7 @@ func TestServes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gone := &Server{Addr: closed, secret: "s"}
+	gone := &Server{Addr: closed, secret: "s", host: new(feature.Host)}
 	if err := gone.serves(t.Context()); err == nil {
 		t.Error("a listener that is not there")
 	}

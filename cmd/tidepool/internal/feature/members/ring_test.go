@@ -31,6 +31,7 @@ func TestRing(t *testing.T) {
 	router := &cluster.Router{View: gossip.View, Remotes: new(cluster.Remotes)}
 	copies := &cluster.Copies{Router: router}
 	n := &node.Node{Name: "m1", Gossip: gossip, Router: router, Copies: copies, Claims: cluster.NewClaims(cluster.ClaimOptions{Copies: copies})}
+	n.Claims.Open(t.Context(), store)
 	c := &service{Host: &feature.Host{Store: store, Cluster: n, Live: func() *feature.Live { return &feature.Live{Registries: registries} }}}
 	ref := cache.Ref{Registry: "docker.io", Repo: "library/app", Kind: cache.KindManifest, Tag: "1"}
 	find := func(text string) (cache.Ref, []cache.Ref, error) { return ref, []cache.Ref{ref}, nil }

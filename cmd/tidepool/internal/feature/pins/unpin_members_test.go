@@ -13,6 +13,7 @@ import (
 // a copy is not pinned again.
 func TestUnpinsCopies(t *testing.T) {
 	w, ref := amid(t)
+	w.Cluster.Name = "m0"
 	clock := time.Now().Add(-time.Hour)
 	now := func() time.Time {
 		clock = clock.Add(time.Second)
