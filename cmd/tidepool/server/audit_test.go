@@ -350,7 +350,8 @@ func TestAuditIsStuck(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	if w.close(); time.Since(began) > time.Minute {
+	w.close()
+	if time.Since(began) > time.Minute {
 		t.Errorf("the end took %v", time.Since(began))
 	}
 }

@@ -126,7 +126,8 @@ func (f pullFailure) pull(t *testing.T, manifest, once bool) int {
 		}
 	} else {
 		r := o.When(origintest.Where(func(r *origintest.Request) bool { return r.Kind == f.of || f.of == "" && r.Kind != origintest.Token }))
-		if f.spoil(r); once {
+		f.spoil(r)
+		if once {
 			r.Once()
 		}
 	}

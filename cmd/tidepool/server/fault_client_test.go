@@ -68,7 +68,8 @@ func slowReaders(t *testing.T) {
 	}
 	synctest.Wait()
 	a := w.get(blobPath(blob.Digest()))
-	if a.brings(t, blob); a.took > 5*time.Second {
+	a.brings(t, blob)
+	if a.took > 5*time.Second {
 		t.Errorf("the fast one took %v for what takes 4s", a.took)
 	}
 	slow.Wait()

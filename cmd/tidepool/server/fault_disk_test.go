@@ -182,7 +182,8 @@ func slowDisk(t *testing.T) {
 	}
 	for range 2 {
 		a := <-got
-		if a.brings(t, cold); a.took < 10*time.Second || a.took > 2*time.Minute {
+		a.brings(t, cold)
+		if a.took < 10*time.Second || a.took > 2*time.Minute {
 			t.Errorf("took %v", a.took)
 		}
 	}

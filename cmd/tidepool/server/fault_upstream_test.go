@@ -239,7 +239,8 @@ func tokenServer(t *testing.T) {
 	} {
 		spoil(o.When(origintest.Token))
 		a := w.get(manifestPath("latest"))
-		if a.refuses(t, http.StatusBadGateway, "UNAVAILABLE"); a.took > time.Minute {
+		a.refuses(t, http.StatusBadGateway, "UNAVAILABLE")
+		if a.took > time.Minute {
 			t.Errorf("after %v", a.took)
 		}
 		o.Heal()
@@ -306,7 +307,8 @@ func slowUpstream(t *testing.T) {
 	}()
 	time.Sleep(time.Second)
 	a := w.get(blobPath(quick.Digest()))
-	if a.brings(t, quick); a.took > time.Second {
+	a.brings(t, quick)
+	if a.took > time.Second {
 		t.Errorf("another blob took %v", a.took)
 	}
 	<-done

@@ -169,7 +169,8 @@ func TestForwardProxyIsNotOpen(t *testing.T) {
 		}
 		w.get("https://docker.io/v2/app/manifests/latest", "Host", "ghcr.io").refuses(t, http.StatusMisdirectedRequest, "UNSUPPORTED")
 		w.do(http.MethodConnect, "https://docker.io/v2/").is(t, http.StatusMethodNotAllowed)
-		if d.only(t, "hub.test:80"); len(d.all) > 0 {
+		d.only(t, "hub.test:80")
+		if len(d.all) > 0 {
 			t.Errorf("dialled %v", d.all)
 		}
 	})
@@ -210,7 +211,8 @@ func TestTunnelsWithoutTLS(t *testing.T) {
 		if _, err := io.WriteString(inside, "GET /v2/ HTTP/1.1\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		if _, _ = io.ReadAll(inside); time.Since(began) > 6*time.Second {
+		_, _ = io.ReadAll(inside)
+		if time.Since(began) > 6*time.Second {
 			t.Errorf("half a request is waited for for %v", time.Since(began))
 		}
 		w.client = w.proxied(true)
@@ -304,7 +306,8 @@ func (u throughTunnels) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Host == u.w.AdminAddr.String() {
 		return u.Transport.RoundTrip(r)
 	}
-	if r.URL.Scheme, r.URL.Host = "https", r.Host; r.Host == u.w.Addr.String() {
+	r.URL.Scheme, r.URL.Host = "https", r.Host
+	if r.Host == u.w.Addr.String() {
 		r.URL.Host = "corp.test"
 	}
 	r.Host = ""

@@ -103,7 +103,8 @@ func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 		w, d := start(t)
 		d.others.Store(sharedDiskSize)
 		a := w.send("DELETE", "/v2/"+app+"/manifests/0", nil)
-		if a.refuses(t, 403, "DENIED"); !strings.Contains(string(a.body), "so full") {
+		a.refuses(t, 403, "DENIED")
+		if !strings.Contains(string(a.body), "so full") {
 			t.Errorf("%s", a.body)
 		}
 		w.get("/v2/"+app+"/manifests/0").is(t, 200)
@@ -187,7 +188,8 @@ func (w *pool) purged(o admin.PurgeOrder) (n int64) {
 		w.t.Fatal(err)
 	}
 	for _, x := range doc.(Purged).Images {
-		if n += x.Bytes; x.Error != "" {
+		n += x.Bytes
+		if x.Error != "" {
 			w.t.Error(x.Error)
 		}
 	}

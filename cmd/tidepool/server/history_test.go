@@ -42,7 +42,8 @@ func TestHistory(t *testing.T) {
 		}
 		var got []string
 		for i, was := range doc.Places[1].Was {
-			if got = append(got, was.Digest); !was.Held || i > 0 && !was.Since.Before(doc.Places[1].Was[i-1].Since) {
+			got = append(got, was.Digest)
+			if !was.Held || i > 0 && !was.Since.Before(doc.Places[1].Was[i-1].Since) {
 				t.Errorf("%+v", was)
 			}
 		}

@@ -27,7 +27,8 @@ func TestImportWithoutUpstream(t *testing.T) {
 			t.Helper()
 			for _, path := range paths {
 				a := w.get("/v2/" + path)
-				if a.refuses(t, status, "DENIED"); !strings.Contains(string(a.body), "is not an upstream") {
+				a.refuses(t, status, "DENIED")
+				if !strings.Contains(string(a.body), "is not an upstream") {
 					t.Errorf("%s: %s", path, a.body)
 				}
 			}

@@ -41,7 +41,8 @@ func TestCatalogAsksForLogin(t *testing.T) {
 		list := func(want string, headers ...string) {
 			t.Helper()
 			a := w.get("/v2/_catalog", headers...)
-			if a.is(t, http.StatusOK); !strings.Contains(string(a.body), want) {
+			a.is(t, http.StatusOK)
+			if !strings.Contains(string(a.body), want) {
 				t.Errorf("%s, want %s", a.body, want)
 			}
 		}
@@ -74,7 +75,8 @@ func TestWrongLoginNamesTheRegistryAPI(t *testing.T) {
 		w := inBubble(t, origintest.New(), plan{file: "access: {htpasswd: " + usersFile(t) + "}\n"})
 		for _, headers := range [][]string{nil, {"Authorization", "Basic YW5uOndyb25n"}} {
 			a := w.get("/v2/", headers...)
-			if a.is(t, http.StatusUnauthorized); a.header.Get("Docker-Distribution-Api-Version") != "registry/2.0" {
+			a.is(t, http.StatusUnauthorized)
+			if a.header.Get("Docker-Distribution-Api-Version") != "registry/2.0" {
 				t.Errorf("with %v: %v", headers, a.header)
 			}
 		}

@@ -268,7 +268,8 @@ func TestPinnedInCluster(t *testing.T) {
 		tag := fmt.Sprint(i)
 		images[tag] = o.PutImage(repo, tag, origintest.Spec{Seed: uint64(i), Layers: make([]origintest.Layer, 6)})
 		a := w.order("POST", "/api/v1/warm", `{"images":["app:`+tag+`"],"pin":true}`)
-		if a.is(t, http.StatusOK); !strings.Contains(string(a.body), `"images":1,"fetched":1,`) {
+		a.is(t, http.StatusOK)
+		if !strings.Contains(string(a.body), `"images":1,"fetched":1,`) {
 			t.Errorf("%s", a.body)
 		}
 	}

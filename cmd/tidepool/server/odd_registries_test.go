@@ -86,7 +86,8 @@ func TestKeptImageOutlivesItsRepository(t *testing.T) {
 				time.Sleep(2 * time.Hour)
 				w.get(manifestPath("another"))
 				a := w.get(manifestPath("v1"))
-				if a.is(t, want); want == 200 {
+				a.is(t, want)
+				if want == 200 {
 					w.pulls("v1", image)
 					if a.header.Get("Warning") == "" {
 						t.Error("nothing says that the registry does not have it")

@@ -84,7 +84,8 @@ func (w *pool) servesOffline(t *testing.T, n *recorder, img, other *origintest.I
 			}
 		}
 		list := w.get("/v2/" + repo + "/tags/list") // of what is held
-		if list.is(t, http.StatusOK); string(list.body) != `{"name":"library/app","tags":["latest"]}` {
+		list.is(t, http.StatusOK)
+		if string(list.body) != `{"name":"library/app","tags":["latest"]}` {
 			t.Errorf("%s", list.body)
 		}
 		list.has(t, "Cache-Status", "tidepool; hit; detail=memory", "Age", "")
@@ -161,7 +162,8 @@ func TestPinnedOffline(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
 		for range 2 { // it is new, and it is there already
 			ends, _ := w.warms(admin.WarmOrder{Images: []string{"app"}, Pin: true})
-			if ended(t, ends, app+":latest", "unchanged", ""); !ends[app+":latest"].Pinned {
+			ended(t, ends, app+":latest", "unchanged", "")
+			if !ends[app+":latest"].Pinned {
 				t.Errorf("%+v", ends)
 			}
 		}
@@ -203,7 +205,8 @@ func TestCircuitForClients(t *testing.T) {
 			all.Go(func() {
 				path := []string{manifestPath("more"), blobPath(origintest.Synthetic(uint64(i), 9).Digest())}[i%2]
 				a := w.get(path)
-				if a.refuses(t, http.StatusBadGateway, "UNAVAILABLE"); a.took > 0 || !strings.Contains(string(a.body), "asked again at") {
+				a.refuses(t, http.StatusBadGateway, "UNAVAILABLE")
+				if a.took > 0 || !strings.Contains(string(a.body), "asked again at") {
 					t.Errorf("%v after %v: %s", a, a.took, a.body)
 				}
 			})

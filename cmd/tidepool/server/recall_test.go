@@ -175,7 +175,8 @@ func TestRecallOfPushedImage(t *testing.T) {
 		w.recall(apps+"/app", digest, "")
 
 		good := w.get("/v2/app/manifests/1")
-		if good.is(t, http.StatusOK); bytes.Equal(good.body, bad) {
+		good.is(t, http.StatusOK)
+		if bytes.Equal(good.body, bad) {
 			t.Error("the tag gives the recalled image")
 		}
 		w.get("/v2/app/manifests/"+digest).refuses(t, http.StatusForbidden, "UNSUPPORTED")

@@ -217,7 +217,8 @@ func (w *pool) do(method, path string, headers ...string) (a answered) {
 	defer res.Body.Close()
 	a = answered{status: res.StatusCode, header: res.Header}
 	a.body, a.err = io.ReadAll(res.Body)
-	if a.took = time.Since(began); errors.Is(a.err, context.DeadlineExceeded) {
+	a.took = time.Since(began)
+	if errors.Is(a.err, context.DeadlineExceeded) {
 		w.t.Errorf("%s %s: no end of the answer after %v", method, path, tooLong)
 	}
 	return a

@@ -55,7 +55,8 @@ func (t *throttle) take(r *http.Request) bool {
 	defer t.mu.Unlock()
 	now := time.Now()
 	t.credit = min(max(1, t.rate), t.credit+now.Sub(t.at).Seconds()*t.rate)
-	if t.at = now; t.credit < 1-1e-9 {
+	t.at = now
+	if t.credit < 1-1e-9 {
 		t.refused++
 		return false
 	}

@@ -57,7 +57,8 @@ func (w *walker) step() {
 	i, tag := w.rng.IntN(3), fmt.Sprintf("t%d", w.rng.IntN(3))
 	switch w.rng.IntN(12) {
 	case 0: // it fails, or no more
-		if w.calm = time.Now(); w.faults[i] != nil {
+		w.calm = time.Now()
+		if w.faults[i] != nil {
 			w.faults[i].End()
 			w.faults[i] = nil
 			return

@@ -159,7 +159,8 @@ func TestWarm(t *testing.T) {
 			}
 		}
 		ends, sum := w.warms(admin.WarmOrder{Images: []string{"app"}, Platforms: []string{"linux/s390x"}, Referrers: "never"})
-		if ended(t, ends, app+":latest", "failed", "there is no image for linux/s390x, only for linux/amd64, linux/arm/v6"); sum.Failed != 1 {
+		ended(t, ends, app+":latest", "failed", "there is no image for linux/s390x, only for linux/amd64, linux/arm/v6")
+		if sum.Failed != 1 {
 			t.Errorf("%+v", sum)
 		}
 	})
@@ -234,7 +235,8 @@ func TestWarmNewestOfSigned(t *testing.T) {
 		o.PutImage(repo, "sha256-"+signature.Top.Digest.Hex(), origintest.Spec{Seed: 11})
 		w := inBubble(t, o)
 		ends, sum := w.warms(admin.WarmOrder{Images: []string{"app:*"}, Newest: 2})
-		if ended(t, ends, app+":1.1", "fetched", ""); sum.Images != 2 {
+		ended(t, ends, app+":1.1", "fetched", "")
+		if sum.Images != 2 {
 			t.Errorf("%+v", sum)
 		}
 		ended(t, ends, app+":1.2", "fetched", "")
@@ -323,7 +325,8 @@ func TestWarmReferrers(t *testing.T) {
 
 		w.registries().SetOffline("", true)
 		list := w.get("/v2/" + repo + "/referrers/" + img.Top.Digest.String())
-		if list.is(t, http.StatusOK); !bytes.Contains(list.body, []byte(sbom.Top.Digest.String())) {
+		list.is(t, http.StatusOK)
+		if !bytes.Contains(list.body, []byte(sbom.Top.Digest.String())) {
 			t.Errorf("offline, it is referred to by %s", list.body)
 		}
 		w.get(manifestPath(strings.Replace(img.Top.Digest.String(), ":", "-", 1)+".sig")).brings(t, old.Top.Content)
@@ -358,7 +361,8 @@ func TestPinned(t *testing.T) {
 		o.Forget()
 		w.open()
 		a := w.get(manifestPath("latest"))
-		if a.brings(t, img.Top.Content); !strings.HasPrefix(a.header.Get("Warning"), "299 ") {
+		a.brings(t, img.Top.Content)
+		if !strings.HasPrefix(a.header.Get("Warning"), "299 ") {
 			t.Errorf("nothing says that it is old: %v", a.header)
 		}
 		w.pulls("latest", img)
@@ -419,7 +423,8 @@ func TestWarmRules(t *testing.T) {
 			var all []string
 			_, list := w.pinned()
 			for _, p := range list.Pins {
-				if all = append(all, strings.TrimPrefix(p.Image, app+":")); p.Owner != "rules" {
+				all = append(all, strings.TrimPrefix(p.Image, app+":"))
+				if p.Owner != "rules" {
 					t.Errorf("%+v", p)
 				}
 			}

@@ -105,7 +105,8 @@ func TestTagMovedFollowsWhatClientsGet(t *testing.T) {
 			for len(events) > 0 {
 				got = append(got, <-events)
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				t.Errorf("%q, want %q", got, want)
 			}
 		}
