@@ -29,12 +29,10 @@ func Enclose(ctx context.Context, args []string) (entered bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("no network of its own: %w", err)
 	}
-	select {
-	case <-p.Ended():
-		return true, p.Wait()
-	case <-ctx.Done():
-		return true, errors.Join(p.Stop(), ctx.Err())
-	}
+	// It needs time to stop its servers and to remove their data. If this process ends, it does too.
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
+	<-p.Ended()
+	return true, p.Wait()
 }
 
 // namespaces asks for a new network, and, for who is not root, for the right to arrange it.

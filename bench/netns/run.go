@@ -50,7 +50,7 @@ func (b Bench) start(ctx context.Context, run func(context.Context) error) (err 
 		}
 		args = append(args, "-tidepool", b.Options.Binary)
 	}
-	entered, err := Enclose(ctx, append(args, "-inside", "-dir", b.Options.Dir))
+	entered, err := Enclose(ctx, append(args, "-dir", b.Options.Dir, "-inside"))
 	if entered {
 		return err
 	}

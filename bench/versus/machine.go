@@ -60,7 +60,7 @@ func network(inside bool) string {
 func command(inside bool) string {
 	args := os.Args[1:]
 	if inside {
-		args = args[:len(args)-1]
+		args = args[:len(args)-3]
 		if n := len(args) - 2; n >= 0 && args[n] == "-tidepool" {
 			args = args[:n]
 		}
