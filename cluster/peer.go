@@ -97,6 +97,10 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	defer func() { _ = b.Close() }()
+	if q.knows(b.Digest) {
+		p.refuse(w, answerOf(b.Found), content.ErrUnchanged)
+		return
+	}
 	p.send(ctx, w, line, q, b)
 }
 
@@ -121,7 +125,7 @@ func (p *Peer) resolve(ctx context.Context, w http.ResponseWriter, q peerRequest
 	var err error
 	withKeepalive(w, func() { f, err = p.Store.Stat(ctx, q.ref) }) // the registry may have to be asked
 	a := answerOf(f)
-	if err == nil && q.ref.Mutable() && f.Digest == q.want.Known {
+	if err == nil && q.knows(f.Digest) {
 		err = content.ErrUnchanged
 	}
 	if err != nil {
@@ -131,6 +135,11 @@ func (p *Peer) resolve(ctx context.Context, w http.ResponseWriter, q peerRequest
 	writeHeader(w.Header(), a)
 	w.Header().Set("Content-Length", "0")
 	w.WriteHeader(http.StatusOK)
+}
+
+// knows reports whether the other member has what a tag or a list stands for.
+func (q peerRequest) knows(d content.Digest) bool {
+	return q.ref.Mutable() && !d.IsZero() && d == q.want.Known
 }
 
 func answerOf(f cache.Found) content.Answer {

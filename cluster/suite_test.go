@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -15,9 +14,6 @@ func TestRouterIsSource(t *testing.T) {
 	for owner, name := range []string{"the owner", "another member"} {
 		t.Run(name, func(t *testing.T) {
 			sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) content.Source {
-				if owner != 0 && strings.HasSuffix(t.Name(), "/unchanged") {
-					t.Skip("a Peer heeds Want.Known only when it resolves a tag: it sends unchanged manifests and lists again")
-				}
 				hub := upstream.Config{Name: s.Registry, Endpoints: []string{origintest.Serve(t, s.Origin()).URL}}
 				registries, err := upstream.New([]upstream.Config{hub}, upstream.Options{})
 				if err != nil {

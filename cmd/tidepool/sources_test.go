@@ -23,7 +23,7 @@ var suiteOf = map[string]string{
 
 // withoutSuite says why the suite does not run on a content.Source.
 var withoutSuite = map[string]string{
-	"server.upstreams": "it passes each call on to one of the others",
+	"feature.SourceOf": "it passes each call on to one of the others",
 	"main.ownImage":    "it passes each call on to one of the others",
 	"bundle.store":     "it is read only to list and copy the images of a file, and has neither repositories nor lists of tags",
 }
