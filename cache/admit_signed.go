@@ -2,7 +2,6 @@ package cache
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -166,13 +165,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 
 // listedIn returns the manifests of an index that may have signatures, whatever types it gives them: those of cosign 3 are wrong.
 func listedIn(index []byte) (all []Digest) {
-	var list struct {
-		Manifests []struct {
-			Digest      Digest            `json:"digest"`
-			Annotations map[string]string `json:"annotations"`
-		} `json:"manifests"`
-	}
-	_ = json.Unmarshal(index, &list) // what is before a mistake counts
+	list, _ := content.ReadManifest(index) // what is before a mistake counts
 	for _, one := range list.Manifests {
 		if !one.Digest.IsZero() && signature.MayHaveSignature(one.Annotations) {
 			all = append(all, one.Digest)
@@ -183,16 +176,8 @@ func listedIn(index []byte) (all []Digest) {
 
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
 func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *AdmitRule) (signature.Signer, error) {
-	var m struct {
-		Annotations map[string]string `json:"annotations"`
-		Layers      []struct {
-			MediaType   string            `json:"mediaType"`
-			Digest      Digest            `json:"digest"`
-			Size        int64             `json:"size"`
-			Annotations map[string]string `json:"annotations"`
-		} `json:"layers"`
-	}
-	if json.Unmarshal(doc.Data, &m) != nil || !signature.MayHaveSignature(m.Annotations) {
+	m := doc.Fields()
+	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
 	}
 	var failed error

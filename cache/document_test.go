@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	typeIndex    = manifest.TypeIndex
-	typeImage    = manifest.TypeImage
-	typeList     = manifest.TypeList
-	typeSchema2  = manifest.TypeSchema2
-	typeSchema1  = manifest.TypeSchema1
-	typeSigned1  = manifest.TypeSigned1
-	typeArtifact = manifest.TypeArtifact
+	typeIndex    = content.TypeIndex
+	typeImage    = content.TypeImage
+	typeList     = content.TypeList
+	typeSchema2  = content.TypeSchema2
+	typeSchema1  = content.TypeSchema1
+	typeSigned1  = content.TypeSigned1
+	typeArtifact = content.TypeArtifact
 )
 
 const (

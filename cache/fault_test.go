@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 )
 
 // settleTime is the virtual time after which all delayed work of the store is done.
@@ -68,7 +68,7 @@ func imageOf(name string, layers ...Ref) []byte {
 		list = append(list, fmt.Sprintf(`{"digest":%q,"size":1}`, l.Digest))
 	}
 	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"layers":[%s],"annotations":{"name":%q}}`,
-		manifest.TypeImage, strings.Join(list, ","), name)
+		content.TypeImage, strings.Join(list, ","), name)
 }
 
 // pullAll pulls each object once.

@@ -52,7 +52,7 @@ func ownList(found Found, ref Ref, list any) (answer, error) {
 // openReferrers returns the registry's list, with the pushed manifests that refer to the digest.
 func (c *Cache) openReferrers(ctx context.Context, req Request) (answer, error) {
 	own := c.pushedReferrers(req.Ref)
-	list := manifest.NewReferrerList()
+	list := content.NewReferrerList()
 	var found Found
 	if !c.isHosted(req.Ref.Registry) {
 		a, err := c.openName(ctx, req)
@@ -61,13 +61,13 @@ func (c *Cache) openReferrers(ctx context.Context, req Request) (answer, error) 
 		}
 		if err == nil {
 			found = a.Found
-			if json.Unmarshal(a.doc.Data, list) != nil {
+			if list.Join(a.doc.Data) != nil {
 				return a, nil // return it unchanged; the client will report the error
 			}
 		}
 	}
 	for _, doc := range own {
-		list.Add(doc)
+		list.Add(doc.AsReferrer())
 	}
 	return ownList(found, req.Ref, list)
 }

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // TestLargerThanTheDisk reads a blob that is too large to be stored, completely and in ranges. No other content may be
@@ -74,5 +74,5 @@ func TestLargerThanTheDisk(t *testing.T) {
 
 // sized returns the manifest of an image with one layer.
 func sized(layer Ref, size int64) []byte {
-	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"layers":[{"digest":%q,"size":%d}]}`, manifest.TypeImage, layer.Digest, size)
+	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"layers":[{"digest":%q,"size":%d}]}`, content.TypeImage, layer.Digest, size)
 }

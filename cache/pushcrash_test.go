@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 )
 
 // pushTrial pushes two versions of an image. acked has everything that was confirmed.
@@ -78,7 +78,7 @@ func (r *pushTrial) push(tag Ref, seed uint64) error {
 		return err
 	}
 	m := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"digest":%q,"size":2},"layers":[{"digest":%q,"size":%d}]}`,
-		manifest.TypeImage, Sum(config), Sum(layer), len(layer))
+		content.TypeImage, Sum(config), Sum(layer), len(layer))
 	p, err := r.c.Push(r.t.Context(), Push{Ref: tag, Data: m})
 	if err != nil {
 		return err

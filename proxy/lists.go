@@ -15,8 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-const indexType = "application/vnd.oci.image.index.v1+json"
-
 // tags sends a page of the tag list (distribution-spec, "Listing Tags"). Pages are cut from the complete list in the
 // Store, so that any page size works, even while the upstream is down.
 func (h *Handler) tags(ctx context.Context, a *response) error {
@@ -148,7 +146,7 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
-	return a.document(found, indexType, list)
+	return a.document(found, content.TypeIndex, list)
 }
 
 // askMembers returns the same list at the other members of the cluster. After a change of the members, each may have a part of it.
@@ -170,32 +168,16 @@ func joined(index []byte, more [][]byte) ([]byte, error) {
 	if len(more) == 0 {
 		return index, nil
 	}
-	type list struct {
-		SchemaVersion int               `json:"schemaVersion"`
-		MediaType     string            `json:"mediaType"`
-		Manifests     []json.RawMessage `json:"manifests"`
-	}
-	all, known := list{2, indexType, []json.RawMessage{}}, map[string]bool{}
+	all := content.NewReferrerList()
 	for _, text := range append([][]byte{index}, more...) {
-		var one list
-		if err := json.Unmarshal(text, &one); err != nil {
+		if err := all.Join(text); err != nil {
 			return nil, unreadable(err)
-		}
-		for _, m := range one.Manifests {
-			var d struct{ Digest string }
-			if err := json.Unmarshal(m, &d); err != nil {
-				return nil, unreadable(err)
-			}
-			if !known[d.Digest] {
-				known[d.Digest] = true
-				all.Manifests = append(all.Manifests, m)
-			}
 		}
 	}
 	return json.Marshal(all)
 }
 
-const emptyIndex = `{"schemaVersion":2,"mediaType":"` + indexType + `","manifests":[]}`
+const emptyIndex = `{"schemaVersion":2,"mediaType":"` + content.TypeIndex + `","manifests":[]}`
 
 // filter removes manifests of other artifact types from an index. It leaves the rest unchanged.
 func filter(index []byte, artifactTypes []string) ([]byte, error) {
@@ -216,13 +198,9 @@ func filter(index []byte, artifactTypes []string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-func typeOf(descriptor json.RawMessage) string {
-	var d struct {
-		ArtifactType string `json:"artifactType"`
-	}
-	if json.Unmarshal(descriptor, &d) != nil {
-		return ""
-	}
+func typeOf(entry json.RawMessage) string {
+	var d content.Descriptor
+	_ = json.Unmarshal(entry, &d) // an unreadable entry has no type
 	return d.ArtifactType
 }
 

@@ -242,13 +242,13 @@ func (b *Bucket) openReferrers(ctx context.Context, ref content.Ref) (content.An
 	if err != nil {
 		return content.Answer{}, err
 	}
-	list := manifest.NewReferrerList()
+	list := content.NewReferrerList()
 	for _, doc := range docs {
 		if doc != nil {
-			list.Add(doc)
+			list.Add(doc.AsReferrer())
 		}
 	}
-	return answerJSON(list, manifest.TypeIndex)
+	return answerJSON(list, content.TypeIndex)
 }
 
 // Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative.

@@ -3,7 +3,9 @@
 package content
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"time"
 )
@@ -91,4 +93,31 @@ type Follower interface {
 	// Wait waits until there are more than n bytes. It returns all ranges that are there, and their sum. The error says why
 	// there will be no more.
 	Wait(ctx context.Context, n int64) (there []Part, sum int64, err error)
+}
+
+// ReadAll reads content of at most so many bytes. It verifies that against the digest in ref, or else a manifest against the
+// one that the source names. The Answer has no Body.
+func ReadAll(ctx context.Context, src Source, ref Ref, most int64) (Answer, []byte, error) {
+	a, err := src.Open(ctx, ref, Whole)
+	if err != nil {
+		return Answer{}, nil, err
+	}
+	data, err := io.ReadAll(io.LimitReader(a.Body, most+1))
+	if err = cmp.Or(err, a.Body.Close()); err != nil {
+		return Answer{}, nil, fmt.Errorf("%s: %w", ref, err)
+	}
+	a.Body, a.Size = nil, int64(len(data))
+	isList := ref.Kind == KindReferrers || ref.Kind == KindTags
+	if !isList {
+		a.Digest = cmp.Or(ref.Digest, a.Digest)
+	}
+	switch {
+	case a.Size > most:
+		return Answer{}, nil, fmt.Errorf("%s: it has more than %d MiB", ref, most>>20)
+	case a.Digest.IsZero():
+		a.Digest = Sum(data)
+	case !isList && !a.Digest.Names(data):
+		return Answer{}, nil, Corrupt(ref, "the bytes are not those of its digest")
+	}
+	return a, data, nil
 }

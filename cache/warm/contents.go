@@ -2,7 +2,6 @@ package warm
 
 import (
 	"context"
-	"io"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -93,23 +92,11 @@ func (f *finder) contents(top content.Desc, bodies map[content.Digest][]byte) Co
 	return c
 }
 
+// maxDocument is far more than any source allows a manifest or a list.
+const maxDocument = 1 << 30
+
 // readDocument reads a whole manifest or list.
 func readDocument(ctx context.Context, src content.Source, ref content.Ref) (document, error) {
-	a, err := src.Open(ctx, ref, content.Whole)
-	if err != nil {
-		return document{}, err
-	}
-	defer func() { _ = a.Body.Close() }()
-	body, err := io.ReadAll(a.Body)
-	if err != nil {
-		return document{}, err
-	}
-	if a.Digest.IsZero() {
-		a.Digest = content.Sum(body)
-	}
-	a.Size = int64(len(body))
-	if ref.Kind == content.KindManifest && !a.Digest.Names(body) {
-		return document{}, content.Corrupt(ref, "the bytes are not those of its digest")
-	}
-	return document{a.Desc, a.AsOf, body}, nil
+	a, body, err := content.ReadAll(ctx, src, ref, maxDocument)
+	return document{a.Desc, a.AsOf, body}, err
 }

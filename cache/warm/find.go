@@ -2,13 +2,9 @@ package warm
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
-
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -45,14 +41,6 @@ type document struct {
 // are two levels.
 const maxDepth = 4
 
-// manifestDoc has the common fields of image manifests, indexes and artifact manifests.
-type manifestDoc struct {
-	Config    *ocispec.Descriptor  `json:"config"`
-	Layers    []ocispec.Descriptor `json:"layers"`
-	Blobs     []ocispec.Descriptor `json:"blobs"`
-	Manifests []ocispec.Descriptor `json:"manifests"`
-}
-
 // walk fetches a manifest and all manifests in it, and collects the blobs.
 func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 	if depth > maxDepth {
@@ -66,10 +54,7 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 	if err != nil {
 		return err
 	}
-	if doc.Config != nil {
-		doc.Layers = append(doc.Layers, *doc.Config)
-	}
-	for _, d := range append(doc.Layers, doc.Blobs...) {
+	for _, d := range doc.AllBlobs() {
 		if err := f.addBlob(ref, d); err != nil {
 			return err
 		}
@@ -85,7 +70,7 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 			}
 			continue
 		}
-		child, err := content.ParseDigest(string(d.Digest))
+		child, err := content.ParseDigest(d.DigestText)
 		if err != nil {
 			return fmt.Errorf("%s: %w", ref, err)
 		}
@@ -100,33 +85,33 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 }
 
 // addMissing records a part of the image that the registry does not have.
-func (f *finder) addMissing(ref content.Ref, d ocispec.Descriptor) {
+func (f *finder) addMissing(ref content.Ref, d content.Descriptor) {
 	what := ref.Digest.String()
 	switch {
 	case d.Annotations[attestationType] != "":
 		what += " (" + d.Annotations[attestationType] + ")"
 	case d.Platform != nil:
-		what += " (" + Platform{d.Platform.OS, d.Platform.Architecture, d.Platform.Variant}.String() + ")"
+		what += " (" + d.Platform.String() + ")"
 	}
 	f.missing = append(f.missing, what)
 }
 
 // manifestAt fetches a manifest and adds it to the parts of the image.
-func (f *finder) manifestAt(ctx context.Context, ref content.Ref) (doc manifestDoc, err error) {
+func (f *finder) manifestAt(ctx context.Context, ref content.Ref) (doc content.Manifest, err error) {
 	d, err := f.open(ctx, ref)
 	if err != nil {
 		return doc, err
 	}
 	f.parts = append(f.parts, cache.Part{Ref: ref, Desc: d.Desc})
-	if err := json.Unmarshal(d.body, &doc); err != nil {
+	if doc, err = content.ReadManifest(d.body); err != nil {
 		return doc, fmt.Errorf("%s: %w", ref, err)
 	}
 	return doc, nil
 }
 
 // addBlob adds a blob of the manifest at ref to the blobs to fetch.
-func (f *finder) addBlob(ref content.Ref, d ocispec.Descriptor) error {
-	digest, err := content.ParseDigest(string(d.Digest))
+func (f *finder) addBlob(ref content.Ref, d content.Descriptor) error {
+	digest, err := content.ParseDigest(d.DigestText)
 	if err != nil {
 		return fmt.Errorf("%s: %w", ref, err)
 	}
@@ -143,11 +128,11 @@ func (f *finder) addBlob(ref content.Ref, d ocispec.Descriptor) error {
 // wantedBlob is a blob with its descriptor in a manifest.
 type wantedBlob struct {
 	cache.Part
-	as ocispec.Descriptor
+	as content.Descriptor
 }
 
 // isForeign reports whether clients download the blob from a URL in the manifest, as the base layers of Windows. Few
 // registries have these blobs.
 func (b wantedBlob) isForeign() bool {
-	return len(b.as.URLs) > 0 && (strings.Contains(b.as.MediaType, ".foreign.") || strings.Contains(b.as.MediaType, ".nondistributable."))
+	return len(b.as.URLs) > 0 && b.as.IsForeign()
 }

@@ -2,14 +2,12 @@ package warm
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -140,16 +138,16 @@ func (i *image) alreadyPinned() bool {
 
 // coveredBy reports whether a pin has all requested platforms of the image.
 func (i *image) coveredBy(p cache.Pin) bool {
-	var doc manifestDoc
-	if json.Unmarshal(i.index, &doc) != nil {
+	doc, err := content.ReadManifest(i.index)
+	if err != nil {
 		return false
 	}
 	wanted, err := selectPlatforms(doc.Manifests, i.o.Platforms)
 	if err != nil && doc.Manifests != nil {
 		return false
 	}
-	return !slices.ContainsFunc(wanted, func(d ocispec.Descriptor) bool {
-		return !slices.ContainsFunc(p.Parts, func(x cache.Part) bool { return x.Digest.String() == string(d.Digest) })
+	return !slices.ContainsFunc(wanted, func(d content.Descriptor) bool {
+		return !slices.ContainsFunc(p.Parts, func(x cache.Part) bool { return x.Digest == d.Digest })
 	})
 }
 

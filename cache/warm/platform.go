@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // Platform is a platform of an image: linux/amd64, linux/arm/v7. Without a variant it matches all variants.
@@ -27,15 +27,9 @@ func ParsePlatform(s string) (p Platform, err error) {
 	return p, nil
 }
 
-func (p Platform) String() string {
-	s := p.OS + "/" + p.Architecture
-	if p.Variant != "" {
-		s += "/" + p.Variant
-	}
-	return s
-}
+func (p Platform) String() string { return content.Platform(p).String() }
 
-func (p Platform) matches(o *ocispec.Platform) bool {
+func (p Platform) matches(o *content.Platform) bool {
 	return o != nil && p.OS == o.OS && p.Architecture == o.Architecture && (p.Variant == "" || p.Variant == o.Variant)
 }
 
@@ -48,7 +42,7 @@ const (
 // selectPlatforms returns the entries of an index for the given platforms. These are their images, the attestations for
 // these, and entries without a platform, such as the parts of artifacts. It returns an error if one of the platforms is
 // missing.
-func selectPlatforms(index []ocispec.Descriptor, platforms []Platform) ([]ocispec.Descriptor, error) {
+func selectPlatforms(index []content.Descriptor, platforms []Platform) ([]content.Descriptor, error) {
 	if len(platforms) == 0 {
 		return index, nil
 	}
@@ -56,14 +50,14 @@ func selectPlatforms(index []ocispec.Descriptor, platforms []Platform) ([]ocispe
 	for _, d := range index {
 		for _, p := range platforms {
 			if p.matches(d.Platform) {
-				chosen[d.Digest.String()] = true
+				chosen[d.DigestText] = true
 				missing = slices.DeleteFunc(missing, func(m Platform) bool { return m == p })
 			}
 		}
 	}
-	var all []ocispec.Descriptor
+	var all []content.Descriptor
 	for _, d := range index {
-		if chosen[d.Digest.String()] || chosen[d.Annotations[attestationDigest]] || d.Platform == nil {
+		if chosen[d.DigestText] || chosen[d.Annotations[attestationDigest]] || d.Platform == nil {
 			all = append(all, d)
 		}
 	}
@@ -74,11 +68,11 @@ func selectPlatforms(index []ocispec.Descriptor, platforms []Platform) ([]ocispe
 }
 
 // platformNames returns the platforms of an index, for an error message.
-func platformNames(index []ocispec.Descriptor) string {
+func platformNames(index []content.Descriptor) string {
 	var names []string
 	for _, d := range index {
 		if d.Platform != nil && d.Annotations[attestationType] == "" {
-			names = append(names, Platform{d.Platform.OS, d.Platform.Architecture, d.Platform.Variant}.String())
+			names = append(names, d.Platform.String())
 		}
 	}
 	if names == nil {

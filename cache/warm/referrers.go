@@ -2,13 +2,10 @@ package warm
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -74,7 +71,7 @@ func (f *finder) referrers(ctx context.Context, ref content.Ref, depth int) erro
 		return err
 	}
 	for _, d := range found[:min(len(found), f.most)] {
-		digest, err := content.ParseDigest(string(d.Digest))
+		digest, err := content.ParseDigest(d.DigestText)
 		if err != nil {
 			return err
 		}
@@ -96,7 +93,7 @@ func isUnavailable(err error) bool {
 
 // list returns the referrers of a manifest and adds the list to the parts of the image. It returns nothing if the
 // registry has no such list.
-func (f *finder) list(ctx context.Context, ref content.Ref) ([]ocispec.Descriptor, error) {
+func (f *finder) list(ctx context.Context, ref content.Ref) ([]content.Descriptor, error) {
 	d, err := f.open(ctx, ref)
 	if isUnavailable(err) {
 		return nil, nil
@@ -104,8 +101,8 @@ func (f *finder) list(ctx context.Context, ref content.Ref) ([]ocispec.Descripto
 	if err != nil {
 		return nil, err
 	}
-	var index ocispec.Index
-	if err := json.Unmarshal(d.body, &index); err != nil {
+	index, err := content.ReadManifest(d.body)
+	if err != nil {
 		return nil, err
 	}
 	f.parts = append(f.parts, cache.Part{Ref: ref, Desc: d.Desc, AsOf: d.asOf})

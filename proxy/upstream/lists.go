@@ -34,7 +34,7 @@ func (c *registryClient) list(ctx context.Context, ref content.Ref, want content
 		return c.referrers(ctx, e, ref)
 	})
 	if ref.Kind == content.KindReferrers && errors.Is(err, content.ErrNotFound) {
-		a, err = listAnswer(typeIndex, newIndex(nil)) // a digest that nothing refers to, known or not (spec, "Listing Referrers")
+		a, err = listAnswer(content.TypeIndex, content.NewIndex(nil)) // a digest that nothing refers to, known or not (spec, "Listing Referrers")
 	}
 	if err == nil && a.Digest == want.Known {
 		return content.Answer{}, refused(content.ErrUnchanged, "%s: unchanged", ref)
@@ -70,35 +70,12 @@ func (c *registryClient) tags(ctx context.Context, e *endpoint, ref content.Ref)
 	return a, err
 }
 
-// descriptor is one entry of a list of referrers (image specification, "OCI Content Descriptors").
-type descriptor struct {
-	MediaType    string            `json:"mediaType"`
-	Digest       string            `json:"digest"`
-	Size         int64             `json:"size"`
-	ArtifactType string            `json:"artifactType,omitempty"`
-	Annotations  map[string]string `json:"annotations,omitempty"`
-}
-
-// index is an image index that lists referrers.
-type index struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	MediaType     string       `json:"mediaType"`
-	Manifests     []descriptor `json:"manifests"`
-}
-
-func newIndex(all []descriptor) index {
-	if all == nil {
-		all = []descriptor{}
-	}
-	return index{SchemaVersion: 2, MediaType: typeIndex, Manifests: all}
-}
-
 // referrers fetches the referrers of a digest from the registry's API. If it has none, they are in an index that
 // clients keep under a special tag (distribution specification, "Unavailable Referrers API"). That tag is requested by
 // HEAD first, because it mostly does not exist and a HEAD is not counted as a pull.
 func (c *registryClient) referrers(ctx context.Context, e *endpoint, ref content.Ref) (content.Answer, error) {
 	a, err := c.gather(ctx, e, query{
-		method: http.MethodGet, repo: ref.Repo, tail: "referrers/" + ref.Digest.String(), accept: typeIndex, attached: true,
+		method: http.MethodGet, repo: ref.Repo, tail: "referrers/" + ref.Digest.String(), accept: content.TypeIndex, attached: true,
 	})
 	if err == nil || !doubtful(err) && !faultOf(err).unsure && !errors.Is(err, errNoIndex) {
 		return a, err
@@ -110,7 +87,7 @@ func (c *registryClient) referrers(ctx context.Context, e *endpoint, ref content
 		a, err = c.gather(ctx, e, manifestQuery(tag))
 	}
 	if errors.Is(err, errNoIndex) {
-		return listAnswer(typeIndex, newIndex(nil)) // a tag of that name that is something else
+		return listAnswer(content.TypeIndex, content.NewIndex(nil)) // a tag of that name that is something else
 	}
 	return a, err
 }
@@ -119,23 +96,22 @@ func (c *registryClient) referrers(ctx context.Context, e *endpoint, ref content
 var errNoIndex = errors.New("no index")
 
 func (c *registryClient) gather(ctx context.Context, e *endpoint, q query) (content.Answer, error) {
-	var all []descriptor
-	seen := map[string]bool{}
+	all := content.NewReferrerList()
 	since, err := c.pages(ctx, e, q, func(doc *document) error {
-		var page index
-		switch err := json.Unmarshal(doc.body, &page); {
-		case mediaType(doc.header) != typeIndex:
+		page, err := content.ReadManifest(doc.body)
+		switch {
+		case mediaType(doc.header) != content.TypeIndex:
 			return errNoIndex
 		case err != nil:
 			return broken("%s sent an invalid list of referrers", e.origin)
 		}
 		for _, d := range page.Manifests {
-			if _, err := content.ParseDigest(d.Digest); err == nil && !seen[d.Digest] {
-				seen[d.Digest] = true
-				all = append(all, d)
+			if !d.Digest.IsZero() {
+				d.URLs, d.Platform = nil, nil // a list of referrers has neither
+				all.Add(d)
 			}
 		}
-		if len(all) > maxReferrers {
+		if len(all.Manifests) > maxReferrers {
 			return refused(content.ErrUnsupported, "%s lists more than %d referrers", e.origin, maxReferrers)
 		}
 		return nil
@@ -143,7 +119,7 @@ func (c *registryClient) gather(ctx context.Context, e *endpoint, q query) (cont
 	if err != nil {
 		return content.Answer{}, err
 	}
-	a, err := listAnswer(typeIndex, newIndex(all))
+	a, err := listAnswer(content.TypeIndex, all)
 	a.AsOf = since
 	return a, err
 }

@@ -158,22 +158,18 @@ func usable(t string) error {
 // typeOf returns the media type of a manifest by its content, because some servers send all manifests as text/plain or
 // application/json. It is empty if the document is not a manifest.
 func typeOf(manifest []byte) string {
-	var doc struct {
-		SchemaVersion             int
-		MediaType                 string
-		Manifests, Layers, Config json.RawMessage
-	}
-	switch err := json.Unmarshal(manifest, &doc); {
+	doc, err := content.ReadManifest(manifest)
+	switch {
 	case err != nil:
 		return ""
 	case doc.MediaType != "":
 		return doc.MediaType
 	case doc.SchemaVersion == 1:
-		return "application/vnd.docker.distribution.manifest.v1+json"
+		return content.TypeSchema1
 	case doc.SchemaVersion == 2 && doc.Manifests != nil:
-		return typeIndex
-	case doc.SchemaVersion == 2 && doc.Config != nil && doc.Layers != nil:
-		return typeManifest
+		return content.TypeIndex
+	case doc.SchemaVersion == 2 && !doc.Config.IsZero() && doc.Layers != nil:
+		return content.TypeImage
 	}
 	return ""
 }

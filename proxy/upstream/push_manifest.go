@@ -2,13 +2,13 @@ package upstream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -63,27 +63,12 @@ func (c *registryClient) pushManifest(
 	if err != nil || r.Header.Get("OCI-Subject") != "" {
 		return err
 	}
-	var doc struct {
-		Subject      *descriptor
-		ArtifactType string
-		Config       struct{ MediaType string }
-		Annotations  map[string]string
-	}
-	if err := json.Unmarshal(body, &doc); err != nil || doc.Subject == nil {
+	doc, err := content.ReadManifest(body)
+	if err != nil || doc.Subject.Digest.IsZero() {
 		return nil // it refers to nothing
 	}
-	subject, err := content.ParseDigest(doc.Subject.Digest)
-	if err != nil {
-		return nil
-	}
-	if doc.ArtifactType == "" {
-		doc.ArtifactType = doc.Config.MediaType
-	}
-	d := descriptor{mediaType, content.Sum(body).String(), int64(len(body)), doc.ArtifactType, doc.Annotations}
-	if !ref.Digest.IsZero() {
-		d.Digest = ref.Digest.String()
-	}
-	return c.addReferrer(ctx, e, ref, subject, d)
+	d := content.Desc{MediaType: mediaType, Digest: cmp.Or(ref.Digest, content.Sum(body)), Size: int64(len(body))}
+	return c.addReferrer(ctx, e, ref, doc.Subject.Digest, doc.AsReferrer(d))
 }
 
 func (c *registryClient) putManifest(
@@ -96,24 +81,24 @@ func (c *registryClient) putManifest(
 }
 
 // addReferrer adds a manifest to the list of its subject's referrers, which is under a tag.
-func (c *registryClient) addReferrer(ctx context.Context, e *endpoint, ref content.Ref, subject content.Digest, d descriptor) error {
+func (c *registryClient) addReferrer(ctx context.Context, e *endpoint, ref content.Ref, subject content.Digest, d content.Descriptor) error {
 	tag := referrersTag(ref, subject)
-	list := newIndex(nil)
+	list := content.NewReferrerList()
 	doc, err := c.document(ctx, e, manifestQuery(tag), content.MaxManifest)
 	switch {
-	case err == nil && json.Unmarshal(doc.body, &list) != nil:
+	case err == nil && list.Join(doc.body) != nil:
 		return broken("%s has something else than a list of referrers at %s", e.origin, tag)
 	case err != nil && !errors.Is(err, content.ErrNotFound):
 		return err
 	}
-	if slices.ContainsFunc(list.Manifests, func(have descriptor) bool { return have.Digest == d.Digest }) {
+	if !list.Add(d) {
 		return nil
 	}
-	body, err := json.Marshal(newIndex(append(list.Manifests, d)))
+	body, err := json.Marshal(list)
 	if err != nil {
 		return err
 	}
-	_, err = c.putManifest(ctx, e, tag, typeIndex, body, nil)
+	_, err = c.putManifest(ctx, e, tag, content.TypeIndex, body, nil)
 	return err
 }
 

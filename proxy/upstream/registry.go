@@ -70,7 +70,7 @@ func (c *registryClient) try(ctx context.Context, ref content.Ref, ask func(*end
 	}
 	err := v.err(ref)
 	if ref.Kind == content.KindReferrers && errors.Is(err, content.ErrNotFound) {
-		return listAnswer(typeIndex, newIndex(nil)) // as a registry that has the API says of what nobody refers to
+		return listAnswer(content.TypeIndex, content.NewIndex(nil)) // as a registry that has the API says of what nobody refers to
 	}
 	return content.Answer{}, err
 }

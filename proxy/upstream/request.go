@@ -16,15 +16,8 @@ import (
 
 // The media types that manifests are requested with. An upstream always gets the whole list: with a shorter one a
 // registry may answer with another manifest than the one that a tag means.
-const (
-	typeIndex          = "application/vnd.oci.image.index.v1+json"
-	typeManifest       = "application/vnd.oci.image.manifest.v1+json"
-	typeArtifact       = "application/vnd.oci.artifact.manifest.v1+json"
-	typeDockerList     = "application/vnd.docker.distribution.manifest.list.v2+json"
-	typeDockerManifest = "application/vnd.docker.distribution.manifest.v2+json"
-
-	manifestTypes = typeIndex + ", " + typeManifest + ", " + typeDockerList + ", " + typeDockerManifest + ", " + typeArtifact
-)
+const manifestTypes = content.TypeIndex + ", " + content.TypeImage + ", " + content.TypeList + ", " + content.TypeSchema2 + ", " +
+	content.TypeArtifact
 
 // query is a request without a server. It is made from a Ref, never from a client's request.
 type query struct {

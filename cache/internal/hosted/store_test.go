@@ -128,7 +128,7 @@ func (s *site) upload(data []byte) content.Digest {
 // image returns a manifest with one layer, which is also its config.
 func image(layer []byte) []byte {
 	part := fmt.Sprintf(`{"digest":%q,"size":%d}`, content.Sum(layer), len(layer))
-	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":%s,"layers":[%s]}`, manifest.TypeImage, part, part)
+	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":%s,"layers":[%s]}`, content.TypeImage, part, part)
 }
 
 // push uploads a layer and pushes its image.

@@ -1,9 +1,10 @@
 package manifest
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // IsImage reports whether some program would run this: a container image, or an index of images. The signatures and SBOMs of images are
@@ -12,12 +13,10 @@ func (doc *Document) IsImage() bool {
 	if len(doc.Platforms()) > 0 {
 		return true
 	}
-	var m manifest
-	if json.Unmarshal(doc.Data, &m) != nil || m.Config == nil {
-		return false
-	}
-	isRun := m.MediaType == TypeSchema2 || isOfImage(m.Config.MediaType) // some programs ignore the type of a Docker configuration
-	return isRun && slices.ContainsFunc(m.Layers, func(d descriptor) bool { return isOfImage(d.MediaType) })
+	m := doc.Fields()
+	hasConfig := !m.Config.IsZero()
+	isRun := m.MediaType == content.TypeSchema2 || isOfImage(m.Config.MediaType) // some programs ignore the type of a Docker configuration
+	return hasConfig && isRun && slices.ContainsFunc(m.Layers, func(d content.Descriptor) bool { return isOfImage(d.MediaType) })
 }
 
 // isOfImage reports whether Docker takes a configuration or a layer of this type for an image's.
@@ -25,4 +24,27 @@ func isOfImage(mediaType string) bool {
 	mediaType = strings.ToLower(mediaType)
 	return strings.HasPrefix(mediaType, "application/vnd.oci.image.") || strings.HasPrefix(mediaType, "application/vnd.docker.") ||
 		slices.Contains([]string{"", "application/octet-stream", "application/json", "text/html"}, mediaType)
+}
+
+// Fields returns the fields of a manifest. They are read each time: few are needed often, and memory is for the bytes.
+func (doc *Document) Fields() content.Manifest {
+	m, _ := content.ReadManifest(doc.Data) // Parse has refused what cannot be read
+	return m
+}
+
+// Subject returns the digest of the manifest that this one refers to; zero: none.
+func (doc *Document) Subject() content.Digest { return doc.Fields().Subject.Digest }
+
+// AsReferrer returns the entry of the manifest in a list of referrers.
+func (doc *Document) AsReferrer() content.Descriptor { return doc.Fields().AsReferrer(doc.Desc) }
+
+// Platforms returns the platforms of the manifests in an index, as linux/arm64. Some have none, such as attestations.
+func (doc *Document) Platforms() map[string]string {
+	all := map[string]string{}
+	for _, m := range doc.Fields().Manifests {
+		if p := m.Platform; p != nil && p.OS != "" && p.OS != "unknown" {
+			all[m.DigestText] = p.String()
+		}
+	}
+	return all
 }

@@ -1,4 +1,4 @@
-// Package manifest reads manifests: which type they have, and what they need.
+// Package manifest decides which manifests are taken, which type they have, and what they need. content.ReadManifest reads them.
 package manifest
 
 import (
@@ -12,18 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// Media types that are distinguished by their content. See media-types.md in the image spec.
-const (
-	TypeIndex    = "application/vnd.oci.image.index.v1+json"
-	TypeImage    = "application/vnd.oci.image.manifest.v1+json"
-	TypeList     = "application/vnd.docker.distribution.manifest.list.v2+json"
-	TypeSchema2  = "application/vnd.docker.distribution.manifest.v2+json"
-	TypeSchema1  = "application/vnd.docker.distribution.manifest.v1+json"
-	TypeSigned1  = "application/vnd.docker.distribution.manifest.v1+prettyjws"
-	TypeArtifact = "application/vnd.oci.artifact.manifest.v1+json"
-
-	typeBuildCache = "application/vnd.buildkit.cacheconfig.v0" // of the config of BuildKit's exported cache
-)
+const typeBuildCache = "application/vnd.buildkit.cacheconfig.v0" // of the config of BuildKit's exported cache
 
 // MaxChildren is far more than any image has, and few enough to record each child.
 const MaxChildren = 10_000
@@ -57,7 +46,7 @@ func Parse(kind content.Kind, data []byte) (doc Document, err error) {
 	case content.KindManifest:
 		return doc, doc.parseManifest()
 	case content.KindReferrers:
-		doc.MediaType = TypeIndex
+		doc.MediaType = content.TypeIndex
 	case content.KindTags:
 		doc.MediaType = "application/json"
 	}
@@ -65,22 +54,6 @@ func Parse(kind content.Kind, data []byte) (doc Document, err error) {
 		return doc, fmt.Errorf("not JSON: %w", content.ErrUnavailable)
 	}
 	return doc, nil
-}
-
-// manifest has the fields that show which type a manifest is and what it contains.
-type manifest struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	MediaType     string       `json:"mediaType"`
-	Config        *descriptor  `json:"config"`
-	Layers        []descriptor `json:"layers"`
-	Blobs         []descriptor `json:"blobs"`
-	Manifests     []descriptor `json:"manifests"`
-}
-
-type descriptor struct {
-	MediaType string `json:"mediaType"`
-	Digest    string `json:"digest"`
-	Size      int64  `json:"size"`
 }
 
 // IsManifest reports whether an index entry with this media type is a manifest. BuildKit also lists the layers of its
@@ -94,16 +67,16 @@ func (doc *Document) parseManifest() error {
 	if err != nil {
 		return fmt.Errorf("not a manifest: %w: %w", err, content.ErrUnsupported)
 	}
-	var m manifest
-	if err := json.Unmarshal(doc.Data, &m); err != nil {
+	m, err := content.ReadManifest(doc.Data)
+	if err != nil {
 		return fmt.Errorf("not a manifest: %w: %w", err, content.ErrUnsupported)
 	}
-	if doc.MediaType, err = m.kind(keys); err != nil {
+	if doc.MediaType, err = typeOf(m, keys); err != nil {
 		return err
 	}
 	doc.Untyped = m.MediaType == ""
-	doc.BuildCache = m.isBuildCache()
-	doc.Children, err = m.children()
+	doc.BuildCache = isBuildCache(m)
+	doc.Children, err = children(m)
 	return err
 }
 
@@ -138,57 +111,54 @@ func topKeys(data []byte) (map[string]bool, error) {
 	return keys, nil
 }
 
-// kind returns the media type that matches the content.
-func (m manifest) kind(keys map[string]bool) (string, error) {
+// typeOf returns the media type that matches the content.
+func typeOf(m content.Manifest, keys map[string]bool) (string, error) {
 	image := keys["layers"] || keys["config"] || keys["blobs"]
 	switch {
-	case m.SchemaVersion == 1 || m.MediaType == TypeSchema1 || m.MediaType == TypeSigned1:
+	case m.SchemaVersion == 1 || m.MediaType == content.TypeSchema1 || m.MediaType == content.TypeSigned1:
 		return "", fmt.Errorf("a schema 1 manifest, whose digest is not the hash of its bytes; "+
 			"push the image again with a current client: %w", content.ErrUnsupported)
 	case image && keys["manifests"]:
 		return "", fmt.Errorf("both an image and an index: %w", content.ErrUnsupported)
-	case (m.MediaType == TypeIndex || m.MediaType == TypeList) && image,
-		(m.MediaType == TypeImage || m.MediaType == TypeSchema2 || m.MediaType == TypeArtifact) && keys["manifests"]:
+	case (m.MediaType == content.TypeIndex || m.MediaType == content.TypeList) && image,
+		(m.MediaType == content.TypeImage || m.MediaType == content.TypeSchema2 || m.MediaType == content.TypeArtifact) && keys["manifests"]:
 		return "", fmt.Errorf("content is not of its media type %q: %w", m.MediaType, content.ErrUnsupported)
 	case m.MediaType != "" && !ValidMediaType(m.MediaType):
 		return "", fmt.Errorf("%q is not a manifest's media type: %w", m.MediaType, content.ErrUnsupported)
 	case m.MediaType != "":
 		return m.MediaType, nil
 	case keys["manifests"]:
-		return TypeIndex, nil
+		return content.TypeIndex, nil
 	case image:
-		return TypeImage, nil
+		return content.TypeImage, nil
 	default:
 		return "", fmt.Errorf("not a manifest: no config, no layers and no manifests: %w", content.ErrUnsupported)
 	}
 }
 
 // isBuildCache reports whether m is a cache that BuildKit exported.
-func (m manifest) isBuildCache() bool {
-	return m.Config != nil && m.Config.MediaType == typeBuildCache ||
-		slices.ContainsFunc(m.Manifests, func(d descriptor) bool { return d.MediaType == typeBuildCache })
+func isBuildCache(m content.Manifest) bool {
+	return m.Config.MediaType == typeBuildCache ||
+		slices.ContainsFunc(m.Manifests, func(d content.Descriptor) bool { return d.MediaType == typeBuildCache })
 }
 
-func (m manifest) children() (all []Child, err error) {
-	add := func(kind content.Kind, list []descriptor) {
+func children(m content.Manifest) (all []Child, err error) {
+	add := func(kind content.Kind, list []content.Descriptor) {
 		for _, d := range list {
-			g, e := content.ParseDigest(d.Digest)
-			if e != nil || d.Size < 0 {
+			if d.Digest.IsZero() || d.Size < 0 {
 				continue // the algorithm or the form is not supported, so it cannot be requested
 			}
-			k := Child{Kind: kind, Digest: g, Size: d.Size, Elsewhere: isForeign(d.MediaType)}
+			k := Child{Kind: kind, Digest: d.Digest, Size: d.Size, Elsewhere: d.IsForeign()}
 			if !IsManifest(d.MediaType) {
 				k.Kind = content.KindBlob
 			}
 			all = append(all, k)
 		}
 	}
-	if m.Config != nil {
-		add(content.KindBlob, []descriptor{*m.Config})
-	}
+	add(content.KindBlob, []content.Descriptor{m.Config})
 	config := len(all)
 	add(content.KindBlob, m.Layers)
-	if m.isImage() {
+	if isImage(m) {
 		for i := range all[config:] {
 			all[config+i].Layer = true
 		}
@@ -202,14 +172,8 @@ func (m manifest) children() (all []Child, err error) {
 }
 
 // isImage reports whether m is a container image. The layers of other artifacts are independent files.
-func (m manifest) isImage() bool {
-	return m.Config != nil && (m.Config.MediaType == "application/vnd.oci.image.config.v1+json" ||
-		m.Config.MediaType == "application/vnd.docker.container.image.v1+json")
-}
-
-// isForeign reports whether a layer's media type says that it may be stored elsewhere only.
-func isForeign(mediaType string) bool {
-	return strings.Contains(mediaType, ".foreign.") || strings.Contains(mediaType, ".nondistributable.")
+func isImage(m content.Manifest) bool {
+	return m.Config.MediaType == content.TypeConfig || m.Config.MediaType == "application/vnd.docker.container.image.v1+json"
 }
 
 // ValidMediaType reports whether s is a valid media type for a manifest (RFC 6838, section 4.2). It is sent in a header.
@@ -224,12 +188,12 @@ func ValidMediaType(s string) bool {
 func (doc *Document) CheckMediaType(called string) error {
 	wrong := called != doc.MediaType
 	switch called {
-	case TypeSchema1, TypeSigned1:
+	case content.TypeSchema1, content.TypeSigned1:
 		return fmt.Errorf("a schema 1 manifest: %w", content.ErrUnsupported)
-	case TypeIndex, TypeList:
-		wrong = wrong && !(doc.Untyped && doc.MediaType == TypeIndex)
-	case TypeImage, TypeSchema2, TypeArtifact:
-		wrong = wrong && !(doc.Untyped && doc.MediaType == TypeImage)
+	case content.TypeIndex, content.TypeList:
+		wrong = wrong && !(doc.Untyped && doc.MediaType == content.TypeIndex)
+	case content.TypeImage, content.TypeSchema2, content.TypeArtifact:
+		wrong = wrong && !(doc.Untyped && doc.MediaType == content.TypeImage)
 	default:
 		return nil
 	}

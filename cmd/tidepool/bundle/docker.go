@@ -1,7 +1,6 @@
 package bundle
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 
@@ -33,26 +32,25 @@ func (p *Plan) forDocker() (all []dockerImage) {
 }
 
 // dockerManifest returns the manifest of an image for one platform, if docker can load it.
-func (p *Plan) dockerManifest(d content.Digest) (m manifest, ok bool) {
-	if json.Unmarshal(p.bodies[d], &m) != nil {
+func (p *Plan) dockerManifest(d content.Digest) (m content.Manifest, ok bool) {
+	m, err := content.ReadManifest(p.bodies[d])
+	if err != nil {
 		return m, false
 	}
 	if len(m.Manifests) > 0 {
-		carried := slices.DeleteFunc(m.Manifests, func(d descriptor) bool {
+		carried := slices.DeleteFunc(m.Manifests, func(d content.Descriptor) bool {
 			return p.bodies[d.Digest] == nil || d.Platform == nil || d.Platform.Architecture == "unknown"
 		})
 		if len(carried) == 0 {
 			return m, false
 		}
-		usual := slices.IndexFunc(carried, func(d descriptor) bool { return *d.Platform == platform{"linux", "amd64"} })
-		body := p.bodies[carried[max(0, usual)].Digest]
-		m = manifest{}
-		if json.Unmarshal(body, &m) != nil {
+		usual := slices.IndexFunc(carried, func(d content.Descriptor) bool { return d.Platform.OS == "linux" && d.Platform.Architecture == "amd64" })
+		if m, err = content.ReadManifest(p.bodies[carried[max(0, usual)].Digest]); err != nil {
 			return m, false
 		}
 	}
-	if m.Config == nil || !strings.Contains(m.Config.MediaType, "image") || !p.listed[m.Config.Digest] {
+	if !strings.Contains(m.Config.MediaType, "image") || !p.listed[m.Config.Digest] {
 		return m, false
 	}
-	return m, !slices.ContainsFunc(m.Layers, func(l descriptor) bool { return !p.listed[l.Digest] })
+	return m, !slices.ContainsFunc(m.Layers, func(l content.Descriptor) bool { return !p.listed[l.Digest] })
 }

@@ -29,14 +29,16 @@ func (a *Foreign) readLayout(f *files, n *naming) error {
 	if doc == nil {
 		doc = f.read("index.json")
 	}
-	var index index
-	if err := json.Unmarshal(doc, &index); err != nil {
+	index, err := content.ReadManifest(doc)
+	if err != nil {
 		return fmt.Errorf("its index.json cannot be read: %w", err)
 	}
-	var signatures []descriptor
+	var signatures []content.Descriptor
 	parts := a.partsOf(index.Manifests)
 	for _, d := range index.Manifests {
 		switch {
+		case d.Digest.IsZero():
+			return fmt.Errorf("its index.json cannot be read: %.80q is no digest that tidepool supports", d.DigestText)
 		case haulerEnd(d) != "":
 			signatures = append(signatures, d)
 		case a.refers(d), layoutName(d) == "" && parts[d.Digest]:
@@ -52,14 +54,10 @@ func (a *Foreign) readLayout(f *files, n *naming) error {
 }
 
 // partsOf returns the manifests that others name, as those of an image's platforms. oras lists them too.
-func (a *Foreign) partsOf(manifests []descriptor) map[content.Digest]bool {
+func (a *Foreign) partsOf(manifests []content.Descriptor) map[content.Digest]bool {
 	parts := map[content.Digest]bool{}
 	for _, d := range manifests {
-		var m manifest
-		if body, err := a.manifest(d.Digest); err != nil || json.Unmarshal(body, &m) != nil {
-			continue // it is reported where it is read
-		}
-		for _, part := range m.Manifests {
+		for _, part := range a.fields(d.Digest).Manifests {
 			parts[part.Digest] = true
 		}
 	}
@@ -67,7 +65,7 @@ func (a *Foreign) partsOf(manifests []descriptor) map[content.Digest]bool {
 }
 
 // layoutName returns the name of an entry of index.json, as it is written there.
-func layoutName(d descriptor) string {
+func layoutName(d content.Descriptor) string {
 	if name := d.Annotations[containerd]; name != "" {
 		return name
 	}
@@ -78,13 +76,12 @@ func layoutName(d descriptor) string {
 const haulerKind = "kind"
 
 // refers reports whether a manifest refers to another one, so that it needs no name.
-func (a *Foreign) refers(d descriptor) bool {
-	body, err := a.manifest(d.Digest)
-	return err == nil && refers(body) && (layoutName(d) == "" || strings.Contains(d.Annotations[haulerKind], "/referrers"))
+func (a *Foreign) refers(d content.Descriptor) bool {
+	return !a.fields(d.Digest).Subject.IsZero() && (layoutName(d) == "" || strings.Contains(d.Annotations[haulerKind], "/referrers"))
 }
 
 // haulerEnd returns the end of the tag of a signature that hauler stored; empty if it is something else.
-func haulerEnd(d descriptor) string {
+func haulerEnd(d content.Descriptor) string {
 	for kind, end := range map[string]string{"/sigs/": ".sig", "/atts/": ".att", "/sboms/": ".sbom"} {
 		if strings.Contains(d.Annotations[haulerKind]+"/", kind) {
 			return end
@@ -94,7 +91,7 @@ func haulerEnd(d descriptor) string {
 }
 
 // haulerTag returns the name of a signature by that of its image.
-func (a *Foreign) haulerTag(image string, d descriptor) string {
+func (a *Foreign) haulerTag(image string, d content.Descriptor) string {
 	signed := cmp.Or(d.Annotations["hauler.dev/subject-digest"], a.tags[image].String())
 	ref, err := parseName(image)
 	if err != nil {
@@ -116,7 +113,7 @@ func (a *Foreign) readSaved(f *files, images []dockerImage, n *naming) error {
 		if err := json.Unmarshal(config, &doc); err != nil || len(doc.RootFS.DiffIDs) != len(i.Layers) {
 			return fmt.Errorf("the config %.80q of %q does not fit its layers", i.Config, i.RepoTags)
 		}
-		layers := []descriptor{}
+		layers := []content.Descriptor{}
 		for l, name := range i.Layers {
 			d, err := a.savedLayer(f.get(path.Clean(name)), doc.RootFS.DiffIDs[l])
 			if err != nil {
@@ -142,11 +139,11 @@ func (a *Foreign) readSaved(f *files, images []dockerImage, n *naming) error {
 var layerEnds = map[string]string{"gzip": "+gzip", "zstd": "+zstd"}
 
 // savedLayer adds a layer. Of one that is not compressed, the config has the digest.
-func (a *Foreign) savedLayer(r *io.SectionReader, diff content.Digest) (descriptor, error) {
+func (a *Foreign) savedLayer(r *io.SectionReader, diff content.Digest) (content.Descriptor, error) {
 	if r == nil || diff.IsZero() {
-		return descriptor{}, errors.New("it is not in the archive")
+		return content.Descriptor{}, errors.New("it is not in the archive")
 	}
-	d := descriptor{MediaType: typeLayer, Digest: diff, Size: r.Size()}
+	d := content.Descriptor{MediaType: typeLayer, Digest: diff, Size: r.Size()}
 	first := make([]byte, 8)
 	n, _ := r.ReadAt(first, 0) // a short layer is not compressed
 	if i := packing(first[:n]); i >= 0 {
@@ -180,7 +177,7 @@ func (a *Foreign) readSkopeo(f *files, n *naming) error {
 		if body == nil || !strings.HasPrefix(string(f.read(name)), "Directory Transport Version") {
 			continue
 		}
-		d := descriptor{Digest: a.put(body), Size: int64(len(body))}
+		d := content.Descriptor{Digest: a.put(body), Size: int64(len(body))}
 		d.MediaType = a.mediaType(d.Digest, body)
 		a.name(n.complete(strings.TrimPrefix(dir, ".")), d)
 	}
@@ -230,23 +227,23 @@ func (a *Foreign) readImgpkg(f *files, docs []byte, n *naming) error {
 	return nil
 }
 
-func (a *Foreign) imgpkgManifest(m imgpkgManifest) descriptor {
+func (a *Foreign) imgpkgManifest(m imgpkgManifest) content.Descriptor {
 	a.put([]byte(m.Config.Raw))
-	return descriptor{MediaType: m.Manifest.MediaType, Digest: a.put([]byte(m.Manifest.Raw)), Size: int64(len(m.Manifest.Raw))}
+	return content.Descriptor{MediaType: m.Manifest.MediaType, Digest: a.put([]byte(m.Manifest.Raw)), Size: int64(len(m.Manifest.Raw))}
 }
 
-func (a *Foreign) imgpkgIndex(i imgpkgIndex) descriptor {
+func (a *Foreign) imgpkgIndex(i imgpkgIndex) content.Descriptor {
 	for _, m := range i.Images {
 		a.imgpkgManifest(m)
 	}
 	for _, x := range i.Indexes {
 		a.imgpkgIndex(x)
 	}
-	return descriptor{MediaType: i.MediaType, Digest: a.put([]byte(i.Raw)), Size: int64(len(i.Raw))}
+	return content.Descriptor{MediaType: i.MediaType, Digest: a.put([]byte(i.Raw)), Size: int64(len(i.Raw))}
 }
 
 // imgpkgNames names an image by its references, which have digests, and its tag.
-func (a *Foreign) imgpkgNames(d descriptor, refs []string, tag string, n *naming) {
+func (a *Foreign) imgpkgNames(d content.Descriptor, refs []string, tag string, n *naming) {
 	if len(refs) == 0 {
 		refs = []string{""}
 	}
@@ -290,7 +287,7 @@ func (a *Foreign) readRegistry(f *files, n *naming) error {
 		if first, _, _ := strings.Cut(repo, "/"); !strings.ContainsAny(first, ".:") && n.Base != "" {
 			repo = strings.TrimSuffix(n.Base, "/") + "/" + repo // the registry that they came from
 		}
-		a.name(n.place(dockerName(repo))+":"+tag, descriptor{Digest: d, MediaType: a.mediaType(d, body), Size: int64(len(body))})
+		a.name(n.place(dockerName(repo))+":"+tag, content.Descriptor{Digest: d, MediaType: a.mediaType(d, body), Size: int64(len(body))})
 	}
 	return nil
 }

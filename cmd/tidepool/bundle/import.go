@@ -3,7 +3,6 @@ package bundle
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -329,8 +328,8 @@ func (im *Importer) manifests(ctx context.Context, name content.Ref, i Image) er
 // onlyPlatform returns the only manifest of an index that another tool's archive has: docker saves one platform with the
 // index of all of them.
 func (i Image) onlyPlatform(bodies map[content.Digest][]byte) (only content.Digest, ok bool) {
-	var index manifest
-	if !i.foreign || json.Unmarshal(bodies[i.Digest], &index) != nil {
+	index, err := content.ReadManifest(bodies[i.Digest])
+	if !i.foreign || err != nil {
 		return only, false
 	}
 	n := 0

@@ -20,34 +20,10 @@ const (
 
 // Names of the image specification.
 const (
-	typeIndex    = "application/vnd.oci.image.index.v1+json"
-	typeManifest = "application/vnd.oci.image.manifest.v1+json"
-	typeConfig   = "application/vnd.oci.image.config.v1+json"
-	typeLayer    = "application/vnd.oci.image.layer.v1.tar"
-	refName      = "org.opencontainers.image.ref.name" // where skopeo, podman, crane and oras look for an image's name
-	containerd   = "io.containerd.image.name"          // where containerd does
+	typeLayer  = "application/vnd.oci.image.layer.v1.tar"
+	refName    = "org.opencontainers.image.ref.name" // where skopeo, podman, crane and oras look for an image's name
+	containerd = "io.containerd.image.name"          // where containerd does
 )
-
-// index is the index.json of an image layout.
-type index struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	MediaType     string       `json:"mediaType,omitempty"`
-	Manifests     []descriptor `json:"manifests"`
-}
-
-// descriptor is an entry of an index.
-type descriptor struct {
-	MediaType   string            `json:"mediaType"`
-	Digest      content.Digest    `json:"digest"`
-	Size        int64             `json:"size"`
-	Annotations map[string]string `json:"annotations,omitempty"`
-	Platform    *platform         `json:"platform,omitempty"`
-}
-
-type platform struct {
-	OS           string `json:"os"`
-	Architecture string `json:"architecture"`
-}
 
 const block = 512 // of a tar archive
 
@@ -100,7 +76,7 @@ type file struct {
 
 // layout returns the files that make the archive an image layout. referrers are the manifests that refer to others.
 func layout(images []Image, referrers []Object, docker []dockerImage) ([]file, error) {
-	index, err := json.Marshal(index{2, typeIndex, descriptors(images, referrers)})
+	index, err := json.Marshal(content.NewIndex(descriptors(images, referrers)))
 	files := []file{{layoutFile, []byte(`{"imageLayoutVersion":"1.0.0"}`)}, {indexFile, index}}
 	if err != nil || len(docker) == 0 {
 		return files, err
@@ -111,10 +87,10 @@ func layout(images []Image, referrers []Object, docker []dockerImage) ([]file, e
 
 // descriptors returns the entries of index.json: images and signatures by their names, and what refers to them without a
 // name.
-func descriptors(images []Image, referrers []Object) []descriptor {
-	all := []descriptor{}
+func descriptors(images []Image, referrers []Object) []content.Descriptor {
+	all := []content.Descriptor{}
 	add := func(o Object, names map[string]string) {
-		all = append(all, descriptor{o.Type, o.Digest, o.Size, names, nil})
+		all = append(all, content.Descriptor{MediaType: o.Type, Digest: o.Digest, Size: o.Size, Annotations: names})
 	}
 	for _, i := range images {
 		ref, err := i.Ref()

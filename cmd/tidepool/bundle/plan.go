@@ -2,7 +2,6 @@ package bundle
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -257,31 +256,14 @@ func (p *Plan) blob(r Request, name content.Ref, d content.Desc) Object {
 	return o
 }
 
-// manifest has the fields of manifests and indexes that are needed here.
-type manifest struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	MediaType     string       `json:"mediaType"`
-	Config        *descriptor  `json:"config"`
-	Layers        []descriptor `json:"layers"`
-	Blobs         []descriptor `json:"blobs,omitempty"`
-	Manifests     []descriptor `json:"manifests,omitempty"`
-	Subject       *descriptor  `json:"subject,omitempty"`
-}
-
 // needs reports whether a manifest has a blob for which lost is true.
 func needs(body []byte, lost func(content.Digest) bool) bool {
-	var m manifest
-	if json.Unmarshal(body, &m) != nil {
-		return false
-	}
-	if m.Config != nil {
-		m.Layers = append(m.Layers, *m.Config)
-	}
-	return slices.ContainsFunc(append(m.Layers, m.Blobs...), func(d descriptor) bool { return lost(d.Digest) })
+	m, err := content.ReadManifest(body)
+	return err == nil && slices.ContainsFunc(m.AllBlobs(), func(d content.Descriptor) bool { return lost(d.Digest) })
 }
 
 // refers reports whether a manifest refers to another one.
 func refers(body []byte) bool {
-	var m manifest
-	return json.Unmarshal(body, &m) == nil && m.Subject != nil
+	m, err := content.ReadManifest(body)
+	return err == nil && !m.Subject.IsZero()
 }

@@ -28,7 +28,7 @@ func SourceOf(a Archive) content.Source {
 				name = i.Name
 			}
 			if s.types[m.Digest] == "" { // several images may have it
-				s.name(name, descriptor{MediaType: m.Type, Digest: m.Digest, Size: m.Size})
+				s.name(name, content.Descriptor{MediaType: m.Type, Digest: m.Digest, Size: m.Size})
 			} else if name != "" {
 				s.tags[name] = m.Digest
 			}

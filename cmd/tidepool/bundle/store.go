@@ -16,13 +16,13 @@ type store struct {
 	objects   map[content.Digest]*io.SectionReader
 	types     map[content.Digest]string // of manifests, where the archive says it
 	tags      map[string]content.Digest // by the complete name
-	referrers map[content.Digest][]descriptor
+	referrers map[content.Digest][]content.Descriptor
 }
 
 var _ content.Source = (*store)(nil)
 
 func newStore() *store {
-	return &store{map[content.Digest]*io.SectionReader{}, map[content.Digest]string{}, map[string]content.Digest{}, map[content.Digest][]descriptor{}}
+	return &store{map[content.Digest]*io.SectionReader{}, map[content.Digest]string{}, map[string]content.Digest{}, map[content.Digest][]content.Descriptor{}}
 }
 
 // put adds an object that the archive does not have as a file.
@@ -33,29 +33,28 @@ func (s *store) put(body []byte) content.Digest {
 }
 
 // image adds an image with a config and layers. It gets a new manifest.
-func (s *store) image(config []byte, layers []descriptor) (descriptor, error) {
-	about := descriptor{MediaType: typeConfig, Digest: s.put(config), Size: int64(len(config))}
-	body, err := json.Marshal(manifest{SchemaVersion: 2, MediaType: typeManifest, Config: &about, Layers: layers})
-	return descriptor{MediaType: typeManifest, Digest: s.put(body), Size: int64(len(body))}, err
+func (s *store) image(config []byte, layers []content.Descriptor) (content.Descriptor, error) {
+	about := content.Descriptor{MediaType: content.TypeConfig, Digest: s.put(config), Size: int64(len(config))}
+	body, err := json.Marshal(content.Manifest{SchemaVersion: 2, MediaType: content.TypeImage, Config: about, Layers: layers})
+	return content.Descriptor{MediaType: content.TypeImage, Digest: s.put(body), Size: int64(len(body))}, err
 }
 
 // NewImage returns a source that has one image, with a config and a layer.
 func NewImage(name content.Ref, config, layer []byte) (content.Source, error) {
 	s := newStore()
-	d, err := s.image(config, []descriptor{{MediaType: typeLayer, Digest: s.put(layer), Size: int64(len(layer))}})
+	d, err := s.image(config, []content.Descriptor{{MediaType: typeLayer, Digest: s.put(layer), Size: int64(len(layer))}})
 	s.name(name.String(), d)
 	return s, err
 }
 
 // name gives a manifest a name. If it refers to another one, it is listed there too.
-func (s *store) name(name string, d descriptor) {
+func (s *store) name(name string, d content.Descriptor) {
 	if name != "" {
 		s.tags[name] = d.Digest
 	}
 	s.types[d.Digest] = d.MediaType
-	var m manifest
-	if body, err := s.manifest(d.Digest); err == nil && json.Unmarshal(body, &m) == nil && m.Subject != nil {
-		s.referrers[m.Subject.Digest] = append(s.referrers[m.Subject.Digest], descriptor{MediaType: d.MediaType, Digest: d.Digest, Size: d.Size})
+	if subject := s.fields(d.Digest).Subject.Digest; !subject.IsZero() {
+		s.referrers[subject] = append(s.referrers[subject], content.Descriptor{MediaType: d.MediaType, Digest: d.Digest, Size: d.Size})
 	}
 }
 
@@ -69,6 +68,13 @@ func (s *store) manifest(d content.Digest) ([]byte, error) {
 		return nil, fmt.Errorf("%s has %d bytes, too many for a manifest: %w", d, r.Size(), content.ErrUnsupported)
 	}
 	return io.ReadAll(io.NewSectionReader(r, 0, r.Size()))
+}
+
+// fields returns the fields of a manifest. One that cannot be read has none: that is reported when it is imported.
+func (s *store) fields(d content.Digest) content.Manifest {
+	body, _ := s.manifest(d)
+	m, _ := content.ReadManifest(body)
+	return m
 }
 
 // Resolve implements content.Source.
@@ -87,8 +93,8 @@ func (s *store) Resolve(_ context.Context, ref content.Ref, _ content.Want) (con
 // Open implements content.Source. Of a blob it returns all from an offset on.
 func (s *store) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	if ref.Kind == content.KindReferrers {
-		body, err := json.Marshal(index{2, typeIndex, append([]descriptor{}, s.referrers[ref.Digest]...)})
-		return content.Answer{Desc: content.Desc{MediaType: typeIndex}, Body: io.NopCloser(bytes.NewReader(body))}, err
+		body, err := json.Marshal(content.NewIndex(s.referrers[ref.Digest]))
+		return content.Answer{Desc: content.Desc{MediaType: content.TypeIndex}, Body: io.NopCloser(bytes.NewReader(body))}, err
 	}
 	a, err := s.Resolve(ctx, ref, content.Whole)
 	if err != nil {
@@ -110,16 +116,16 @@ func (s *store) Open(ctx context.Context, ref content.Ref, want content.Want) (c
 
 // mediaType returns the type of a manifest, which not every manifest says itself.
 func (s *store) mediaType(d content.Digest, body []byte) string {
-	var m manifest
+	m, err := content.ReadManifest(body)
 	switch {
-	case json.Unmarshal(body, &m) != nil:
+	case err != nil:
 		return s.types[d]
 	case m.MediaType != "":
 		return m.MediaType
 	case s.types[d] != "":
 		return s.types[d]
 	case m.Manifests != nil:
-		return typeIndex
+		return content.TypeIndex
 	}
-	return typeManifest
+	return content.TypeImage
 }

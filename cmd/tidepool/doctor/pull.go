@@ -32,23 +32,19 @@ func (e Examination) pull(ctx context.Context) []Finding {
 		if failed.Problem != "" {
 			return []Finding{failed}
 		}
-		var doc struct {
-			Config    struct{ Digest string }
-			Layers    []struct{ Digest string }
-			Manifests []struct{ Digest string }
-		}
-		if err := json.Unmarshal(manifest, &doc); err != nil {
+		doc, err := content.ReadManifest(manifest)
+		if err != nil {
 			return []Finding{problem(part, "report it to whoever runs the registry", "its manifest is not JSON: %v", err)}
 		}
 		if len(doc.Manifests) > 0 { // an index of platforms: the first stands for them
-			wanted = doc.Manifests[0].Digest
+			wanted = doc.Manifests[0].DigestText
 			continue
 		}
-		for _, blob := range append(doc.Layers, doc.Config) {
-			if _, err := content.ParseDigest(blob.Digest); err != nil {
+		for _, blob := range doc.AllBlobs() {
+			if blob.Digest.IsZero() {
 				continue // such a layer is not kept in registries
 			}
-			if _, failed := e.step(ctx, part, "the layer "+blob.Digest, base+"blobs/"+blob.Digest); failed.Problem != "" {
+			if _, failed := e.step(ctx, part, "the layer "+blob.DigestText, base+"blobs/"+blob.DigestText); failed.Problem != "" {
 				return []Finding{failed}
 			}
 		}

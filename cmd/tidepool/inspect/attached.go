@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
-
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -57,13 +55,13 @@ func kindOf(text string) string {
 }
 
 // attached returns what belongs to an image: manifests of its index, referrers, and tags that are named after it.
-func (r reader) attached(ctx context.Context, i Image, manifests []v1.Descriptor, platforms map[string]string) (all []Attached, err error) {
+func (r reader) attached(ctx context.Context, i Image, manifests []content.Descriptor, platforms map[string]string) (all []Attached, err error) {
 	all = []Attached{}
 	for _, d := range manifests {
 		if d.Annotations[referenceType] == "" {
 			continue
 		}
-		more, err := r.layersOf(ctx, d.Digest.String(), platforms[d.Annotations[referenceDigest]])
+		more, err := r.layersOf(ctx, d.DigestText, platforms[d.Annotations[referenceDigest]])
 		if err != nil {
 			return nil, err
 		}
@@ -110,7 +108,7 @@ func (r reader) layersOf(ctx context.Context, digest, platform string) (all []At
 				what = said
 			}
 		}
-		all = append(all, Attached{kindOf(what), what, platform, digest, l.Digest.String()})
+		all = append(all, Attached{kindOf(what), what, platform, digest, l.DigestText})
 	}
 	return all, err
 }
@@ -118,8 +116,8 @@ func (r reader) layersOf(ctx context.Context, digest, platform string) (all []At
 func (r reader) referrers(ctx context.Context, d content.Digest, platform string) (all []Attached, err error) {
 	ref := r.repo.At(d)
 	ref.Kind = content.KindReferrers
-	var list v1.Index
-	if _, err := r.document(ctx, ref, &list); errors.Is(err, content.ErrNotFound) {
+	_, list, err := r.document(ctx, ref)
+	if errors.Is(err, content.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -130,7 +128,7 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 			what = said
 		}
 		if kindOf(what) == Other { // some clients write the list without the type, or with a wrong one
-			m, err := r.manifest(ctx, x.Digest.String())
+			m, err := r.manifest(ctx, x.DigestText)
 			if err != nil && !errors.Is(err, content.ErrNotFound) {
 				return nil, err
 			}
@@ -140,12 +138,12 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 			}
 			what = cmp.Or(what, m.ArtifactType, m.Config.MediaType)
 		}
-		all = append(all, Attached{kindOf(what), what, platform, x.Digest.String(), ""})
+		all = append(all, Attached{kindOf(what), what, platform, x.DigestText, ""})
 	}
 	return all, nil
 }
 
-func mediaTypes(list []v1.Descriptor) (types []string) {
+func mediaTypes(list []content.Descriptor) (types []string) {
 	for _, d := range list {
 		types = append(types, d.MediaType)
 	}

@@ -6,11 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
-
-	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -49,14 +45,13 @@ type reader struct {
 // Read reads an image, but none of its layers.
 func Read(ctx context.Context, src content.Source, ref content.Ref) (i Image, err error) {
 	r := reader{src, ref.Repository()}
-	var top v1.Index
-	a, err := r.document(ctx, ref, &top)
+	a, top, err := r.document(ctx, ref)
 	if err != nil {
 		return i, err
 	}
 	i = Image{Image: ref.String(), Digest: a.Digest.String(), MediaType: a.MediaType, Platforms: []Platform{}, Attached: []Attached{}}
 	if len(top.Manifests) == 0 {
-		top.Manifests = []v1.Descriptor{{Digest: digest.Digest(i.Digest)}}
+		top.Manifests = []content.Descriptor{{Digest: a.Digest, DigestText: i.Digest}}
 	}
 	names := map[string]string{} // platforms by the digests of their manifests
 	for _, d := range top.Manifests {
@@ -74,58 +69,54 @@ func Read(ctx context.Context, src content.Source, ref content.Ref) (i Image, er
 	return i, err
 }
 
-// document reads a manifest, which is decoded into doc.
-func (r reader) document(ctx context.Context, ref content.Ref, doc any) (content.Answer, error) {
-	a, err := r.src.Open(ctx, ref, content.Whole)
+// document reads a manifest or a list of referrers.
+func (r reader) document(ctx context.Context, ref content.Ref) (a content.Answer, m content.Manifest, err error) {
+	a, text, err := content.ReadAll(ctx, r.src, ref, content.MaxManifest)
 	if err != nil {
-		return a, err
+		return a, m, err
 	}
-	text, err := io.ReadAll(io.LimitReader(a.Body, content.MaxManifest+1))
-	if err = errors.Join(err, a.Body.Close()); err != nil {
-		return a, fmt.Errorf("%s: %w", ref, err)
+	if m, err = content.ReadManifest(text); err != nil {
+		return a, m, fmt.Errorf("%s is no manifest: %w", ref, err)
 	}
-	if err := json.Unmarshal(text, doc); err != nil {
-		return a, fmt.Errorf("%s is no manifest: %w", ref, err)
-	}
-	return a, nil
+	return a, m, nil
 }
 
 // manifest reads the manifest with a digest.
-func (r reader) manifest(ctx context.Context, digest string) (m v1.Manifest, err error) {
+func (r reader) manifest(ctx context.Context, digest string) (m content.Manifest, err error) {
 	d, err := content.ParseDigest(digest)
 	if err == nil {
-		_, err = r.document(ctx, r.repo.At(d), &m)
+		_, m, err = r.document(ctx, r.repo.At(d))
 	}
 	return m, err
 }
 
-func (r reader) platform(ctx context.Context, d v1.Descriptor) (p Platform, err error) {
-	m, err := r.manifest(ctx, d.Digest.String())
+func (r reader) platform(ctx context.Context, d content.Descriptor) (p Platform, err error) {
+	m, err := r.manifest(ctx, d.DigestText)
 	missing := errors.Is(err, content.ErrNotFound)
 	if err != nil && !missing {
 		return p, err
 	}
-	p = Platform{Digest: d.Digest.String(), Size: m.Config.Size, Layers: []Layer{}, Missing: missing}
+	p = Platform{Digest: d.DigestText, Size: m.Config.Size, Layers: []Layer{}, Missing: missing}
 	for _, l := range m.Layers {
 		p.Size += l.Size
-		p.Layers = append(p.Layers, Layer{l.Digest.String(), l.MediaType, l.Size})
+		p.Layers = append(p.Layers, Layer{l.DigestText, l.MediaType, l.Size})
 	}
-	if d.Platform == nil && (m.Config.MediaType == v1.MediaTypeImageConfig || strings.HasPrefix(m.Config.MediaType, "application/vnd.docker.")) {
-		var config v1.Platform
+	if d.Platform == nil && (m.Config.MediaType == content.TypeConfig || strings.HasPrefix(m.Config.MediaType, "application/vnd.docker.")) {
+		var config content.Platform
 		if config, err = r.config(ctx, m.Config); err != nil && !errors.Is(err, content.ErrNotFound) {
 			return p, err
 		}
 		d.Platform = &config
 	}
 	if d.Platform != nil {
-		p.Platform = strings.TrimSuffix(d.Platform.OS+"/"+d.Platform.Architecture+"/"+d.Platform.Variant, "/")
+		p.Platform = d.Platform.String()
 	}
 	return p, nil
 }
 
 // config reads the platform of an image that no index describes.
-func (r reader) config(ctx context.Context, d v1.Descriptor) (p v1.Platform, err error) {
-	text, err := r.blob(ctx, d.Digest.String(), content.MaxManifest)
+func (r reader) config(ctx context.Context, d content.Descriptor) (p content.Platform, err error) {
+	text, err := r.blob(ctx, d.DigestText, content.MaxManifest)
 	if err == nil {
 		err = json.Unmarshal(text, &p)
 	}
@@ -138,22 +129,6 @@ func (r reader) blob(ctx context.Context, digest string, most int64) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	ref := r.repo.Blob(d)
-	a, err := r.src.Open(ctx, ref, content.Whole)
-	if err != nil {
-		return nil, err
-	}
-	text, err := io.ReadAll(io.LimitReader(a.Body, most+1))
-	if err = errors.Join(err, a.Body.Close()); err == nil && int64(len(text)) > most {
-		err = fmt.Errorf("it has more than %d MiB", most>>20)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", ref, err)
-	}
-	h := d.Hash()
-	_, _ = h.Write(text)
-	if !d.Matches(h) {
-		return nil, fmt.Errorf("%s: %w", ref, content.ErrCorrupt)
-	}
-	return text, nil
+	_, text, err := content.ReadAll(ctx, r.src, r.repo.Blob(d), most)
+	return text, err
 }

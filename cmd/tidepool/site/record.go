@@ -8,13 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-
-	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
@@ -77,7 +72,7 @@ func readRecords(ctx context.Context, from content.Source) (map[string]*Record, 
 	all := map[string]*Record{}
 	ref := recordRef("").Repository()
 	ref.Kind = content.KindTags
-	text, err := read(ctx, from, ref)
+	_, text, err := content.ReadAll(ctx, from, ref, maxRecord)
 	if content.IsAbsent(err) {
 		return all, nil
 	}
@@ -106,7 +101,7 @@ func readRecords(ctx context.Context, from content.Source) (map[string]*Record, 
 
 // readRecord returns a record and the digest of its manifest.
 func readRecord(ctx context.Context, from content.Source, ref content.Ref) (*Record, content.Digest, error) {
-	body, err := read(ctx, from, ref)
+	_, body, err := content.ReadAll(ctx, from, ref, maxRecord)
 	if err != nil {
 		return nil, content.Digest{}, err
 	}
@@ -115,22 +110,19 @@ func readRecord(ctx context.Context, from content.Source, ref content.Ref) (*Rec
 }
 
 func parseRecord(ctx context.Context, from content.Source, ref content.Ref, body []byte) (*Record, error) {
-	var m v1.Manifest
-	if err := json.Unmarshal(body, &m); err != nil || len(m.Layers) != 1 || m.Layers[0].MediaType != recordType {
+	m, err := content.ReadManifest(body)
+	if err != nil || len(m.Layers) != 1 || m.Layers[0].MediaType != recordType {
 		return &Record{}, nil
 	}
-	d, err := content.ParseDigest(m.Layers[0].Digest.String())
+	d, err := content.ParseDigest(m.Layers[0].DigestText)
 	if err != nil {
 		return nil, err
 	}
-	text, err := read(ctx, from, ref.Blob(d))
+	_, text, err := content.ReadAll(ctx, from, ref.Blob(d), maxRecord)
 	if err != nil {
 		return nil, err
 	}
 	r := newRecord("")
-	if !d.Names(text) {
-		return nil, content.Corrupt(ref.Blob(d), "the registry sent other bytes")
-	}
 	if err := json.Unmarshal(text, r); err != nil {
 		return nil, fmt.Errorf("%s: %w", ref, err)
 	}
@@ -138,19 +130,6 @@ func parseRecord(ctx context.Context, from content.Source, ref content.Ref, body
 		return nil, fmt.Errorf("%s is of schema %d, and this tidepool reads %d: use the version that wrote it, or a newer one", ref, r.Schema, schema)
 	}
 	return r, nil
-}
-
-func read(ctx context.Context, from content.Source, ref content.Ref) ([]byte, error) {
-	a, err := from.Open(ctx, ref, content.Whole)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = a.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(a.Body, maxRecord+1))
-	if err == nil && len(text) > maxRecord {
-		err = fmt.Errorf("%s has more than %d bytes", ref, maxRecord)
-	}
-	return text, err
 }
 
 // Registry is where a site's images and its records are. *upstream.Registries is one.
@@ -166,10 +145,11 @@ func (r *Record) store(ctx context.Context, to Registry, old content.Digest) err
 		return err
 	}
 	ref := recordRef(r.Signer)
-	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: recordType,
-		Config: v1.DescriptorEmptyJSON, Layers: []v1.Descriptor{{MediaType: recordType, Digest: digest.FromBytes(text), Size: int64(len(text))}}}
-	m.Config.Data = nil
-	for _, body := range [][]byte{v1.DescriptorEmptyJSON.Data, text} {
+	empty := []byte("{}")
+	m := content.Manifest{SchemaVersion: 2, MediaType: content.TypeImage, ArtifactType: recordType,
+		Config: content.Descriptor{MediaType: "application/vnd.oci.empty.v1+json", Digest: content.Sum(empty), Size: int64(len(empty))},
+		Layers: []content.Descriptor{{MediaType: recordType, Digest: content.Sum(text), Size: int64(len(text))}}}
+	for _, body := range [][]byte{empty, text} {
 		u := upstream.Upload{Ref: ref.Blob(content.Sum(body)), Size: int64(len(body)), Data: bytes.NewReader(body)}
 		if _, err := to.PushBlob(ctx, u); err != nil {
 			return err
