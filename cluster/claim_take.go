@@ -13,22 +13,22 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cluster/internal/roster"
 )
 
-const (
-	// missingPatience is how long a request waits for a missing member that gossip still has. It may only have been slow.
-	missingPatience = time.Second
-	// After a claim has failed, the next one is tried after a random pause. Its limit doubles from the first to the last one.
-	firstClaimPause, lastClaimPause = 2 * time.Millisecond, 200 * time.Millisecond
-)
+// missingPatience is how long a request waits for a missing member that gossip still has. It may only have been slow.
+const missingPatience = time.Second
+
+// afterFailedClaim has the pauses between the tries to claim a repository.
+var afterFailedClaim = retry.Backoff{First: time.Millisecond, Longest: 100 * time.Millisecond}
 
 // take claims a repository for a request that began at a time. x.turn is held.
-func (c *Claims) take(ctx context.Context, x *claim, began time.Time) (*holding, error) {
+func (c *Claims) take(ctx context.Context, x *claim, began time.Time) (h *holding, err error) {
 	c.activate()
-	for pause := firstClaimPause; ; pause = min(2*pause, lastClaimPause) {
-		h, err := (&attempt{Claims: c, x: x}).run(ctx)
+	for range afterFailedClaim.Tries(ctx) {
+		h, err = (&attempt{Claims: c, x: x}).run(ctx)
 		missing, blocked := errors.AsType[*missingError](err)
 		switch {
 		case err == nil:
@@ -38,10 +38,8 @@ func (c *Claims) take(ctx context.Context, x *claim, began time.Time) (*holding,
 		case !blocked && !isOutbid(err) && !errors.Is(err, errMember):
 			return nil, unclaimed(err)
 		}
-		if system.Sleep(ctx, rand.N(pause)) != nil {
-			return nil, unclaimed(err)
-		}
 	}
+	return nil, unclaimed(err)
 }
 
 // isOutbid reports whether err is an errOutbid of this or another member.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // One member at a time takes the pushes to a repository: the one that owns it. The others pass their clients' requests on. Claims make
@@ -230,13 +230,8 @@ func (r *Router) get(ctx context.Context, m Member, path string) ([]byte, error)
 	return b, nil
 }
 
-const (
-	// storeRetry is the first pause after a copy has failed. It doubles.
-	storeRetry = 50 * time.Millisecond
-	// storeTimeout is longer than it takes to notice that a member is dead. Then another one owns its share. Clients wait for 30
-	// seconds.
-	storeTimeout = 20 * time.Second
-)
+// storeTimeout is longer than it takes to notice that a member is dead. Then another one owns its share. Clients wait for 30 seconds.
+const storeTimeout = 20 * time.Second
 
 // StorePushed copies the pins of pushed content with a name to the other members that own its repository. It returns when they
 // have stored it. If one of them dies, the member that takes its place gets the copy.
@@ -244,16 +239,19 @@ func (c *Copies) StorePushed(ctx context.Context, name content.Ref) error {
 	return untilDone(ctx, func(ctx context.Context) error { return c.storePushed(ctx, name) })
 }
 
+// afterFailedCopy has the pauses between the tries of untilDone.
+var afterFailedCopy = retry.Backoff{First: 50 * time.Millisecond, Longest: time.Second}
+
 // untilDone repeats what other members have to do until they have done it, or storeTimeout is over.
-func untilDone(ctx context.Context, do func(context.Context) error) error {
+func untilDone(ctx context.Context, do func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	for pause := storeRetry; ; pause = min(2*pause, time.Second) {
-		err := do(ctx)
-		if err == nil || system.Sleep(ctx, pause) != nil {
-			return err
+	for range afterFailedCopy.Tries(ctx) {
+		if err = do(ctx); err == nil {
+			break
 		}
 	}
+	return err
 }
 
 func (c *Copies) storePushed(ctx context.Context, name content.Ref) error {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // Members passes requests on to other members of the cluster. A repository of tidepool's own, and all pushes, are the business
@@ -55,6 +55,9 @@ func (h *Handler) hasMembers(a *response) bool {
 	return h.Pushes != nil && h.Pushes.Members != nil && !fromMember(a.r)
 }
 
+// takeOverPauses lie between the tries to reach the member that takes the pushes.
+var takeOverPauses = retry.Backoff{First: 100 * time.Millisecond, Longest: 100 * time.Millisecond}
+
 // passOn has another member answer a push if it is the one that takes the pushes to a repository. It reports whether it is.
 func (h *Handler) passOn(a *response, repo content.Ref) (done bool, err error) {
 	if !h.hasMembers(a) {
@@ -63,26 +66,23 @@ func (h *Handler) passOn(a *response, repo content.Ref) (done bool, err error) {
 	a.r.Body = keptOpen{a.r.Body}
 	ctx, cancel := context.WithTimeout(a.r.Context(), takeOverTimeout)
 	defer cancel()
-	for {
+	for range takeOverPauses.Tries(ctx) {
 		order := h.Pushes.Members.Order(repo)
 		if len(order) == 0 || order[0] == h.Pushes.Members.Self() {
 			return false, nil
 		}
-		_, err := h.passTo(a, order[0], nil)
-		if err == nil {
+		if _, err = h.passTo(a, order[0], nil); err == nil {
 			return true, nil
 		}
-		if !notSent(err) || system.Sleep(ctx, takeOverPause) != nil {
-			return true, fmt.Errorf("%w; try again in a moment: %w", err, content.ErrUnavailable)
+		if !notSent(err) {
+			break
 		}
 	}
+	return true, fmt.Errorf("%w; try again in a moment: %w", err, content.ErrUnavailable)
 }
 
-const (
-	// takeOverTimeout is longer than it takes until another member takes the pushes of a dead one.
-	takeOverTimeout = 20 * time.Second
-	takeOverPause   = 100 * time.Millisecond
-)
+// takeOverTimeout is longer than it takes until another member takes the pushes of a dead one.
+const takeOverTimeout = 20 * time.Second
 
 // keptOpen is the body of a request that may be sent to another member if the first one does not take it.
 type keptOpen struct{ io.ReadCloser }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // This file has what lets a push go on after a failure, or says why it cannot.
@@ -33,8 +33,10 @@ func (h *Handler) withAdvice(a *response, err error) error {
 	return &r
 }
 
-// bucketWait is how long the first request of a push waits for the bucket, and bucketPause how often that is asked.
-const bucketWait, bucketPause = 10 * time.Second, time.Second
+// bucketWait is how long the first request of a push waits for the bucket.
+const bucketWait = 10 * time.Second
+
+var bucketPauses = retry.Backoff{First: time.Second, Longest: time.Second}
 
 // awaitBucket answers again while the bucket is away. err is the last result. crane begins a push with HEAD for the manifest, and gives up
 // after three errors in four seconds. To say that the image is missing would be wrong for those who only look.
@@ -46,9 +48,13 @@ func (h *Handler) awaitBucket(ctx context.Context, a *response, err error) error
 	if _, may := h.mayPush(a, a.ask.ref); !may {
 		return err
 	}
-	for errors.Is(err, content.ErrUnavailable) && !errors.Is(err, content.ErrNotFound) && !a.headerSent && time.Since(a.began) < bucketWait &&
-		system.Sleep(ctx, bucketPause) == nil {
-		err = h.reply(ctx, a)
+	for n := range bucketPauses.TriesFor(ctx, bucketWait-time.Since(a.began)) {
+		if n > 0 {
+			err = h.reply(ctx, a)
+		}
+		if !errors.Is(err, content.ErrUnavailable) || errors.Is(err, content.ErrNotFound) || a.headerSent {
+			break
+		}
 	}
 	return err
 }

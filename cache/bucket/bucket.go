@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	mathrand "math/rand/v2"
 	"sync"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -118,22 +118,22 @@ func (b *Bucket) State() State {
 	return s
 }
 
+// whileAway has the pauses while the bucket cannot be used.
+var whileAway = retry.Backoff{First: 40 * time.Millisecond, Longest: 3 * time.Second}
+
 // try makes a request, and repeats it while the bucket cannot be used, for as long as patience says.
-func (b *Bucket) try(ctx context.Context, patience time.Duration, request func() error) error {
-	end := time.Now().Add(patience)
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		err := request()
+func (b *Bucket) try(ctx context.Context, patience time.Duration, request func() error) (err error) {
+	for range whileAway.TriesFor(ctx, patience) {
+		err = request()
 		if ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
 		b.note(err)
-		if !errors.Is(err, content.ErrUnavailable) || errors.Is(err, ErrRefused) || time.Now().Add(pause).After(end) {
-			return err
-		}
-		if system.Sleep(ctx, pause/2+mathrand.N(pause/2)) != nil {
-			return err
+		if !errors.Is(err, content.ErrUnavailable) || errors.Is(err, ErrRefused) {
+			break
 		}
 	}
+	return err
 }
 
 // note records whether a request was answered.

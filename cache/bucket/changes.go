@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -152,18 +152,13 @@ func (c *change) now() time.Time {
 
 // awaitDeletions returns when nobody deletes what is about to be used.
 func (c *change) awaitDeletions(ctx context.Context, names []string) error {
-	for end := time.Now().Add(c.Patience); ; {
+	for range whileBusy.TriesFor(ctx, c.Patience) {
 		gone, err := c.others(ctx, deleting)
-		if err != nil {
+		if err != nil || !containsAny(gone, names) {
 			return err
 		}
-		if !containsAny(gone, names) {
-			return nil
-		}
-		if time.Now().After(end) || system.Sleep(ctx, changePause()) != nil {
-			return fmt.Errorf("a part of the image is being deleted: %w", content.ErrUnavailable)
-		}
 	}
+	return fmt.Errorf("a part of the image is being deleted: %w", content.ErrUnavailable)
 }
 
 func containsAny(all map[string]bool, names []string) bool {
@@ -175,8 +170,8 @@ func containsAny(all map[string]bool, names []string) bool {
 	return false
 }
 
-// changePause is how long to wait for another change. It differs, so that two do not wait for each other again and again.
-func changePause() time.Duration { return 100*time.Millisecond + mathrand.N(200*time.Millisecond) }
+// whileBusy has the pauses while another change is in the way.
+var whileBusy = retry.Backoff{First: 200 * time.Millisecond, Longest: 200 * time.Millisecond}
 
 // deleting calls remove with what must stay, because a push is about to use it.
 func (b *Bucket) deleting(ctx context.Context, repo content.Ref, names []string, remove func(ctx context.Context, busy map[string]bool) error) error {

@@ -12,7 +12,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // Delete deletes a tag, a manifest with all its tags, or a blob that no manifest needs.
@@ -59,7 +58,7 @@ func (b *Bucket) Known(ctx context.Context, name content.Ref) (there, deleted bo
 var errBusy = errors.New("a push is about to use it")
 
 func (b *Bucket) deleteDigest(ctx context.Context, ref content.Ref, local hosted.Local) error {
-	for end := time.Now().Add(b.Patience); ; {
+	for range whileBusy.TriesFor(ctx, b.Patience) {
 		err := b.deleting(ctx, ref, []string{ref.Digest.String()}, func(ctx context.Context, busy map[string]bool) error {
 			switch {
 			case busy[ref.Digest.String()]:
@@ -73,10 +72,8 @@ func (b *Bucket) deleteDigest(ctx context.Context, ref content.Ref, local hosted
 		if !errors.Is(err, errBusy) {
 			return err
 		}
-		if time.Now().After(end) || system.Sleep(ctx, changePause()) != nil {
-			return fmt.Errorf("%s cannot be deleted: %w: %w", ref, err, content.ErrUnavailable)
-		}
 	}
+	return fmt.Errorf("%s cannot be deleted: %w: %w", ref, errBusy, content.ErrUnavailable)
 }
 
 // errUsed means that unused content is used again.

@@ -7,14 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // tagRecord is the content of a tag's object. That of a deleted tag is empty. It stays, because a condition needs an object: else a
@@ -174,36 +173,39 @@ func (t *tag) drop(ctx context.Context, unchanged bool) error {
 	return err
 }
 
+// afterConflict has the pauses after somebody else has written a tag first.
+var afterConflict = retry.Backoff{First: 15 * time.Millisecond, Longest: 1500 * time.Millisecond}
+
 // replace writes the tag's object, if nobody else has done so since it was read. Otherwise it reads it again, and asks again whether it
 // may.
-func (t *tag) replace(ctx context.Context, record []byte, may func() error) error {
-	end, probed := time.Now().Add(t.Patience), false
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		etag := t.etag
-		repeated, err := t.writeOnce(ctx, record)
+func (t *tag) replace(ctx context.Context, record []byte, may func() error) (err error) {
+	etag, repeated, probed := t.etag, false, false
+	for n := range afterConflict.TriesFor(ctx, t.Patience) {
+		if n > 0 {
+			if err := t.read(ctx, t.Patience); err != nil {
+				return err
+			}
+			switch {
+			case bytes.Equal(t.now, record):
+				return nil // the answer to an earlier write was lost
+			case t.etag == etag && !probed:
+				t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
+				probed = true
+			case t.etag != etag && repeated && t.over != nil:
+				return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
+					content.ErrUnavailable)
+			}
+			if err := may(); err != nil {
+				return err
+			}
+		}
+		etag = t.etag
+		repeated, err = t.writeOnce(ctx, record)
 		if !errors.Is(err, errChanged) && !(errors.Is(err, content.ErrNotFound) && etag != "") {
 			return err
 		}
-		if system.Sleep(ctx, pause/2+rand.N(pause/2)) != nil || time.Now().After(end) {
-			return fmt.Errorf("%s: the bucket says at each try that the tag was changed in the meantime: %w", t.name, content.ErrUnavailable)
-		}
-		if err := t.read(ctx, t.Patience); err != nil {
-			return err
-		}
-		switch {
-		case bytes.Equal(t.now, record):
-			return nil // the answer to an earlier write was lost
-		case t.etag == etag && !probed:
-			t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
-			probed = true
-		case t.etag != etag && repeated && t.over != nil:
-			return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
-				content.ErrUnavailable)
-		}
-		if err := may(); err != nil {
-			return err
-		}
 	}
+	return fmt.Errorf("%s: the bucket says at each try that the tag was changed in the meantime: %w", t.name, content.ErrUnavailable)
 }
 
 // writeOnce writes the tag's object if that is as it was read. It reports whether the request had to be repeated.

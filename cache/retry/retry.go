@@ -1,10 +1,10 @@
-// Package retry makes failed requests to registries again, after a pause, until a budget of failures is used up.
+// Package retry makes failed requests again, after pauses: those to registries until a Budget of failures is used up, others for
+// as long as their callers say.
 package retry
 
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -20,13 +20,11 @@ type Budget struct {
 	Final func(error) bool
 }
 
-const (
-	// The pause between two tries grows from firstPause to maxPause.
-	firstPause, maxPause = 100 * time.Millisecond, 10 * time.Second
-	// MinProgress is how many bytes a try must bring to count as progress. Otherwise a source could cause one request for each
-	// byte.
-	MinProgress = 64 << 10
-)
+// backoff has the pauses between the tries of a Budget.
+var backoff = Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second}
+
+// MinProgress is how many bytes a try must bring to count as progress. Otherwise a source could cause one request for each byte.
+const MinProgress = 64 << 10
 
 // Do calls try until it succeeds, or the budget is used up, or ctx ends. It returns the last error. got is how many new bytes
 // a try brought.
@@ -34,25 +32,25 @@ func (b Budget) Do(ctx context.Context, try func() (got int64, err error)) error
 	if b.Final == nil {
 		b.Final = content.IsFinal
 	}
-	pause, left, started := firstPause, b.Tries, false
+	pause, left, started := backoff.First, b.Tries, false
 	for {
 		got, err := try()
 		if got >= MinProgress {
-			pause, left, started = firstPause, max(b.Tries, b.Started)+1, true
+			pause, left, started = backoff.First, max(b.Tries, b.Started)+1, true
 		}
 		left--
 		if err == nil || left <= 0 || ctx.Err() != nil {
 			return err
 		}
-		wait := pause/2 + rand.N(pause)
+		wait := jittered(pause)
 		if until, known := refusedUntil(err); known { // only what has begun waits for that
-			if wait = max(wait, time.Until(until)); !started || wait >= maxPause {
+			if wait = max(wait, time.Until(until)); !started || wait >= backoff.Longest {
 				return err
 			}
 		} else if b.Final(err) {
 			return err
 		}
-		pause = min(2*pause, maxPause)
+		pause = backoff.next(pause)
 		if system.Sleep(ctx, wait) != nil {
 			return err
 		}

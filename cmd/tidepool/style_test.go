@@ -6,7 +6,9 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
-	"path/filepath"
+	"maps"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,31 +16,80 @@ import (
 
 // In "if a.x = b; c {" a reader takes the assignment for a part of the condition, or overlooks it.
 func TestNoStatementIsHiddenInAnIf(t *testing.T) {
-	files, checked := token.NewFileSet(), 0
-	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && d.Name() == ".git":
-			return filepath.SkipDir
-		case !strings.HasSuffix(path, ".go"):
-			return nil
-		}
-		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
-		}
-		checked++
+	eachFile(t, func(_ string, files *token.FileSet, file *ast.File) {
 		for n := range ast.Preorder(file) {
 			if s, ok := n.(*ast.IfStmt); ok && hidesStatement(s) {
 				t.Errorf("%s: the condition does not test what the statement before it sets: give that a line of its own", files.Position(s.Pos()))
 			}
 		}
-		return nil
+	})
+}
+
+// eachFile calls check with each Go file of the repository, and its path from the top.
+func eachFile(t *testing.T, check func(path string, files *token.FileSet, file *ast.File)) {
+	t.Helper()
+	files, checked := token.NewFileSet(), 0
+	err := fs.WalkDir(os.DirFS("../.."), ".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case path == ".git" && d.IsDir():
+			return fs.SkipDir
+		case err != nil || !strings.HasSuffix(path, ".go"):
+			return err
+		}
+		file, err := parser.ParseFile(files, "../../"+path, nil, parser.SkipObjectResolution)
+		if err == nil {
+			check(path, files, file)
+			checked++
+		}
+		return err
 	})
 	if err != nil || checked < 100 {
 		t.Fatalf("%d files were checked: %v", checked, err)
 	}
+}
+
+// waits are the functions with a loop that sleeps and that gives a result, but does not repeat a request that has failed.
+var waits = map[string]string{
+	"accounts.lock":        "for another process to unlock a file",
+	"bucket.keep":          "for the end of the pause that all users of the bucket share",
+	"cluster.Run":          "for members to compare with",
+	"cluster.lead":         "between reports to the owner",
+	"download.writeWindow": "for readers to make room",
+	"node.Close":           "for connections to end",
+	"warm.waitOpen":        "for the hours in which it may fetch"}
+
+// A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.
+func TestRetriesAreInOnePlace(t *testing.T) {
+	unused := maps.Clone(waits)
+	eachFile(t, func(path string, _ *token.FileSet, file *ast.File) {
+		if regexp.MustCompile(`_test\.go$|test/|^bench/|^cache/retry/`).MatchString(path) {
+			return
+		}
+		for _, d := range file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && f.Type.Results != nil && sleepsInLoop(f) {
+				name := file.Name.Name + "." + f.Name.Name
+				delete(unused, name)
+				if waits[name] == "" {
+					t.Errorf("%s: %s sleeps in a loop: use cache/retry, or say in this test what it waits for", path, name)
+				}
+			}
+		}
+	})
+	for name := range unused {
+		t.Errorf("%s does not sleep in a loop: remove it from this test", name)
+	}
+}
+
+func sleepsInLoop(f *ast.FuncDecl) bool {
+	for n := range ast.Preorder(f) {
+		switch n.(type) {
+		case *ast.ForStmt, *ast.RangeStmt:
+			if mentions(n, "system.Sleep") || mentions(n, "time.Sleep") || mentions(n, "time.After") {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func TestHiddenStatementsAreFound(t *testing.T) {

@@ -10,11 +10,13 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -49,13 +51,8 @@ func newGuard(registry string, s *shared, offline func() error) *dialPolicy {
 	return &dialPolicy{registry: registry, shared: s, dialer: net.Dialer{KeepAliveConfig: keepAlive, Resolver: s.Resolver}, offline: offline}
 }
 
-const (
-	// scarcePause is how long to wait before a connection is tried again when this machine has no room for one.
-	// Requests use whichever connection becomes free first.
-	scarcePause = 50 * time.Millisecond
-	// scarceTries limits that to about a second.
-	scarceTries = 20
-)
+// scarcePauses lie between the tries to connect while this machine has no room for a connection: about a second in all.
+var scarcePauses = slices.Repeat([]time.Duration{50 * time.Millisecond}, 19)
 
 // dial connects to addr, a host and a port, unless the address is not allowed or the upstream is offline. If this
 // machine has no free port or descriptor, it waits a moment.
@@ -66,14 +63,13 @@ func (g *dialPolicy) dial(ctx context.Context, network, addr string) (net.Conn, 
 	timeout := g.shared.Timeouts.Connect
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no connection to %s within %v: %w", addr, timeout, os.ErrDeadlineExceeded))
 	defer cancel()
-	c, err := g.connect(ctx, network, addr)
-	var lack error // of room here
-	for n := 1; n < scarceTries && resourceError(err) != ""; n++ {
-		lack = err
-		if system.Sleep(ctx, scarcePause) != nil {
+	var c net.Conn
+	var err, lack error // lack: of room here
+	for range retry.After(ctx, slices.Values(scarcePauses)) {
+		if c, err = g.connect(ctx, network, addr); resourceError(err) == "" {
 			break
 		}
-		c, err = g.connect(ctx, network, addr)
+		lack = err
 	}
 	switch {
 	case err != nil && lack != nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -216,29 +217,28 @@ func (p *Plan) object(ctx context.Context, w *volumeWriter, e entry, moved func(
 	return &lostError{content.Corrupt(p.origin[e.Digest], "the registry sent other bytes"), e.Digest}
 }
 
-// fetchTries is how often in a row a source may break off without a byte.
-const fetchTries = 5
+// fetching has the tries of a blob whose source breaks off.
+var fetching = retry.Budget{Tries: 5, Final: func(err error) bool { return isWriteError(err) || content.IsFinal(err) }}
 
 // fetch reads a blob from an offset on. It goes on where a source breaks off.
 func (p *Plan) fetch(ctx context.Context, w *volumeWriter, e entry, off int64, sum hash.Hash, moved func()) error {
 	ref := p.origin[e.Digest]
 	b := make([]byte, copyBuffer)
-	for tries := 0; off < e.Size; tries++ {
+	if off == e.Size {
+		return nil
+	}
+	err := fetching.Do(ctx, func() (int64, error) {
 		n, err := p.fetchOnce(ctx, io.MultiWriter(w, sum), ref, off, e.Size, b, moved)
 		off += n
-		if n > 0 {
-			tries = 0
-		}
-		_, isLocal := errors.AsType[*writeError](err)
-		switch {
-		case err == nil:
-		case isLocal || ctx.Err() != nil || errors.Is(err, content.ErrLimited) || tries >= fetchTries && !p.sourceAnswers(ctx, ref):
-			return fmt.Errorf("%w; what is written is kept: run the command again, it goes on from there", err)
-		case tries >= fetchTries || content.IsFinal(err):
-			return &lostError{err, e.Digest}
-		}
+		return n, err
+	})
+	switch {
+	case err == nil:
+		return nil
+	case isWriteError(err) || ctx.Err() != nil || errors.Is(err, content.ErrLimited) || !content.IsFinal(err) && !p.sourceAnswers(ctx, ref):
+		return fmt.Errorf("%w; what is written is kept: run the command again, it goes on from there", err)
 	}
-	return nil
+	return &lostError{err, e.Digest}
 }
 
 // sourceAnswers reports whether the source still has an image of the repository of a blob that it fails to send.
@@ -256,6 +256,11 @@ func (p *Plan) sourceAnswers(ctx context.Context, blob content.Ref) bool {
 type writeError struct{ error }
 
 func (e *writeError) Unwrap() error { return e.error }
+
+func isWriteError(err error) bool {
+	_, is := errors.AsType[*writeError](err)
+	return is
+}
 
 // fetchOnce copies a blob from an offset on until it is complete or the source breaks off.
 func (p *Plan) fetchOnce(ctx context.Context, to io.Writer, ref content.Ref, off, size int64, b []byte, moved func()) (done int64, err error) {

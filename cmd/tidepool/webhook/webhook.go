@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // Event is something that has happened.
@@ -126,16 +126,15 @@ func (s *Sender) deliver(ctx context.Context, t Target, e Event) {
 		"specversion": "1.0", "id": rand.Text(), "source": s.source, "type": typePrefix + e.Type, "subject": e.Subject,
 		"time": e.Time.UTC().Format(time.RFC3339Nano), "datacontenttype": "application/json", "data": e.Data,
 	})
-	for attempt := 0; err == nil; attempt++ {
-		if err = Post(ctx, s.client, t.URL, t.TokenFile, "application/cloudevents+json; charset=utf-8", body); err == nil || ctx.Err() != nil {
-			return
+	if err == nil {
+		for range retry.After(ctx, slices.Values(pauses)) {
+			if err = Post(ctx, s.client, t.URL, t.TokenFile, "application/cloudevents+json; charset=utf-8", body); err == nil {
+				return
+			}
 		}
-		if attempt == len(pauses) {
-			break
-		}
-		if err = system.Sleep(ctx, pauses[attempt]); err != nil {
-			return
-		}
+	}
+	if ctx.Err() != nil {
+		return
 	}
 	s.log.Warn("an event was not delivered", zap.String("url", t.URL), zap.String("type", e.Type), zap.String("subject", e.Subject), zap.Error(err))
 }
