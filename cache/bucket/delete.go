@@ -125,8 +125,8 @@ func (b *Bucket) removeManifest(ctx context.Context, ref content.Ref, local host
 
 // removeAttached deletes the signatures, attestations and SBOMs of an image that is gone.
 func (b *Bucket) removeAttached(ctx context.Context, image content.Ref, local hosted.Local) error {
-	for _, name := range content.AttachedTags(image.Digest) {
-		if err := b.Delete(ctx, tagIn(image, name), local); err != nil && !errors.Is(err, content.ErrNotFound) {
+	for _, name := range hosted.AttachedTags(image) {
+		if err := b.Delete(ctx, name, local); err != nil && !errors.Is(err, content.ErrNotFound) {
 			return err
 		}
 	}

@@ -137,7 +137,7 @@ func (x *push) findParts(ctx context.Context) error {
 		switch {
 		case there[i]:
 			x.parts = append(x.parts, k)
-		case !k.Elsewhere && !(k.Kind == content.KindManifest && x.Gaps) && !(k.Kind == content.KindBlob && x.Sparse):
+		case !x.MayLack(k):
 			x.lacks(k.Digest)
 		}
 	}
@@ -158,8 +158,8 @@ func (x *push) findPart(ctx context.Context, k manifest.Child) (there bool, err 
 	if errors.Is(err, content.ErrNotFound) {
 		return false, nil
 	}
-	if err == nil && size != k.Size {
-		err = fmt.Errorf("%s: %s has %d bytes, and the manifest says %d: %w", x.Ref, k.Digest, size, k.Size, content.ErrUnsupported)
+	if err == nil {
+		err = x.CheckSize(k, size)
 	}
 	return true, err
 }

@@ -94,29 +94,21 @@ func (t *tag) checkMove(ctx context.Context, d content.Digest) error {
 	case !supported:
 		return fmt.Errorf("%s cannot be pushed with If-Match or If-None-Match: the bucket's storage ignores conditional writes: %w", t.name,
 			content.ErrUnsupported)
-	case t.Digest == *t.over || t.Digest == d:
-		return t.checkMutable(ctx, d)
-	case t.Digest.IsZero():
-		return fmt.Errorf("%s does not exist: %w", t.name, content.ErrChanged)
 	}
-	return fmt.Errorf("%s stands for %s: %w", t.name, t.Digest, content.ErrChanged)
+	if err := hosted.CheckOver(t.name, t.over, t.Digest, d); err != nil {
+		return err
+	}
+	return t.checkMutable(ctx, d)
 }
 
 // checkMutable returns an error if the tag may not get another digest. A zero digest means that it is to be deleted.
 func (t *tag) checkMutable(ctx context.Context, now content.Digest) error {
-	if !t.rule.Immutable {
-		return nil
+	mayHave := func(image content.Ref) bool {
+		_, err := t.manifest(ctx, image, t.Patience)
+		return !errors.Is(err, content.ErrNotFound)
 	}
-	if image, ok := content.AttachedTo(t.name.Tag); ok { // it gets each new signature, and can be deleted when the image is gone
-		if !now.IsZero() {
-			return nil
-		}
-		if _, err := t.manifest(ctx, t.name.Repository().At(image), t.Patience); errors.Is(err, content.ErrNotFound) {
-			return nil
-		}
-	}
-	if !t.Digest.IsZero() && t.Digest != now {
-		return &hosted.ImmutableError{Tag: t.name, Rule: t.rule.Name}
+	if err := t.rule.CheckMove(t.name, t.Digest, now, mayHave); err != nil || !t.rule.Fixes(t.name) {
+		return err
 	}
 	if supported, err := t.keepsConditions(ctx); err != nil || supported {
 		return err
@@ -131,7 +123,7 @@ func (t *tag) stays() bool {
 	if t.moved.IsZero() || t.etag == "" {
 		return false
 	}
-	if _, attached := content.AttachedTo(t.name.Tag); t.rule.Immutable && !attached && !t.Digest.IsZero() {
+	if t.rule.Fixes(t.name) && !t.Digest.IsZero() {
 		return !t.moved.Before(t.At)
 	}
 	return !t.moved.After(t.At)

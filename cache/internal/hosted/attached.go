@@ -18,9 +18,7 @@ func (s *Store) attachedTo(image content.Ref) []Pin {
 		return nil
 	}
 	attached := slices.DeleteFunc(s.Referrers(image), func(p Pin) bool { return !p.IsPushed() || p.Ref.Tag != "" })
-	for _, tag := range content.AttachedTags(image.Digest) {
-		name := image.Repository()
-		name.Tag = tag
+	for _, name := range AttachedTags(image) {
 		if m, ok := s.Pushed(name); ok {
 			attached = append(attached, m.Pin)
 		}

@@ -37,37 +37,14 @@ type Pushed struct {
 	Subject content.Digest // the manifest that it refers to; zero: none
 }
 
-// ImmutableError means that a rule forbids to change a tag.
-type ImmutableError struct {
-	Tag  content.Ref
-	Rule string
-}
-
-func (e *ImmutableError) Error() string {
-	return fmt.Sprintf("%s exists and cannot be changed, by %s: use a new tag", e.Tag, e.Rule)
-}
-
-// checkMutable returns an error if a tag may not get another digest. A zero digest means that it is to be deleted. The tag of an
-// image's signatures gets each new signature, and can be deleted when the image is gone.
+// checkMutable returns an error if a tag may not get another digest. A zero digest means that it is to be deleted.
 func (s *Store) checkMutable(tag content.Ref, now content.Digest) error {
-	rule := s.TagRule(tag)
-	if !rule.Immutable {
-		return nil
-	}
-	if image, ok := content.AttachedTo(tag.Tag); ok && (!now.IsZero() || !s.Has(tag.At(image))) {
-		return nil
-	}
-	if old, was := s.Pushed(tag); was && old.Manifest() != now {
-		return &ImmutableError{tag, rule.Name}
-	}
-	return nil
+	old, _ := s.Pushed(tag)
+	return s.TagRule(tag).CheckMove(tag, old.Manifest(), now, s.Has)
 }
 
 // IsImmutable reports whether a rule forbids to move a tag.
-func (s *Store) IsImmutable(tag content.Ref) bool {
-	_, attached := content.AttachedTo(tag.Tag)
-	return !attached && s.TagRule(tag).Immutable
-}
+func (s *Store) IsImmutable(tag content.Ref) bool { return s.TagRule(tag).Fixes(tag) }
 
 // Push stores a manifest. Everything that it needs must be in its repository already, else the error is a MissingError. When
 // Push has returned nil, neither a crash nor a power failure loses any of it. If the manifest is not valid, the error is
@@ -134,15 +111,10 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 // checkOver returns an error if a tag does not stand for what a conditional push asks for, nor for its manifest d.
 func (s *Store) checkOver(c Change, p Push, d content.Digest) error {
 	old, was := s.Pushed(p.Ref)
-	switch now := old.Manifest(); {
-	case p.Over == nil || now == *p.Over || now == d:
-		return nil
-	case was:
-		return fmt.Errorf("%s stands for %s: %w", p.Ref, now, content.ErrChanged)
-	case p.Ref.Tag == "" || !s.Hosted(p.Ref.Registry) || s.Clustered && c.Copy == nil: // its registry, or another member, may have it
-		return nil
+	if !was && (p.Ref.Tag == "" || !s.Hosted(p.Ref.Registry) || s.Clustered && c.Copy == nil) {
+		return nil // its registry, or another member, may have it
 	}
-	return fmt.Errorf("%s does not exist: %w", p.Ref, content.ErrChanged)
+	return CheckOver(p.Ref, p.Over, old.Manifest(), d)
 }
 
 // noRoom marks an error of the disk as ErrNoRoom: the client should not send the content again.
@@ -264,7 +236,7 @@ func (s *Store) findParts(p Push, doc manifest.Document) (*parts, error) {
 	w := &parts{Push: p, s: s, seen: map[content.Ref]bool{}}
 	w.add(&doc)
 	if w.wrong != nil {
-		return w, fmt.Errorf("%s: %w", p.Ref, w.wrong)
+		return w, w.wrong
 	}
 	if len(w.missing) == 0 {
 		return w, nil
@@ -330,14 +302,14 @@ func (w *parts) add(doc *manifest.Document) {
 func (w *parts) addChild(ref content.Ref, k manifest.Child) {
 	pushed := w.s.Has(ref)
 	if !w.s.disk.Holds(k.Digest) || !pushed && !w.s.cache.HasAccess(ref) {
-		if mayLack := k.Elsewhere || k.Kind == content.KindBlob && w.Sparse || k.Kind == content.KindManifest && w.Gaps; !mayLack {
+		if !w.MayLack(k) {
 			w.missing = append(w.missing, ref)
 		}
 		return
 	}
 	w.cached = w.cached || !pushed
-	if size := w.s.disk.SizeOf(disk.Key{Digest: k.Digest}); size != k.Size {
-		w.wrong = fmt.Errorf("%s has %d bytes, and the manifest says %d: %w", k.Digest, size, k.Size, content.ErrUnsupported)
+	if err := w.CheckSize(k, w.s.disk.SizeOf(disk.Key{Digest: k.Digest})); err != nil {
+		w.wrong = err
 		return
 	}
 	if k.Kind == content.KindBlob {

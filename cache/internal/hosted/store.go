@@ -56,16 +56,6 @@ type Options struct {
 	Uploaded  func(blob content.Ref, size int64) // called when a client has uploaded a blob; may be nil
 }
 
-// PushRule says how the pushed images of a repository, or some of its tags, are handled.
-type PushRule struct {
-	Name      string        // of the rule, for errors
-	Immutable bool          // a tag of an image that was pushed can neither be moved nor deleted
-	Wins      bool          // a pushed tag is served even if the registry has it too
-	Newest    int           // how many tags of images are kept; 0: all, unless Keep is set
-	Keep      time.Duration // for how long the other tags are kept; 0: forever, unless Newest is set
-	DryRun    bool          // old tags are not deleted, only logged
-}
-
 // Open reads the pins and the unfinished uploads, before any content can be evicted.
 func Open(d *disk.Store, c Cache, o Options) *Store {
 	s := &Store{Pins: Load(d, o.Now), Options: o, cache: c, pushing: NewLocks()}

@@ -1,0 +1,84 @@
+package hosted
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+)
+
+// The decisions that the disk and a bucket make from the same values. Which tags a rule keeps is in oldtags.go.
+
+// PushRule says how the pushed images of a repository, or some of its tags, are handled.
+type PushRule struct {
+	Name      string        // of the rule, for errors
+	Immutable bool          // a tag of an image that was pushed can neither be moved nor deleted
+	Wins      bool          // a pushed tag is served even if the registry has it too
+	Newest    int           // how many tags of images are kept; 0: all, unless Keep is set
+	Keep      time.Duration // for how long the other tags are kept; 0: forever, unless Newest is set
+	DryRun    bool          // old tags are not deleted, only logged
+}
+
+// ImmutableError means that a rule forbids to change a tag.
+type ImmutableError struct {
+	Tag  content.Ref
+	Rule string
+}
+
+func (e *ImmutableError) Error() string {
+	return fmt.Sprintf("%s exists and cannot be changed, by %s: use a new tag", e.Tag, e.Rule)
+}
+
+// Fixes reports whether the rule forbids to move a tag. That of an image's signatures gets each new signature.
+func (r PushRule) Fixes(tag content.Ref) bool {
+	_, attached := content.AttachedTo(tag.Tag)
+	return r.Immutable && !attached
+}
+
+// CheckMove returns an error if a tag that stands for was may not stand for now. A zero digest is none: the tag is new, or is to be
+// deleted. The tag of an image's signatures can be deleted when the image is gone, which has tells.
+func (r PushRule) CheckMove(tag content.Ref, was, now content.Digest, has func(image content.Ref) bool) error {
+	if !r.Immutable || was.IsZero() || was == now {
+		return nil
+	}
+	if image, attached := content.AttachedTo(tag.Tag); attached && (!now.IsZero() || !has(tag.Repository().At(image))) {
+		return nil
+	}
+	return &ImmutableError{tag, r.Name}
+}
+
+// CheckOver returns an error if a tag that stands for was is not as a conditional push of now asks for, see Push.Over.
+func CheckOver(tag content.Ref, over *content.Digest, was, now content.Digest) error {
+	switch {
+	case over == nil || was == *over || was == now:
+		return nil
+	case was.IsZero():
+		return fmt.Errorf("%s does not exist: %w", tag, content.ErrChanged)
+	}
+	return fmt.Errorf("%s stands for %s: %w", tag, was, content.ErrChanged)
+}
+
+// MayLack reports whether the manifest is taken although its repository does not have this part.
+func (p Push) MayLack(k manifest.Child) bool {
+	return k.Elsewhere || k.Kind == content.KindBlob && p.Sparse || k.Kind == content.KindManifest && p.Gaps
+}
+
+// CheckSize returns an error if a stored part has another size than the manifest says.
+func (p Push) CheckSize(k manifest.Child, size int64) error {
+	if size == k.Size {
+		return nil
+	}
+	return fmt.Errorf("%s: %s has %d bytes, and the manifest says %d: %w", p.Ref, k.Digest, size, k.Size, content.ErrUnsupported)
+}
+
+// AttachedTags returns the tags of an image's signatures, attestations and SBOMs. They are deleted with it, as are its referrers that
+// have no tag.
+func AttachedTags(image content.Ref) (tags []content.Ref) {
+	for _, tag := range content.AttachedTags(image.Digest) {
+		name := image.Repository()
+		name.Tag = tag
+		tags = append(tags, name)
+	}
+	return tags
+}
