@@ -6,13 +6,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -58,23 +58,7 @@ func dockerRegistry(t testing.TB) (url string) {
 	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %s}}\nhttp: {addr: %s, secret: x}\n",
 		filepath.Join(dir, "data"), addr)
 	must(t, os.WriteFile(conf, []byte(text), 0o600))
-	cmd := exec.Command("docker-registry", "serve", conf)
-	cmd.SysProcAttr = testenv.EndsWithUs()
-	started, ended := make(chan error), make(chan struct{})
-	go func() { // its thread lives as long as the program, which ends with it
-		runtime.LockOSThread()
-		defer close(ended)
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait()
-		}
-	}()
-	must(t, <-started)
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
-	})
+	programtest.Run(t, exec.Command("docker-registry", "serve", conf))
 	url = "http://" + addr
 	for end := time.Now().Add(time.Minute); ; {
 		if resp, err := http.Get(url + "/v2/"); err == nil {
