@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -26,8 +25,6 @@ type pinsResponse struct {
 const (
 	// pinnedTimeout is the timeout for a member's response. It is short because a user waits.
 	pinnedTimeout = 2 * time.Second
-	// pinnedAtOnce is the number of members that are asked at the same time.
-	pinnedAtOnce = 64
 	// maxScopes is the maximum number of scopes per request. maxPinned is the maximum number of pins per scope. One
 	// pin shows that a scope is pinned, but pins of rules of members that are gone should all be removed at once. With
 	// names of the maximum length, a response has three quarters of maxReplySize.
@@ -44,26 +41,18 @@ type PinnedAt struct {
 // Pinned asks all other members for their pins in some scopes: tags, digests or repositories. silent has the members
 // that did not respond in time or do not support the request.
 func (r *Remotes) Pinned(ctx context.Context, v *View, scopes []content.Ref) (pins []PinnedAt, silent []string) {
-	var mu sync.Mutex
-	var requests sync.WaitGroup
-	slots := make(chan struct{}, pinnedAtOnce)
-	for _, name := range slices.Sorted(maps.Keys(v.Members)) {
-		if name == v.Self {
-			continue
+	others := without(slices.Collect(maps.Values(v.Members)), v.Self)
+	found, answered := make([][]PinnedAt, len(others)), make([]bool, len(others))
+	each(others, func(i int, m Member) error {
+		found[i], answered[i] = r.pinnedAt(ctx, m, scopes)
+		return nil
+	})
+	for i, m := range others {
+		pins = append(pins, found[i]...)
+		if !answered[i] {
+			silent = append(silent, m.Name)
 		}
-		requests.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			found, ok := r.pinnedAt(ctx, v.Members[name], scopes)
-			mu.Lock()
-			defer mu.Unlock()
-			pins = append(pins, found...)
-			if !ok {
-				silent = append(silent, name)
-			}
-		})
 	}
-	requests.Wait()
 	content.SortBy(pins, func(a, b PinnedAt) int { return a.Scope - b.Scope })
 	slices.Sort(silent)
 	return pins, silent

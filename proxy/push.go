@@ -294,9 +294,6 @@ func (h *Handler) mayPush(a *response, ref content.Ref) (*access.Identity, bool)
 // pushError returns the response for an error of a PushStore.
 func pushError(err error) error {
 	var missing *cache.MissingError
-	var inUse *cache.InUseError
-	var fixed *cache.ImmutableError
-	var uploads *cache.UploadsError
 	switch {
 	case errors.As(err, &missing):
 		r := refuse(blobUnknown, "%s", sentence(missing.Error(), ""))
@@ -304,7 +301,7 @@ func pushError(err error) error {
 			r.details = append(r.details, map[string]string{"digest": d.String()})
 		}
 		return r
-	case errors.As(err, &inUse), errors.As(err, &fixed), errors.As(err, &uploads):
+	case errors.As(err, new(*cache.InUseError)), errors.As(err, new(*cache.ImmutableError)), errors.As(err, new(*cache.UploadsError)):
 		return refuse(denied, "%s", sentence(err.Error(), ""))
 	case errors.Is(err, content.ErrCorrupt):
 		return refuse(digestInvalid, "%s", sentence(err.Error(), "nothing was stored"))

@@ -4,8 +4,10 @@ package textfile
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"unicode"
 	"unicode/utf8"
 
@@ -32,6 +34,20 @@ func ReadAll(r io.Reader, most int64) ([]byte, error) {
 		return nil, &TooLarge{most}
 	}
 	return b, nil
+}
+
+// ReadFile reads a file of at most so many bytes.
+func ReadFile(name string, most int64) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := ReadAll(f, most)
+	if _, isTooLarge := errors.AsType[*TooLarge](err); isTooLarge {
+		err = fmt.Errorf("%s: %w", name, err)
+	}
+	return b, err
 }
 
 // TooLarge says that a file has more bytes than it may have.

@@ -8,11 +8,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
 const (
@@ -32,17 +32,12 @@ const (
 // and issues certificates; all are accepted. To replace a secret without interruption, add the new one below, move it
 // to the top, then remove the old one. Finish each step at all members before the next.
 func ReadSecrets(file string) ([][]byte, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, fmt.Errorf("cluster: cannot read the secrets: %w", err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("cluster: cannot read the secrets: %w", err)
-	}
-	if len(text) > maxFile {
+	text, err := textfile.ReadFile(file, maxFile)
+	if _, isTooLarge := errors.AsType[*textfile.TooLarge](err); isTooLarge {
 		return nil, fmt.Errorf("cluster: %s has more than %d bytes, so it is not a file of secrets: write one a line", file, maxFile)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cluster: cannot read the secrets: %w", err)
 	}
 	var secrets [][]byte
 	for line := range bytes.Lines(text) {

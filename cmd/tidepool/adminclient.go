@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -41,18 +42,21 @@ const (
 	mostReason = 1 << 10
 )
 
+// adminFinder returns the client for the admin listener that a command names.
+type adminFinder func() (*adminClient, error)
+
 // adminClientFlag adds the flags that say where a tidepool runs, and returns a function that makes the client.
-func adminClientFlag(cmd *cobra.Command) func() (*adminClient, error) {
+func adminClientFlag(cmd *cobra.Command) adminFinder {
 	return clientFlag(cmd, func(cfg config.Config) config.Address { return cfg.Admin })
 }
 
 // clientFlag is adminClientFlag for commands that can ask at another listener too: listener chooses it.
-func clientFlag(cmd *cobra.Command, listener func(config.Config) config.Address) func() (*adminClient, error) {
+func clientFlag(cmd *cobra.Command, listener func(config.Config) config.Address) adminFinder {
 	return clientBy(cmd, settings(cmd, "admin"), listener)
 }
 
 // clientBy is clientFlag for a command that needs the configuration too. load must have the setting admin.
-func clientBy(cmd *cobra.Command, load func() (config.Loaded, error), listener func(config.Config) config.Address) func() (*adminClient, error) {
+func clientBy(cmd *cobra.Command, load func() (config.Loaded, error), listener func(config.Config) config.Address) adminFinder {
 	flag := cmd.Flags().String("server", "", "`URL` of the admin listener (default: $TIDEPOOL_SERVER, or by the configuration)")
 	tokenFile := cmd.Flags().String("token-file", "", "`FILE` with a token for the admin listener, "+
 		"which takes one where the server has access.rules (default: $TIDEPOOL_TOKEN_FILE)")
@@ -78,13 +82,13 @@ func clientBy(cmd *cobra.Command, load func() (config.Loaded, error), listener f
 		}
 		return at("http://" + server.Reachable(string(addr))), nil
 	}
-	return func() (*adminClient, error) {
+	return sync.OnceValues(func() (*adminClient, error) {
 		t, err := find()
 		if err == nil {
 			t.token, err = readToken(cmp.Or(*tokenFile, os.Getenv("TIDEPOOL_TOKEN_FILE")))
 		}
 		return t, err
-	}
+	})
 }
 
 // readToken returns the token in a file; "" if there is no file.
@@ -127,6 +131,11 @@ func at(url string) *adminClient {
 	}}
 }
 
+// localAdmin returns the client for the admin listener of this machine.
+func localAdmin(cfg config.Config) *adminClient {
+	return at("http://" + server.Reachable(string(cfg.Admin)))
+}
+
 // call sends a request, decodes the answer into doc, and returns its text.
 func (t *adminClient) call(ctx context.Context, method, path string, said, doc any) (json.RawMessage, error) {
 	status, body, err := t.ask(ctx, method, path, said)
@@ -137,21 +146,38 @@ func (t *adminClient) call(ctx context.Context, method, path string, said, doc a
 }
 
 // show requests a document, or gives an order if said is not nil, and prints the answer as JSON or as text.
-func show[D any](cmd *cobra.Command, t *adminClient, path string, said any, asJSON bool, forPeople func(io.Writer, D) error) error {
+func show[D any](cmd *cobra.Command, find adminFinder, path string, said any, asJSON bool, forPeople func(io.Writer, D) error) error {
+	_, err := shown(cmd, find, path, said, asJSON, forPeople)
+	return err
+}
+
+// shown is show that also returns the answer.
+func shown[D any](cmd *cobra.Command, find adminFinder, path string, said any, asJSON bool, forPeople func(io.Writer, D) error) (doc D, err error) {
+	t, err := find()
+	if err != nil {
+		return doc, err
+	}
 	method := http.MethodGet
 	if said != nil {
 		method = http.MethodPost
 	}
-	var doc D
 	raw, err := t.call(cmd.Context(), method, path, said, &doc)
 	switch {
 	case err != nil:
-		return err
+		return doc, err
 	case asJSON:
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), string(raw))
-		return err
+		return doc, err
 	}
-	return forPeople(cmd.OutOrStdout(), doc)
+	return doc, forPeople(cmd.OutOrStdout(), doc)
+}
+
+// confirmed shows what the dry run of an order answers, and asks a question.
+func confirmed[D any](cmd *cobra.Command, find adminFinder, path string, dryRun any, text func(io.Writer, D) error, question string) (bool, error) {
+	if err := show(cmd, find, path, dryRun, false, func(_ io.Writer, plan D) error { return text(cmd.ErrOrStderr(), plan) }); err != nil {
+		return false, err
+	}
+	return agrees(cmd, question)
 }
 
 // read decodes a document of the admin API.

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"regexp"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/localca"
@@ -71,7 +70,7 @@ func isLoopback(host string) bool {
 }
 
 func (g certGuide) print(w io.Writer) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := columns(w)
 	fmt.Fprintf(table, "authority\t%s\t%s\n", g.Authority.Cert, state(g.Authority))
 	fmt.Fprintf(table, "certificate\t%s\t%s, for %s\n", g.Server.Cert, state(g.Server), strings.Join(g.Hosts, ", "))
 

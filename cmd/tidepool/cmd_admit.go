@@ -1,11 +1,10 @@
 package main
 
 import (
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -43,15 +42,13 @@ With --dry-run, the command explains what a client gets that pulls the image, an
 		if err != nil {
 			return usageError{err}
 		}
-		t, err := find()
-		if err != nil {
+		if _, err := find(); err != nil {
 			return err
 		}
 		bad, silent := 0, []string(nil)
 		for _, image := range images {
 			o.Image = image
-			var doc server.Admitted
-			raw, err := t.call(cmd.Context(), http.MethodPost, "/api/v1/admit", o, &doc)
+			doc, err := shown(cmd, find, "/api/v1/admit", o, *asJSON, showAdmitted)
 			if err != nil && len(images) == 1 {
 				return err
 			}
@@ -61,25 +58,14 @@ With --dry-run, the command explains what a client gets that pulls the image, an
 				continue
 			}
 			silent = append(silent, doc.Silent...)
-			if err := showAdmitted(cmd.OutOrStdout(), doc, raw, *asJSON); err != nil {
-				return err
-			}
 		}
 		slices.Sort(silent)
-		silent = slices.Compact(silent)
-		if err := someFailed(bad, len(images), "admitted"); err != nil || len(silent) == 0 {
-			return err
-		}
-		return partlyError{fmt.Errorf("not confirmed by %s: they are told as soon as they answer", printable(strings.Join(silent, ", ")))}
+		return cmp.Or(someFailed(bad, len(images), "admitted"), unconfirmed(slices.Compact(silent)))
 	}
 	return cmd
 }
 
-func showAdmitted(out io.Writer, doc server.Admitted, raw json.RawMessage, asJSON bool) error {
-	if asJSON {
-		_, err := fmt.Fprintln(out, string(raw))
-		return err
-	}
+func showAdmitted(out io.Writer, doc server.Admitted) error {
 	lines := []string{printable(doc.Image) + ": " + printable(doc.Digest)}
 	switch {
 	case doc.Admitted:

@@ -70,12 +70,13 @@ func explainRequest(cmd *cobra.Command, cfg config.Config, id string, asJSON boo
 	if cfg.Admin == config.Off {
 		return usageError{errors.New("there is no admin listener to ask (admin: off): look for the id in the server's log")}
 	}
-	t := at("http://" + server.Reachable(string(cfg.Admin)))
-	var err error
-	if t.token, err = readToken(os.Getenv("TIDEPOOL_TOKEN_FILE")); err != nil {
-		return err
+	find := func() (t *adminClient, err error) {
+		t = localAdmin(cfg)
+		t.token, err = readToken(os.Getenv("TIDEPOOL_TOKEN_FILE"))
+		return t, err
 	}
-	return show(cmd, t, "/api/v1/failures?here=false&request="+url.QueryEscape(id), nil, asJSON, func(out io.Writer, doc server.Failures) error {
+	path := "/api/v1/failures?here=false&request=" + url.QueryEscape(id)
+	return show(cmd, find, path, nil, asJSON, func(out io.Writer, doc server.Failures) error {
 		if len(doc.Failures) == 0 {
 			return fmt.Errorf("no request %s failed here since the start, or a thousand others have since: look for it in the server's log", printable(id))
 		}

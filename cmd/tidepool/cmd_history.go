@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,26 +26,11 @@ exit code is 1 if nothing is known of the tag.`,
 	}
 	find, asJSON, here := adminClientFlag(cmd), output(cmd), hereFlag(cmd, onlyHere)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := find()
-		if err != nil {
-			return err
-		}
-		var doc server.History
-		raw, err := t.call(cmd.Context(), http.MethodGet, pathFor("/api/v1/history?image="+url.QueryEscape(args[0]), *here), nil, &doc)
-		if err != nil {
-			return err
-		}
-		unknown := known(doc)
-		switch {
-		case *asJSON:
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), string(raw))
-		case unknown == nil:
-			err = showHistory(cmd.OutOrStdout(), doc)
-		}
-		if !*asJSON {
-			err = errors.Join(err, sayLacking(cmd.ErrOrStderr(), doc.Silent))
-		}
-		return errors.Join(err, unknown)
+		path := pathFor("/api/v1/history?image="+url.QueryEscape(args[0]), *here)
+		doc, err := shown(cmd, find, path, nil, *asJSON, func(out io.Writer, doc server.History) error {
+			return errors.Join(showHistory(out, doc), sayLacking(cmd.ErrOrStderr(), doc.Silent))
+		})
+		return cmp.Or(err, known(doc))
 	}
 	return cmd
 }
@@ -63,10 +46,9 @@ func known(d server.History) error {
 }
 
 func showHistory(out io.Writer, doc server.History) error {
-	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(table, "IMAGE\tSINCE\tDIGEST\tSTORED")
+	table := newTable(out, "IMAGE", "SINCE", "DIGEST", "STORED")
 	for _, p := range doc.Places {
-		name := printable(p.Image)
+		name := p.Image
 		if p.Answered && len(doc.Places) > 1 {
 			name += " (answered)"
 		}
@@ -79,9 +61,9 @@ func showHistory(out io.Writer, doc server.History) error {
 				stored += "; served from " + was.From.UTC().Format(time.RFC3339)
 			}
 			if was.Admitted != "" {
-				stored += "; admitted: " + printable(was.Admitted)
+				stored += "; admitted: " + was.Admitted
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", name, was.Since.UTC().Format(time.RFC3339), printable(was.Digest), stored)
+			table.row(name, was.Since.UTC().Format(time.RFC3339), was.Digest, stored)
 		}
 	}
 	return table.Flush()

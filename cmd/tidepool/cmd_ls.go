@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/url"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -26,11 +25,7 @@ Signatures, attestations and SBOMs belong to their images. To list their tags, w
 	}
 	find, asJSON, here := adminClientFlag(cmd), output(cmd), hereFlag(cmd, onlyHere)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := find()
-		if err != nil {
-			return err
-		}
-		return show(cmd, t, pathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here), nil, *asJSON, showImages)
+		return show(cmd, find, pathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here), nil, *asJSON, showImages)
 	}
 	return cmd
 }
@@ -40,8 +35,7 @@ func showImages(out io.Writer, list server.Images) error {
 		fmt.Fprintln(out, "no such image is stored")
 		return sayLacking(out, list.Silent)
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "IMAGE\tDIGEST\tSTORED\tSIZE\tKEPT\tLAST PULL")
+	table := newTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "KEPT", "LAST PULL")
 	for _, i := range list.Images {
 		stored, kept, pulled := "whole", "", ""
 		if !i.Whole {
@@ -57,10 +51,9 @@ func showImages(out io.Writer, list server.Images) error {
 			kept = "pinned"
 		}
 		if !i.Pulled.IsZero() {
-			pulled = i.Pulled.UTC().Format("2006-01-02 15:04")
+			pulled = minute(i.Pulled)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(i.Image), printable(i.Digest[:min(19, len(i.Digest))]),
-			printable(stored), size(i.Size), kept, pulled)
+		table.row(i.Image, shortDigest(i.Digest), stored, size(i.Size), kept, pulled)
 	}
 	if err := table.Flush(); err != nil {
 		return err

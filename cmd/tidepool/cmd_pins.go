@@ -4,11 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
-	"text/tabwriter"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -19,20 +16,15 @@ func showPins(out io.Writer, list server.Pins) error {
 		fmt.Fprintln(out, "nothing is pinned here")
 		return sayLacking(out, list.Silent)
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "IMAGE\tDIGEST\tSIZE\tPINNED\tBY\tSTORED")
+	table := newTable(out, "IMAGE", "DIGEST", "SIZE", "PINNED", "BY", "STORED")
 	for _, p := range list.Pins {
 		stored := "yes"
 		if !p.Whole {
 			stored = "no: warm it again"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(p.Image), printable(p.Digest[:min(19, len(p.Digest))]),
-			humanize.IBytes(positive(p.Size)), p.Pinned.UTC().Format("2006-01-02 15:04"), printable(pinnedBy(p)), stored)
+		table.row(p.Image, shortDigest(p.Digest), size(p.Size), minute(p.Pinned), pinnedBy(p), stored)
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	return sayLacking(out, list.Silent)
+	return errors.Join(table.Flush(), sayLacking(out, list.Silent))
 }
 
 // pinnedBy returns who has pinned an image, and in a cluster where.
@@ -62,41 +54,27 @@ removed.`,
 		if err != nil {
 			return usageError{err}
 		}
-		t, err := find()
+		answer, err := shown(cmd, find, "/api/v1/unpin", map[string][]string{"images": images}, *asJSON, showUnpinned)
 		if err != nil {
 			return err
 		}
-		var answer server.Unpinned
-		raw, err := t.call(cmd.Context(), http.MethodPost, "/api/v1/unpin", map[string][]string{"images": images}, &answer)
-		if err != nil {
-			return err
+		err = failures(cmd.ErrOrStderr(), answer.Images, "unpinned", func(i server.UnpinnedImage) (string, string) { return i.Image, i.Error })
+		if len(answer.Silent) > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s did not say what they have pinned; they unpin it upon hearing of this\n",
+				printable(strings.Join(answer.Silent, ", ")))
 		}
-		if *asJSON {
-			fmt.Fprintln(cmd.OutOrStdout(), string(raw))
-		}
-		return sayUnpinned(cmd, answer, *asJSON)
+		return err
 	}
 	return cmd
 }
 
-func sayUnpinned(cmd *cobra.Command, answer server.Unpinned, quiet bool) error {
-	bad := 0
+func showUnpinned(out io.Writer, answer server.Unpinned) error {
 	for _, i := range answer.Images {
-		switch {
-		case i.Error != "" && len(answer.Images) == 1:
-			return fmt.Errorf("%s is not unpinned: %s", printable(i.Image), printable(i.Error))
-		case i.Error != "":
-			bad++
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", printable(i.Image), printable(i.Error))
-		case !quiet:
-			fmt.Fprintf(cmd.OutOrStdout(), "%s: unpinned%s\n", printable(i.Image), printable(whereUnpinned(i)))
+		if i.Error == "" {
+			fmt.Fprintf(out, "%s: unpinned%s\n", printable(i.Image), printable(whereUnpinned(i)))
 		}
 	}
-	if len(answer.Silent) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s did not say what they have pinned; they unpin it upon hearing of this\n",
-			printable(strings.Join(answer.Silent, ", ")))
-	}
-	return someFailed(bad, len(answer.Images), "unpinned")
+	return nil
 }
 
 // whereUnpinned returns which members had the image pinned, and which keep it.

@@ -1,18 +1,12 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
 	"strings"
-	"text/tabwriter"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -50,87 +44,27 @@ It shows what will be removed and asks for confirmation, unless --yes is given.`
 		if err != nil {
 			return usageError{err}
 		}
-		t, err := find()
-		if err != nil {
-			return err
-		}
 		if !*yes && !o.DryRun {
-			if sure, err := confirmed(cmd, t, o); err != nil || !sure {
+			plan := o
+			plan.DryRun = true
+			if sure, err := confirmed(cmd, find, "/api/v1/purge", plan, showPurged, "Forget this?"); err != nil || !sure {
 				return err
 			}
 		}
-		return purgeBy(cmd, t, o, *asJSON)
+		answer, err := shown(cmd, find, "/api/v1/purge", o, *asJSON, showPurged)
+		if err != nil {
+			return err
+		}
+		return failures(cmd.ErrOrStderr(), answer.Images, "purged", func(i server.PurgedImage) (string, string) { return i.Image, i.Error })
 	}
 	return cmd
 }
 
-// canAnswer reports whether in is a terminal.
-func canAnswer(in io.Reader) bool {
-	f, ok := in.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
-// confirmed shows what would be purged and asks for confirmation.
-func confirmed(cmd *cobra.Command, t *adminClient, o admin.PurgeOrder) (bool, error) {
-	o.DryRun = true
-	if err := show(cmd, t, "/api/v1/purge", o, false, func(_ io.Writer, plan server.Purged) error {
-		return showPurged(cmd.ErrOrStderr(), plan)
-	}); err != nil {
-		return false, err
-	}
-	return agrees(cmd, "Forget this?")
-}
-
-// agrees asks a question on the terminal.
-func agrees(cmd *cobra.Command, question string) (bool, error) {
-	fmt.Fprint(cmd.ErrOrStderr(), question+" [y/N] ")
-	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-	if err != nil && err != io.EOF {
-		return false, err
-	}
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes", nil
-}
-
-func purgeBy(cmd *cobra.Command, t *adminClient, o admin.PurgeOrder, asJSON bool) error {
-	var answer server.Purged
-	raw, err := t.call(cmd.Context(), http.MethodPost, "/api/v1/purge", o, &answer)
-	switch {
-	case err != nil:
-		return err
-	case asJSON:
-		fmt.Fprintln(cmd.OutOrStdout(), string(raw))
-	default:
-		if err := showPurged(cmd.OutOrStdout(), answer); err != nil {
-			return err
-		}
-	}
-	return purgeError(answer, cmd.ErrOrStderr())
-}
-
-// purgeError returns the error for images that were not purged, and writes the reasons to why.
-func purgeError(p server.Purged, why io.Writer) error {
-	bad := 0
-	for _, i := range p.Images {
-		switch {
-		case i.Error == "":
-			continue
-		case len(p.Images) == 1:
-			return fmt.Errorf("%s is not purged: %s", printable(i.Image), printable(i.Error))
-		}
-		bad++
-		fmt.Fprintf(why, "%s: %s\n", printable(i.Image), printable(i.Error))
-	}
-	return someFailed(bad, len(p.Images), "purged")
-}
-
 func showPurged(out io.Writer, p server.Purged) error {
-	table, head := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), "IMAGE\tTAGS\tOBJECTS\tSIZE\n"
+	table := newTable(out, "IMAGE", "TAGS", "OBJECTS", "SIZE")
 	for _, i := range p.Images {
 		if i.Error == "" {
-			fmt.Fprint(table, head)
-			head = ""
-			fmt.Fprintf(table, "%s\t%d\t%d\t%s\n", printable(i.Image), i.Names, i.Things, humanize.IBytes(positive(i.Bytes)))
+			table.row(i.Image, i.Names, i.Things, size(i.Bytes))
 		}
 	}
 	if err := table.Flush(); err != nil {

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -43,11 +41,7 @@ Without an image it lists what is recalled. It shows what will be refused and as
 		switch {
 		case err != nil:
 		case isList:
-			t, err := find()
-			if err != nil {
-				return err
-			}
-			return show(cmd, t, "/api/v1/recalls", nil, *asJSON, showRecalls)
+			return show(cmd, find, "/api/v1/recalls", nil, *asJSON, showRecalls)
 		case len(o.Images) == 0:
 			err = errors.New("say which images, with their digests: tidepool recall alpine@sha256:…, or -f FILE with one on a line")
 		case strings.TrimSpace(o.Because) == "" && !o.Undo:
@@ -58,76 +52,44 @@ Without an image it lists what is recalled. It shows what will be refused and as
 		if err != nil {
 			return usageError{err}
 		}
-		t, err := find()
-		if err != nil {
-			return err
-		}
 		if !*yes && !o.DryRun && !o.Undo {
 			plan := o
 			plan.DryRun = true
-			err := show(cmd, t, "/api/v1/recall", plan, false, func(_ io.Writer, doc server.Recalled) error {
-				return showRecalled(cmd.ErrOrStderr(), doc, plan)
-			})
-			if err != nil {
-				return err
-			}
-			if sure, err := agrees(cmd, "Refuse this?"); err != nil || !sure {
+			text := func(out io.Writer, doc server.Recalled) error { return showRecalled(out, doc, plan) }
+			if sure, err := confirmed(cmd, find, "/api/v1/recall", plan, text, "Refuse this?"); err != nil || !sure {
 				return err
 			}
 		}
-		return recallBy(cmd, t, o, *asJSON)
+		return recallBy(cmd, find, o, *asJSON)
 	}
 	return cmd
 }
 
-func recallBy(cmd *cobra.Command, t *adminClient, o recalls.Order, asJSON bool) error {
-	var answer server.Recalled
-	raw, err := t.call(cmd.Context(), http.MethodPost, "/api/v1/recall", o, &answer)
+func recallBy(cmd *cobra.Command, find adminFinder, o recalls.Order, asJSON bool) error {
+	text := func(out io.Writer, doc server.Recalled) error { return showRecalled(out, doc, o) }
+	answer, err := shown(cmd, find, "/api/v1/recall", o, asJSON, text)
 	if err != nil {
 		return err
 	}
-	out := cmd.OutOrStdout()
-	if asJSON {
-		fmt.Fprintln(out, string(raw))
-		return recallError(answer, o, cmd.ErrOrStderr())
-	}
-	if err := showRecalled(out, answer, o); err != nil {
-		return err
-	}
-	if recalled, all := digestsOf(answer); len(recalled) > 0 && !o.Undo {
-		pulls, err := askPulls(cmd.Context(), t, recalled)
+	if recalled, all := digestsOf(answer); len(recalled) > 0 && !o.Undo && !asJSON {
+		pulls, err := askPulls(cmd.Context(), find, recalled)
 		if err == nil {
-			err = showPulls(out, pulls)
+			err = showPulls(cmd.OutOrStdout(), pulls)
 		}
 		if err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "it is unknown who has pulled it: %v\n", err)
 		}
-		showNodeCommands(out, all)
+		showNodeCommands(cmd.OutOrStdout(), all)
 	}
-	return recallError(answer, o, cmd.ErrOrStderr())
-}
-
-// recallError returns the error for images that were not recalled and for members that have not confirmed it, and writes the reasons
-// to why.
-func recallError(answer server.Recalled, o recalls.Order, why io.Writer) error {
-	bad, done := 0, "recalled"
+	done := "recalled"
 	if o.Undo {
 		done = "served again"
 	}
-	for _, i := range answer.Images {
-		switch {
-		case i.Error == "":
-			continue
-		case len(answer.Images) == 1:
-			return fmt.Errorf("%s is not %s: %s", printable(i.Image), done, printable(i.Error))
-		}
-		bad++
-		fmt.Fprintf(why, "%s: %s\n", printable(i.Image), printable(i.Error))
-	}
-	if err := someFailed(bad, len(answer.Images), done); err != nil || len(answer.Silent) == 0 || o.DryRun {
+	err = failures(cmd.ErrOrStderr(), answer.Images, done, func(i server.RecalledImage) (string, string) { return i.Image, i.Error })
+	if err != nil || o.DryRun {
 		return err
 	}
-	return partlyError{fmt.Errorf("not confirmed by %s: they are told as soon as they answer", printable(strings.Join(answer.Silent, ", ")))}
+	return unconfirmed(answer.Silent)
 }
 
 func showRecalls(out io.Writer, list server.Recalls) error {
@@ -135,11 +97,9 @@ func showRecalls(out io.Writer, list server.Recalls) error {
 		_, err := fmt.Fprintln(out, "nothing is recalled")
 		return err
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "RECALLED\tBY\tBECAUSE\tIMAGE")
+	table := newTable(out, "RECALLED", "BY", "BECAUSE", "IMAGE")
 	for _, i := range list.Images {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", i.At.UTC().Format("2006-01-02 15:04"), printable(cmp.Or(i.By, "-")), printable(i.Because),
-			printable(i.Image))
+		table.row(minute(i.At), cmp.Or(i.By, "-"), i.Because, i.Image)
 	}
 	return table.Flush()
 }

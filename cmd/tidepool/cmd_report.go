@@ -6,7 +6,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -44,16 +43,12 @@ refused and did not try again.`,
 		case !(*price >= 0) || *rows < 0:
 			return usageError{errors.New("--price and --rows are not negative")}
 		}
-		t, err := find()
-		if err != nil {
-			return err
-		}
 		if *missing {
-			return show(cmd, t, "/api/v1/clients", nil, *asJSON, func(out io.Writer, doc server.MissingClients) error {
+			return show(cmd, find, "/api/v1/clients", nil, *asJSON, func(out io.Writer, doc server.MissingClients) error {
 				return errors.Join(showMissing(out, doc), sayLacking(cmd.ErrOrStderr(), doc.Silent))
 			})
 		}
-		return show(cmd, t, pathFor("/api/v1/report?days="+strconv.Itoa(days), *here), nil, *asJSON, func(out io.Writer, r server.Report) error {
+		return show(cmd, find, pathFor("/api/v1/report?days="+strconv.Itoa(days), *here), nil, *asJSON, func(out io.Writer, r server.Report) error {
 			if !cmd.Flags().Changed("price") {
 				*price = r.Price
 			}
@@ -77,7 +72,7 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	if first := time.Now().AddDate(0, 0, -r.Days); r.Since.After(first) {
 		fmt.Fprintf(out, "Counting began on %s.\n", r.Since.UTC().Format(time.DateOnly))
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	table := newTable(out)
 	for _, part := range []struct {
 		title string
 		rows  []metrics.TrafficRow
@@ -85,14 +80,14 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 		if len(part.rows) == 0 {
 			continue
 		}
-		fmt.Fprintf(table, "\n%s\tSAVED\tPULLS SAVED\tPULLS SPENT\n", part.title)
+		table.row()
+		table.row(part.title, "SAVED", "PULLS SAVED", "PULLS SPENT")
 		for i, row := range part.rows {
 			if most > 0 && i == most {
 				fmt.Fprintf(table, "and %d more\t\t\t\n", len(part.rows)-most)
 				break
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", printable(row.Name), humanize.Bytes(row.Saved.Bytes),
-				humanize.Comma(positive64(row.Saved.Pulls)), humanize.Comma(positive64(row.Spent)))
+			table.row(row.Name, humanize.Bytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent))
 		}
 	}
 	return table.Flush()
@@ -107,13 +102,10 @@ func showMissing(out io.Writer, doc server.MissingClients) error {
 	if len(doc.Missing) == 0 {
 		return nil
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nCLIENT\tLAST PULL\tDAYS\tWHY")
+	fmt.Fprintln(out)
+	table := newTable(out, "CLIENT", "LAST PULL", "DAYS", "WHY")
 	for _, c := range doc.Missing {
-		fmt.Fprintf(table, "%s\t%s\t%d\t%s\n", printable(c.Client), c.Last.UTC().Format("2006-01-02 15:04"), c.Days, printable(c.Why))
+		table.row(c.Client, minute(c.Last), c.Days, c.Why)
 	}
 	return table.Flush()
 }
-
-// positive64 returns a counter as humanize wants it.
-func positive64(n uint64) int64 { return int64(min(n, 1<<62)) }

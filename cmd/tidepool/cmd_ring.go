@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -54,17 +53,13 @@ now. Images that only it has are then not found, and their tags can be pushed ag
 			}
 			path += "?" + key + "=" + url.QueryEscape(args[0])
 		}
-		t, err := find()
-		if err != nil {
-			return err
-		}
-		return show(cmd, t, path, order, *asJSON, showRing)
+		return show(cmd, find, path, order, *asJSON, showRing)
 	}
 	return cmd
 }
 
 func showRing(out io.Writer, doc server.Ring) error {
-	p := page{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), inColour(out)}
+	p := page{columns(out), inColour(out)}
 	p.membersOf(doc.Self, doc.Members)
 	p.pushes(doc.Pushes, time.Now())
 	if len(doc.Silent) > 0 {
@@ -94,7 +89,7 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 	p.row(plainly, comma(c.Asked), comma(c.Silent), comma(c.Held), comma(c.Hub))
 	p.head("REPLICAS", "SENT TO OTHERS", "BYTES", "REFUSED", "HOT COPIES HERE")
 	p.row(plainly, comma(uint64(c.Copies.Replicas)), comma(c.Copies.Given), humanize.IBytes(c.Copies.Bytes), comma(c.Copies.Failed),
-		humanize.IBytes(positive(c.Copies.Hot)))
+		size(c.Copies.Hot))
 	if c.Trouble != "" {
 		p.row(bad, c.Trouble)
 	}
@@ -147,7 +142,7 @@ func (p page) rollouts(all []server.RolloutStatus) {
 	}
 	p.head("NEW AT MEMBERS", "BLOB", "SIZE", "HAVE IT", "RECEIVE IT")
 	for _, r := range all[:min(len(all), mostRollouts)] {
-		p.row(plainly, r.Repo, r.Digest[:min(19, len(r.Digest))], size(r.Size), strconv.Itoa(r.Complete), strconv.Itoa(r.Receiving))
+		p.row(plainly, r.Repo, shortDigest(r.Digest), size(r.Size), strconv.Itoa(r.Complete), strconv.Itoa(r.Receiving))
 	}
 	if more := len(all) - mostRollouts; more > 0 {
 		p.row(plainly, "and "+comma(uint64(more))+" more", "", "", "", "")
@@ -180,7 +175,7 @@ func (p page) membersOf(self string, members []server.MemberStatus) {
 		}
 		busy, stored, budget := "not reported", "", ""
 		if m.Busy != nil {
-			busy, stored, budget = comma(positive(*m.Busy)), humanize.IBytes(positive(m.Disk)), humanize.IBytes(positive(m.Budget))
+			busy, stored, budget = comma(positive(*m.Busy)), size(m.Disk), size(m.Budget)
 		}
 		state := m.State
 		if m.Offline != "" {

@@ -9,9 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"runtime"
-	"text/tabwriter"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -96,13 +94,13 @@ type shownImage struct {
 }
 
 // pullsOf asks the admin listener who has pulled an image.
-func pullsOf(ctx context.Context, find func() (*adminClient, error), image content.Ref) (doc server.RecallPulls, err error) {
+func pullsOf(ctx context.Context, find adminFinder, image content.Ref) (doc server.RecallPulls, err error) {
 	t, err := find()
 	if err != nil {
 		return doc, err
 	}
 	if !image.Digest.IsZero() {
-		return askPulls(ctx, t, []string{image.Digest.String()})
+		return askPulls(ctx, find, []string{image.Digest.String()})
 	}
 	var past server.History
 	if _, err := t.call(ctx, http.MethodGet, "/api/v1/history?image="+url.QueryEscape(image.String()), nil, &past); err != nil {
@@ -117,20 +115,19 @@ func pullsOf(ctx context.Context, find func() (*adminClient, error), image conte
 	if len(digests) == 0 {
 		return doc, errNoHistory
 	}
-	return askPulls(ctx, t, digests)
+	return askPulls(ctx, find, digests)
 }
 
 func showImage(out io.Writer, i inspect.Image) error {
 	fmt.Fprintf(out, "%s\n%s  %s\n\n", printable(i.Image), i.Digest, printable(i.MediaType))
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "PLATFORM\tLAYERS\tSIZE\tDIGEST")
+	table := newTable(out, "PLATFORM", "LAYERS", "SIZE", "DIGEST")
 	for _, p := range i.Platforms {
-		fmt.Fprintf(table, "%s\t%d\t%s\t%s\n", printable(cmp.Or(p.Platform, "-")), len(p.Layers), humanize.IBytes(positive(p.Size)), p.Digest)
+		table.row(cmp.Or(p.Platform, "-"), len(p.Layers), size(p.Size), p.Digest)
 		if p.Missing {
-			fmt.Fprintln(table, "\t\t\tits manifest is not there")
+			table.row("", "", "", "its manifest is not there")
 		}
 		for _, l := range p.Layers {
-			fmt.Fprintf(table, "\t\t%s\t%s\n", humanize.IBytes(positive(l.Size)), printable(l.Digest))
+			table.row("", "", size(l.Size), l.Digest)
 		}
 	}
 	err := table.Flush()
@@ -139,9 +136,9 @@ func showImage(out io.Writer, i inspect.Image) error {
 		return errors.Join(err, failed)
 	}
 	fmt.Fprintln(out)
-	fmt.Fprintln(table, "WITH IT\tPLATFORM\tTYPE\tDIGEST")
+	table = newTable(out, "WITH IT", "PLATFORM", "TYPE", "DIGEST")
 	for _, a := range i.Attached {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", a.Kind, printable(cmp.Or(a.Platform, "all")), printable(cmp.Or(a.Type, "-")), printable(a.Digest))
+		table.row(a.Kind, cmp.Or(a.Platform, "all"), cmp.Or(a.Type, "-"), a.Digest)
 	}
 	return errors.Join(err, table.Flush())
 }

@@ -33,11 +33,7 @@ until --release or until the tag is pushed here. In a cluster, the member that o
 		default:
 			return usageError{errors.New("say which digest and which tag: tidepool tag alpine@sha256:… 3, or tidepool tag --release alpine:3")}
 		}
-		t, err := find()
-		if err != nil {
-			return err
-		}
-		return show(cmd, t, "/api/v1/tag", o, *asJSON, func(out io.Writer, doc server.Tagged) error {
+		return show(cmd, find, "/api/v1/tag", o, *asJSON, func(out io.Writer, doc server.Tagged) error {
 			state := "is " + doc.Digest
 			if doc.Released {
 				state = "follows its registry again"

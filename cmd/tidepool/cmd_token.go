@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -166,18 +165,16 @@ func showTokens(out io.Writer, all []accounts.Token, now time.Time) error {
 		_, err := fmt.Fprintln(out, "there are no tokens")
 		return err
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAME\tMAY\tON\tCREATED\tEXPIRES")
+	table := newTable(out, "NAME", "MAY", "ON", "CREATED", "EXPIRES")
 	for _, t := range all {
 		expires := "never"
 		if !t.Expires.IsZero() {
-			expires = t.Expires.Format("2006-01-02 15:04")
+			expires = minute(t.Expires)
 		}
 		if t.Expired(now) {
 			expires += " (expired)"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.Name, cmp.Or(strings.Join(t.May, ","), "by the rules"),
-			cmp.Or(strings.Join(t.On, ","), "all"), t.Created.Format("2006-01-02 15:04"), expires)
+		table.row(t.Name, cmp.Or(strings.Join(t.May, ","), "by the rules"), cmp.Or(strings.Join(t.On, ","), "all"), minute(t.Created), expires)
 	}
 	return table.Flush()
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/vbauerster/mpb/v8"
 
@@ -80,7 +79,7 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 		case err != nil:
 			return err
 		case len(o.Images) == 0 && pins && *files == nil:
-			return show(cmd, t, pathFor("/api/v1/pins", *here), nil, *asJSON, showPins)
+			return show(cmd, find, pathFor("/api/v1/pins", *here), nil, *asJSON, showPins)
 		case len(o.Images) == 0 && *files != nil:
 			return usageError{fmt.Errorf("--file: %s names no image: write one on a line, as in alpine:3", strings.Join(*files, ", "))}
 		case len(o.Images) == 0:
@@ -156,29 +155,6 @@ func sayWarmed(out io.Writer, w warmed, asJSON bool) error {
 		return printJSON(out, w)
 	}
 	_, err := fmt.Fprintf(out, "%s: %d fetched (%s), %d unchanged, %d failed\n", counting(w.Images, "image"), w.Fetched,
-		humanize.IBytes(uint64(max(0, w.Bytes))), w.Unchanged, w.Failed)
+		size(w.Bytes), w.Unchanged, w.Failed)
 	return err
-}
-
-func counting(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
-// partlyError means that a part of the work failed.
-type partlyError struct{ error }
-
-func (e partlyError) Unwrap() error { return e.error }
-
-// someFailed returns the error for images of which some could not be done; nil: all could.
-func someFailed(failed, all int, done string) error {
-	switch failed {
-	case 0:
-		return nil
-	case all:
-		return fmt.Errorf("no image could be %s", done)
-	}
-	return partlyError{fmt.Errorf("%d of %s could not be %s", failed, counting(all, "image"), done)}
 }

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/convert"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -144,10 +141,9 @@ func configShowCmd() *cobra.Command {
 				Values []config.Value `json:"values"`
 			}{1, cfg.File, cfg.Values()})
 		}
-		t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "KEY\tVALUE\tORIGIN")
+		t := newTable(cmd.OutOrStdout(), "KEY", "VALUE", "ORIGIN")
 		for _, v := range cfg.Values() {
-			fmt.Fprintf(t, "%s\t%s\t%s\n", v.Key, v.Value, v.Origin)
+			t.row(v.Key, v.Value, v.Origin)
 		}
 		return t.Flush()
 	}
@@ -163,18 +159,9 @@ func configImportCmd() *cobra.Command {
 		Example: "  tidepool config import /etc/docker/registry/config.yml > config.yaml\n  nginx -T | tidepool config import -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in := cmd.InOrStdin()
-			if args[0] != "-" {
-				f, err := os.Open(args[0])
-				if err != nil {
-					return err
-				}
-				defer f.Close()
-				in = f
-			}
-			text, err := textfile.ReadAll(in, maxImported)
+			text, err := readInput(args[0], cmd.InOrStdin(), maxImported)
 			if err != nil {
-				return fmt.Errorf("%s: %w", args[0], err)
+				return err
 			}
 			conf, err := convert.Convert(args[0], text)
 			if err != nil {

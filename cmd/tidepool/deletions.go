@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -113,7 +111,7 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 	}
 	referrers := x.ref
 	referrers.Kind = content.KindReferrers
-	var list struct{ Manifests []struct{} }
+	var list content.ReferrerList
 	if readJSON(ctx, src, referrers, &list) == nil {
 		x.Attached += len(list.Manifests)
 	}
@@ -198,7 +196,7 @@ func (x *deletion) failed(err error) {
 }
 
 func (p *deletions) show(out io.Writer) error {
-	table, head := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), "IMAGE\tTAGS\tDIGEST\tALSO\n"
+	table := newTable(out, "IMAGE", "TAGS", "DIGEST", "ALSO")
 	for _, x := range p.Images {
 		if x.Error != "" {
 			continue
@@ -216,26 +214,12 @@ func (p *deletions) show(out io.Writer) error {
 		case x.Attached > 0:
 			also = "what belongs to it: " + counting(x.Attached, "manifest")
 		}
-		fmt.Fprint(table, head)
-		head = ""
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", printable(x.Image), printable(cmp.Or(strings.Join(x.Tags, ", "), "-")),
-			cmp.Or(x.Digest, "-"), printable(also))
+		table.row(x.Image, cmp.Or(strings.Join(x.Tags, ", "), "-"), cmp.Or(x.Digest, "-"), also)
 	}
 	return table.Flush()
 }
 
 // failure returns the error for images that were not deleted, and writes the reasons to why.
 func (p *deletions) failure(why io.Writer) error {
-	bad := 0
-	for _, x := range p.Images {
-		switch {
-		case x.Error == "":
-			continue
-		case len(p.Images) == 1:
-			return fmt.Errorf("%s is not deleted: %s", printable(x.Image), printable(x.Error))
-		}
-		bad++
-		fmt.Fprintf(why, "%s: %s\n", printable(x.Image), printable(x.Error))
-	}
-	return someFailed(bad, len(p.Images), "deleted")
+	return failures(why, p.Images, "deleted", func(x deletion) (string, string) { return x.Image, x.Error })
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -72,24 +71,27 @@ func asTyped(r rune) rune {
 	return r
 }
 
-func readText(file string, stdin io.Reader) ([]byte, error) {
-	in := stdin
+// readInput reads a file of at most so many bytes; - is stdin.
+func readInput(file string, stdin io.Reader, most int64) ([]byte, error) {
 	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = f.Close() }()
-		in = f
+		return textfile.ReadFile(file, most)
 	}
-	text, err := textfile.ReadAll(in, largestList)
+	text, err := textfile.ReadAll(stdin, most)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return text, nil
+}
+
+func readText(file string, stdin io.Reader) ([]byte, error) {
+	text, err := readInput(file, stdin, largestList)
 	if _, isTooLarge := errors.AsType[*textfile.TooLarge](err); isTooLarge {
-		return nil, fmt.Errorf("%s: %w: write only the images, as kubectl get pods -A -o jsonpath='{..image}' does", file, err)
-	}
-	if err == nil {
-		text, err = textfile.DecodeASCII(text)
+		return nil, fmt.Errorf("%w: write only the images, as kubectl get pods -A -o jsonpath='{..image}' does", err)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if text, err = textfile.DecodeASCII(text); err != nil {
 		return nil, fmt.Errorf("%s is not a list of images: %w", file, err)
 	}
 	return text, nil

@@ -139,8 +139,8 @@ var importRules = []importRule{
 		"golang.org/x/net/http/httpproxy"},
 		"it knows the clients' files, and of the server only its address"},
 	{"cmd/tidepool/doctor", []string{
-		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/server", "cmd/tidepool/setup",
-		"proxy/access", "proxy/upstream",
+		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/convert", "cmd/tidepool/server",
+		"cmd/tidepool/setup", "proxy/access", "proxy/upstream",
 	}, []string{"github.com/dustin/go-humanize", "github.com/tufanbarisyildirim/gonginx"},
 		"it looks, and changes nothing"},
 	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile", "cmd/tidepool/config"}, []string{

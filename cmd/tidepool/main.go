@@ -57,14 +57,10 @@ func errorText(err error) string {
 
 // codeOf returns the exit code for an error.
 func codeOf(err error) int {
-	var faults config.Faults
-	var wrong usageError
-	var unusable server.ConfigError
-	var partly partlyError
 	switch {
-	case errors.As(err, &faults) || errors.As(err, &wrong) || errors.As(err, &unusable):
+	case errors.As(err, new(config.Faults)), errors.As(err, new(usageError)), errors.As(err, new(server.ConfigError)):
 		return misused
-	case errors.As(err, &partly):
+	case errors.As(err, new(partlyError)):
 		return partlyDone
 	}
 	return failed

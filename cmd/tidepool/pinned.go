@@ -16,7 +16,7 @@ func (r *registryFlags) pins(ctx context.Context, cfg config.Loaded) map[string]
 		return all
 	}
 	var doc server.Pins
-	if _, err := at("http://"+server.Reachable(string(cfg.Admin))).call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
+	if _, err := localAdmin(cfg.Config).call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
 		return all
 	}
 	for _, p := range doc.Pins {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/vbauerster/mpb/v8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -54,7 +53,7 @@ func line(e server.WarmEvent) string {
 	case "unchanged":
 		text += "unchanged"
 	default:
-		text += fmt.Sprintf("%s, %s of %s fetched", printable(e.State), humanize.IBytes(positive(e.Bytes)), humanize.IBytes(positive(e.Total)))
+		text += fmt.Sprintf("%s, %s of %s fetched", printable(e.State), size(e.Bytes), size(e.Total))
 	}
 	if e.Pinned {
 		text += ", pinned"

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -28,8 +28,12 @@ func digestsOf(answer server.Recalled) (recalled, all []string) {
 }
 
 // askPulls asks who has pulled images.
-func askPulls(ctx context.Context, t *adminClient, digests []string) (doc server.RecallPulls, err error) {
+func askPulls(ctx context.Context, find adminFinder, digests []string) (doc server.RecallPulls, err error) {
 	const path = "/api/v1/pulls"
+	t, err := find()
+	if err != nil {
+		return doc, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, pullsTime)
 	defer cancel()
 	status, body, err := t.askFor(ctx, http.MethodPost, path, admin.PullsOrder{Images: digests}, mostAnswer)
@@ -60,18 +64,12 @@ func showPullsOf(out io.Writer, m server.MemberPulls) error {
 		fmt.Fprintf(out, "  %sunknown: %s\n", name, printable(m.Unknown))
 		return nil
 	case len(m.Pulls) == 0:
-		fmt.Fprintf(out, "  %snobody since %s\n", name, m.Since.UTC().Format("2006-01-02 15:04"))
+		fmt.Fprintf(out, "  %snobody since %s\n", name, minute(m.Since))
 	default:
-		fmt.Fprintf(out, "  %ssince %s\n", name, m.Since.UTC().Format("2006-01-02 15:04"))
-		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "    CLIENT\tUSER\tREQUESTS\tLAST\tIMAGE")
+		fmt.Fprintf(out, "  %ssince %s\n", name, minute(m.Since))
+		table := newTable(out, "    CLIENT", "USER", "REQUESTS", "LAST", "IMAGE")
 		for _, p := range m.Pulls {
-			user := "-"
-			if p.User != "" {
-				user = printable(p.User)
-			}
-			fmt.Fprintf(table, "    %s\t%s\t%d\t%s\t%s\n", printable(p.Client), user, p.Requests, p.Last.UTC().Format("2006-01-02 15:04"),
-				printable(p.Image+"@"+p.Digest))
+			table.row("    "+p.Client, cmp.Or(p.User, "-"), p.Requests, minute(p.Last), p.Image+"@"+p.Digest)
 		}
 		if err := table.Flush(); err != nil {
 			return err

@@ -28,7 +28,7 @@ type registryFlags struct {
 	load         func() (config.Loaded, error)
 
 	// Set by addAdminFlags.
-	findAdmin    func() (*adminClient, error)
+	findAdmin    adminFinder
 	isAdminNamed func() bool
 }
 

@@ -120,12 +120,12 @@ func tagsOf(ctx context.Context, src content.Source, ref content.Ref) ([]string,
 
 // readJSON reads a document of a registry.
 func readJSON(ctx context.Context, src content.Source, ref content.Ref, doc any) error {
-	a, err := src.Open(ctx, ref, content.Whole)
+	const most = 1 << 30 // far more than any source allows a list
+	_, text, err := content.ReadAll(ctx, src, ref, most)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = a.Body.Close() }()
-	if err := json.NewDecoder(a.Body).Decode(doc); err != nil {
+	if err := json.Unmarshal(text, doc); err != nil {
 		return fmt.Errorf("%s: %w", ref, err)
 	}
 	return nil

@@ -80,7 +80,7 @@ func importedAt(ctx context.Context, cfg config.Config) ([]string, error) {
 	if cfg.Admin == config.Off {
 		return nil, fmt.Errorf("there is no admin listener to ask: admin is %s", config.Off)
 	}
-	t := at("http://" + server.Reachable(string(cfg.Admin)))
+	t := localAdmin(cfg)
 	token, err := readToken(os.Getenv("TIDEPOOL_TOKEN_FILE"))
 	var doc server.About
 	t.token = token

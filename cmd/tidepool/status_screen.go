@@ -55,7 +55,7 @@ func (p page) head(cells ...string) {
 // screen writes a status as text.
 func screen(out io.Writer, s server.Status, colour bool) error {
 	s.Complete()
-	p := page{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), colour}
+	p := page{columns(out), colour}
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s under way", s.Version, lasting(s.Now.Sub(s.Started)), counting(s.Downloads, "download")))
 	p.hits(s.Hits, s.Cluster != nil)
 	p.saved(s.Saved)
@@ -70,7 +70,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 
 // clientsHere writes which clients that setup has configured do not read that, and why.
 func clientsHere(out io.Writer, all []setup.Installation, colour bool) error {
-	p := page{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), colour}
+	p := page{columns(out), colour}
 	begin := sync.OnceFunc(func() { p.head("CLIENT HERE", "LED TO", "STATE") })
 	for _, c := range all {
 		problems := c.Others

@@ -1,10 +1,15 @@
 package main
 
 import (
+	"bufio"
+	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
@@ -33,3 +38,20 @@ func linesOf(w io.Writer) int {
 
 // printable returns a foreign text without control characters.
 var printable = server.Printable
+
+// canAnswer reports whether in is a terminal.
+func canAnswer(in io.Reader) bool {
+	f, ok := in.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// agrees asks a question on the terminal.
+func agrees(cmd *cobra.Command, question string) (bool, error) {
+	fmt.Fprint(cmd.ErrOrStderr(), question+" [y/N] ")
+	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	if err != nil && err != io.EOF {
+		return false, err
+	}
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes", nil
+}

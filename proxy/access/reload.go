@@ -1,8 +1,6 @@
 package access
 
 import (
-	"io/fs"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,7 +89,7 @@ func (w *reloadable[V]) look() *reading[V] {
 func (w *reloadable[V]) read() (value V, err error) {
 	texts := make([][]byte, len(w.files))
 	for i, name := range w.files {
-		if texts[i], err = readUpTo(name, w.limit); err != nil {
+		if texts[i], err = textfile.ReadFile(name, w.limit); err != nil {
 			return value, err
 		}
 	}
@@ -101,17 +99,4 @@ func (w *reloadable[V]) read() (value V, err error) {
 // maxFile is about a hundred times the usual size of files with keys and certificates.
 const maxFile = 1 << 20
 
-func readFile(name string) ([]byte, error) { return readUpTo(name, maxFile) }
-
-func readUpTo(name string, limit int64) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := textfile.ReadAll(f, limit)
-	if err != nil {
-		return nil, &fs.PathError{Op: "read", Path: name, Err: err}
-	}
-	return text, nil
-}
+func readFile(name string) ([]byte, error) { return textfile.ReadFile(name, maxFile) }

@@ -192,8 +192,9 @@ func TestConvertRefuses(t *testing.T) {
 		"a: [b":                             "yaml: line",
 		"proxy: {remoteurl: 'ht tp://x y'}": "is not the URL of a registry",
 		"[[registry]]\nlocation = ":         "line 2",
-		"server { location / { proxy_pass $somewhere; } }":  "nginx -T",
-		"server { location / { proxy_pass https://ghcr.io;": "",
+		"server { location / { proxy_pass $somewhere; } }":        "nginx -T",
+		"server { location / { proxy_pass https://ghcr.io;":       "",
+		"server { location / { proxy_pass \"https://ghcr.io; } }": "",
 		"\xff\xfe\x00": "",
 	} {
 		if out, err := convert.Convert("file", []byte(text)); err == nil || !strings.Contains(err.Error(), says) {

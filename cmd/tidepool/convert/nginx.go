@@ -15,13 +15,13 @@ import (
 
 // nginx reads a configuration of nginx whose servers cache registries (proxy_pass with proxy_cache).
 func (d *document) nginx(text string) (err error) {
-	conf, err := parser.NewStringParser(text, parser.WithSkipValidDirectivesErr()).Parse()
+	all, err := ParseNginx(text)
 	if err != nil {
 		return err
 	}
 	n := nginxConf{d: d, names: map[string]string{}}
-	n.learn(conf.Directives)
-	n.servers(conf.Directives)
+	n.learn(all)
+	n.servers(all)
 	if len(n.cached) == 0 {
 		return errors.New("no proxy_pass for /v2/ leads to a registry whose name stands in this file; for all files of nginx use: " +
 			"nginx -T | tidepool config import -")
@@ -36,7 +36,7 @@ func (d *document) nginx(text string) (err error) {
 	}
 	n.listen()
 	n.files()
-	n.rest(conf.Directives)
+	n.rest(all)
 	return nil
 }
 
@@ -63,7 +63,8 @@ func each(all []config.IDirective, fn func(x config.IDirective) bool) {
 	}
 }
 
-func arguments(x config.IDirective) (args []string) {
+// Arguments returns those of a directive of nginx, without quotes.
+func Arguments(x config.IDirective) (args []string) {
 	for _, p := range x.GetParameters() {
 		args = append(args, strings.Trim(p.GetValue(), `"'`))
 	}
@@ -73,7 +74,7 @@ func arguments(x config.IDirective) (args []string) {
 // learn reads what other directives refer to.
 func (n *nginxConf) learn(all []config.IDirective) {
 	each(all, func(x config.IDirective) bool {
-		args := arguments(x)
+		args := Arguments(x)
 		switch u, isPool := x.(*config.Upstream); {
 		case isPool && len(u.UpstreamServers) > 0:
 			n.names[u.UpstreamName] = u.UpstreamServers[0].Address
@@ -94,16 +95,16 @@ func (n *nginxConf) servers(all []config.IDirective) {
 		s := nginxServer{all: x.GetBlock().GetDirectives()}
 		for _, y := range s.all {
 			if y.GetName() == "server_name" {
-				s.names = append(s.names, arguments(y)...)
+				s.names = append(s.names, Arguments(y)...)
 			}
 		}
 		for _, y := range s.all {
-			if path := arguments(y); y.GetName() != "location" || len(path) == 0 ||
+			if path := Arguments(y); y.GetName() != "location" || len(path) == 0 ||
 				!strings.HasPrefix(strings.TrimLeft(path[len(path)-1], "^"), "/v2") && path[len(path)-1] != "/" {
 				continue
 			}
 			each([]config.IDirective{y}, func(z config.IDirective) bool {
-				if to := arguments(z); s.upstream == "" && z.GetName() == "proxy_pass" && len(to) == 1 {
+				if to := Arguments(z); s.upstream == "" && z.GetName() == "proxy_pass" && len(to) == 1 {
 					s.upstream, _ = n.d.upstream(n.resolve(to[0])) // others are not registries
 				}
 				return true
@@ -139,7 +140,7 @@ func (n *nginxConf) resolve(address string) string {
 // value returns the first argument of a directive that is about the first server; "": there is none.
 func (n *nginxConf) value(name string) (found string) {
 	each(append(slices.Clone(n.cached[0].all), n.loose...), func(x config.IDirective) bool {
-		if args := arguments(x); found == "" && x.GetName() == name && len(args) > 0 {
+		if args := Arguments(x); found == "" && x.GetName() == name && len(args) > 0 {
 			found = args[0]
 		}
 		return true
@@ -151,7 +152,7 @@ func (n *nginxConf) value(name string) (found string) {
 func (n *nginxConf) listen() {
 	address, tls := ":80", false
 	for _, x := range n.cached[0].all {
-		args := arguments(x)
+		args := Arguments(x)
 		if x.GetName() != "listen" || len(args) == 0 || tls {
 			continue
 		}
@@ -173,7 +174,7 @@ func (n *nginxConf) files() {
 		n.d.note("%s may have only passwords hashed by bcrypt or argon2id: write others again with tidepool passwd", v)
 	}
 	each(n.loose, func(x config.IDirective) bool {
-		for _, arg := range arguments(x) {
+		for _, arg := range Arguments(x) {
 			if size, ok := strings.CutPrefix(arg, "max_size="); ok && x.GetName() == "proxy_cache_path" {
 				n.d.Disk = nginxSize(size)
 			}
@@ -182,7 +183,7 @@ func (n *nginxConf) files() {
 	})
 	for _, s := range n.cached {
 		each(s.all, func(x config.IDirective) bool {
-			args := arguments(x)
+			args := Arguments(x)
 			if x.GetName() != "proxy_set_header" || len(args) != 2 || !strings.EqualFold(args[0], "Authorization") {
 				return true
 			}
@@ -227,9 +228,23 @@ func (n *nginxConf) rest(all []config.IDirective) {
 	each(all, func(x config.IDirective) bool {
 		if why := nginxReasons[x.GetName()]; why != "" && !noted[x.GetName()] {
 			noted[x.GetName()] = true
-			n.d.note("line %d: %s %s: %s", x.GetLine(), x.GetName(), strings.Join(arguments(x), " "), why)
+			n.d.note("line %d: %s %s: %s", x.GetLine(), x.GetName(), strings.Join(Arguments(x), " "), why)
 		}
 		return true
 	})
 	n.d.unneeded = []string{"how nginx buffers, locks, follows redirects and logs"}
+}
+
+// ParseNginx reads the directives of a file.
+func ParseNginx(text string) (all []config.IDirective, err error) {
+	defer func() {
+		if v := recover(); v != nil { // as with a quote that is not closed
+			err = fmt.Errorf("%v", v)
+		}
+	}()
+	conf, err := parser.NewStringParser(text, parser.WithSkipValidDirectivesErr()).Parse()
+	if err != nil {
+		return nil, err
+	}
+	return conf.Directives, nil
 }

@@ -9,7 +9,8 @@ import (
 	"strings"
 
 	nginx "github.com/tufanbarisyildirim/gonginx/config"
-	"github.com/tufanbarisyildirim/gonginx/parser"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/convert"
 )
 
 // directive is one of nginx. What its files include is in its place.
@@ -49,7 +50,7 @@ func (n *nginxFiles) read(depth int, patterns ...string) (all []directive) {
 		}
 		for _, file := range globIn(n.root, pattern) {
 			text, _ := os.ReadFile(file) // what cannot be read is not judged
-			parsed, err := parseNginx(string(text))
+			parsed, err := convert.ParseNginx(string(text))
 			if err != nil && n.ours.Match(text) {
 				n.remedies = append(n.remedies, fmt.Sprintf("see that each location in %s sends X-Forwarded-For: the file is not understood (%v)", file, err))
 			}
@@ -59,25 +60,9 @@ func (n *nginxFiles) read(depth int, patterns ...string) (all []directive) {
 	return all
 }
 
-func parseNginx(text string) (all []nginx.IDirective, err error) {
-	defer func() {
-		if v := recover(); v != nil { // as with a quote that is not closed
-			err = fmt.Errorf("%v", v)
-		}
-	}()
-	conf, err := parser.NewStringParser(text, parser.WithSkipValidDirectivesErr()).Parse()
-	if err != nil {
-		return nil, err
-	}
-	return conf.Directives, nil
-}
-
 func (n *nginxFiles) expand(depth int, file string, parsed []nginx.IDirective) (all []directive) {
 	for _, x := range parsed {
-		d := directive{name: x.GetName(), file: file}
-		for _, p := range x.GetParameters() {
-			d.args = append(d.args, strings.Trim(p.GetValue(), `"'`))
-		}
+		d := directive{name: x.GetName(), file: file, args: convert.Arguments(x)}
 		if d.name == "include" && depth < maxIncludes {
 			all = append(all, n.read(depth+1, d.args...)...)
 			continue
