@@ -46,11 +46,13 @@ var scripts = map[string]string{
 	"an image is served by its tag and its digest": `
 		pull 1 -> unknown; upload a; push A 1; pull 1 -> A; pull @A -> A; pull @a -> a; tags -> 1`,
 	"parts must be there": `
-		push A 1 -> missing; pull 1 -> unknown; push A 1 sparse; pull 1 -> A; push AB all -> missing; push AB all gaps; pull all -> AB`,
+		push A 1 -> missing; pull 1 -> unknown; push A 1 sparse; pull 1 -> A`,
+	"an index may have gaps": `
+		upload a; push A; push AB all -> missing; push AB all gaps; pull all -> AB`,
 	"sizes must be right": `
 		upload a; push wrong 1 -> unsupported; pull 1 -> unknown`,
 	"a replaced image stays for a time": `
-		upload a; upload b; push A 1; push B 1; pull 1 -> B; wait 5h; pull @A -> A; wait 30h; pull @A -> unknown; pull @a -> unknown; pull 1 -> B`,
+		upload a; upload b; push A 1; push B 1; pull 1 -> B; wait 5h; pull @A -> A; wait 30h; pull @A -> unknown; pull 1 -> B`,
 	"pulls keep a replaced image": `
 		upload a; upload b; push A 1; push B 1; wait 8h; pull @A -> A; wait 8h; pull @A -> A; wait 8h; pull @A -> A; pull @a -> a`,
 	"an immutable tag neither moves nor goes": `
@@ -60,13 +62,17 @@ var scripts = map[string]string{
 	"conditional pushes": `
 		upload a; upload b; push A 1 over=B -> changed; push A 1 over=; push B 1 over= -> changed; push A 1 over=; push B 1 over=A; pull 1 -> B`,
 	"the image of a deleted tag stays for a time": `
-		upload a; push A 1; delete 1; delete 1 -> unknown; pull 1 -> unknown; pull @A -> A; wait 5h; pull @A -> unknown; pull @a -> unknown`,
+		upload a; push A 1; delete 1; delete 1 -> unknown; pull 1 -> unknown; pull @A -> A; wait 5h; pull @A -> unknown`,
 	"an image that was pushed by its digest stays": `
 		upload a; push A; wait 30h; pull @A -> A; pull @a -> a`,
 	"a manifest takes its tags and its referrers along": `
 		upload a; upload b; push A 1; push A 2; push S; referrers A -> S; delete @A; pull 1 -> unknown; pull 2 -> unknown; pull @S -> unknown`,
 	"a referrer with a tag outlives its image": `
 		upload a; upload b; push A 1; push S report; delete @A; pull report -> S`,
+	"a referrer with a tag outlives its image, also if it was pushed by its digest": `
+		upload a; upload b; push A 1; push S; push S report; delete @A; pull report -> S; push A 1; referrers A -> S`,
+	"a referrer whose tag is that of signatures goes with its image": `
+		upload a; upload b; push A 1; push S; push S A.sig; delete @A; pull A.sig -> unknown; pull @S -> unknown`,
 	"what is in use cannot be deleted": `
 		upload a; upload b; push A; push B; push AB all; delete @a -> in use; delete @A -> in use; pull @A -> A`,
 	"the images of an index go with it, later": `
@@ -75,13 +81,20 @@ var scripts = map[string]string{
 		upload a; upload b; delete @b; delete @b -> unknown; pull @a -> a; wait 5h; pull @a -> unknown; push A 1 -> missing`,
 	"a rule keeps the newest tags, and those that are pulled": `
 		upload a; push A build1; wait 1s; push A build2; wait 1s; push A build3; wait 1s; push A build4; push A 1;
-		wait 40m; pull build2 -> A; wait 40m; tags -> 1 build2 build3 build4; wait 5h; tags -> 1 build3 build4`,
+		pull build2 -> A; wait 40m; tags -> 1 build2 build3 build4; wait 5h; tags -> 1 build3 build4`,
 
 	// A bucket does not know whether a manifest is used without reading its tags. So it refuses more, and loses nothing.
 	"a blob of an image whose tag is gone": `
 		upload a; push A 1; delete 1; delete @a -> ok | in use`,
 	"an image of an index whose tag is gone": `
 		upload a; upload b; push A; push B; push AB all; delete all; delete @A -> ok | in use`,
+
+	// A disk keeps all that an index needs in one record, so it looks at the layers of the images too.
+	"an index of an image without its layer": `
+		upload b; push A sparse; push B; push AB all -> missing | ok; push AB all sparse`,
+	// The disk of a server with a bucket is a cache, and the clean-up of the bucket does not know it.
+	"a layer that was cleaned up": `
+		upload a; push A 1; delete 1; wait 5h; pull @a -> unknown | a`,
 }
 
 func TestStores(t *testing.T) {

@@ -23,7 +23,11 @@ func (s *Store) attachedTo(image content.Ref) []Pin {
 			attached = append(attached, m.Pin)
 		}
 	}
-	return attached
+	// To remove the name that is a digest deletes the manifest with all its tags. So a referrer stays if other pushed content has it.
+	isOther := func(p Pin) bool {
+		return p.IsPushed() && !slices.ContainsFunc(attached, func(a Pin) bool { return a.Ref == p.Ref })
+	}
+	return slices.DeleteFunc(slices.Clone(attached), func(p Pin) bool { return p.Ref.Tag == "" && slices.ContainsFunc(s.Holds(p.Ref), isOther) })
 }
 
 // dropAttached deletes what belongs to images that are gone, and what belongs to that in turn. It returns the deleted pins.
