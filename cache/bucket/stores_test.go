@@ -248,7 +248,7 @@ func (r registry) do(step string) string {
 	default:
 		err = fmt.Errorf("%q is no step", step)
 	}
-	time.Sleep(200 * time.Millisecond) // of virtual time: an answer is repeated for a tenth of a second
+	time.Sleep(2 * time.Second) // of virtual time: what the store has said is believed for a second
 	if err != nil {
 		return wordFor(err)
 	}
