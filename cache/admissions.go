@@ -117,14 +117,14 @@ func (c *Cache) isOwner(ref Ref) bool { return c.o.Owns == nil || c.o.Owns(ref) 
 // A long list goes on in the background.
 func (c *Cache) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 	a, repo := c.admissions, req.Ref.Repository()
-	list := req.For(Ref{Registry: repo.Registry, Repo: repo.Repo, Kind: KindTags})
+	list := req.For(repo.TagList())
 	if !rule.RefuseNewTags || rule.Refuse || a.history.KnowsTags(repo) || a.unlisted.isActive(list) {
 		return
 	}
 	list.Asking, list.Reads = true, true
 	_, _, _ = a.listings.Do(ctx, repo, revalidateTimeout, func(ctx context.Context) (none struct{}, _ error) {
 		got, err := c.fetchTag(ctx, c.merged(list), answer{}) // not by openTags: a refusal of the list says nothing about the images
-		var doc tagList
+		var doc content.TagList
 		if err == nil && got.doc != nil && got.Aged != Unconfirmed {
 			err = json.Unmarshal(got.doc.Data, &doc)
 		}

@@ -125,9 +125,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 		}
 	}
 	d := req.Ref.Digest
-	tag := func(ending string) Ref {
-		return Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindManifest, Tag: d.Algorithm() + "-" + d.Hex() + ending}
-	}
+	tag := func(ending string) Ref { return req.Ref.Tagged(d.Algorithm() + "-" + d.Hex() + ending) }
 	var listed []Digest
 	list := func(a answer, err error) {
 		note(err)
@@ -135,7 +133,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 			listed = append(listed, listedIn(a.doc.Data)...)
 		}
 	}
-	list(c.openList(ctx, req.For(Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindReferrers, Digest: d})))
+	list(c.openList(ctx, req.For(req.Ref.Referrers(d))))
 	list(c.findManifest(ctx, req.For(tag(""))))
 	found := []Ref{tag(".sig")}
 	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest

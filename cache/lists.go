@@ -9,12 +9,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 )
 
-// tagList is the JSON document for a repository's tags.
-type tagList struct {
-	Name string   `json:"name"`
-	Tags []string `json:"tags"`
-}
-
 // openList returns the list of a repository's tags, or of the manifests that refer to one.
 func (c *Cache) openList(ctx context.Context, req Request) (answer, error) {
 	switch {
@@ -31,7 +25,7 @@ func (c *Cache) hostedTags(ref Ref) (answer, error) {
 	if !known {
 		return answer{}, fmt.Errorf("%s: nothing was pushed to this repository: %w", ref, ErrNotFound)
 	}
-	return ownList(Found{}, ref, tagList{ref.Repo, append([]string{}, tags...)})
+	return ownList(Found{}, ref, content.TagList{Name: ref.Repo, Tags: append([]string{}, tags...)})
 }
 
 // ownList returns a list that was made here. found describes its parts; the zero Found means this cache.
@@ -91,7 +85,7 @@ func (c *Cache) openTags(ctx context.Context, req Request) (answer, error) {
 	a, err := c.openName(ctx, req)
 	if req.Caller == "" && c.o.Offline != nil && c.o.Offline(req.Ref.Registry) {
 		if tags := c.storedTags(req); err == nil || len(tags) > 0 {
-			return ownList(Found{Aged: Unconfirmed}, req.Ref, tagList{req.Ref.Repo, append([]string{}, tags...)})
+			return ownList(Found{Aged: Unconfirmed}, req.Ref, content.TagList{Name: req.Ref.Repo, Tags: append([]string{}, tags...)})
 		}
 		return a, err
 	}
@@ -104,7 +98,7 @@ func (c *Cache) openTags(ctx context.Context, req Request) (answer, error) {
 	case err != nil && !content.IsAbsent(err): // a registry may not know a repository that was pushed
 		return a, err
 	}
-	list := tagList{Name: req.Ref.Repo}
+	list := content.TagList{Name: req.Ref.Repo}
 	if len(more) == 0 || err == nil && json.Unmarshal(a.doc.Data, &list) != nil {
 		return a, err // of a list that cannot be read, the client will report the error
 	}
@@ -114,7 +108,7 @@ func (c *Cache) openTags(ctx context.Context, req Request) (answer, error) {
 			a.Aged = Unconfirmed
 		}
 	}
-	return ownList(a.Found, req.Ref, tagList{list.Name, append(list.Tags, more...)})
+	return ownList(a.Found, req.Ref, content.TagList{Name: list.Name, Tags: append(list.Tags, more...)})
 }
 
 // storedTags returns the tags of a repository that can be served without the registry.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // listed reads a list of tags.
@@ -18,7 +20,7 @@ func listed(t *testing.T, ctx context.Context, c *Cache, ref Ref) ([]string, Fou
 	if err != nil {
 		return nil, Found{}, err
 	}
-	var list tagList
+	var list content.TagList
 	if err := json.Unmarshal(b.Bytes(), &list); err != nil {
 		t.Error(err)
 	}

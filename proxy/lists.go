@@ -30,16 +30,11 @@ func (h *Handler) tags(ctx context.Context, a *response) error {
 	if more {
 		a.set("Link", a.ask.next(n, page[len(page)-1]))
 	}
-	body, err := json.Marshal(tagList{a.ask.name, append([]string{}, page...)}) // an empty list must be [], not null
+	body, err := json.Marshal(content.TagList{Name: a.ask.name, Tags: append([]string{}, page...)}) // an empty list must be [], not null
 	if err != nil {
 		return err
 	}
 	return a.document(found, "application/json", body)
-}
-
-type tagList struct {
-	Name string   `json:"name"`
-	Tags []string `json:"tags"`
 }
 
 // tagList returns the tags of one repository; of a hosted one up to n after last.
@@ -53,7 +48,7 @@ func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n i
 			}
 			tags, known := store.TagsAfter(ref, last, n)
 			for _, body := range h.askMembers(ctx, ref, fmt.Sprintf("?n=%d&last=%s", max(0, n), url.QueryEscape(last)), n < 0) {
-				var more tagList
+				var more content.TagList
 				if json.Unmarshal(body, &more) == nil {
 					tags, known = append(tags, more.Tags...), true
 				}
@@ -68,7 +63,7 @@ func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n i
 	if err != nil {
 		return nil, found, err
 	}
-	var all tagList
+	var all content.TagList
 	if err := json.Unmarshal(list, &all); err != nil {
 		return nil, found, unreadable(err)
 	}

@@ -115,7 +115,7 @@ func (c *cleaner) isUsed(ctx context.Context, r *contents, d content.Digest) (us
 			continue // the index or the tag was deleted
 		}
 		if len(r.usedBy[use]) > 1 {
-			t := c.tag(tagIn(r.Ref, use), nil)
+			t := c.tag(r.Tagged(use), nil)
 			if err := t.read(ctx, c.Patience); err != nil {
 				return false, "", err
 			}

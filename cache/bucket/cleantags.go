@@ -31,7 +31,7 @@ func (c *cleaner) deleteTags(ctx context.Context, r *contents) error {
 	}
 	announced := make([]string, len(names))
 	for i, name := range names {
-		announced[i] = tagName(tagIn(r.Ref, name))
+		announced[i] = tagName(r.Tagged(name))
 	}
 	return c.deleting(ctx, r.Ref, announced, func(ctx context.Context, busy map[string]bool) error {
 		return each(ctx, len(names), func(ctx context.Context, i int) error {
@@ -59,7 +59,7 @@ func (c *cleaner) forgetTag(ctx context.Context, r *contents, name string) error
 func (c *cleaner) expiredTags(ctx context.Context, r *contents) (expired []*tag, err error) {
 	var pushed []hosted.PushedTag
 	for name, o := range r.tags {
-		if ref := tagIn(r.Ref, name); o.Size > 0 && c.local.PushRule(ref).DeletesTags() {
+		if ref := r.Tagged(name); o.Size > 0 && c.local.PushRule(ref).DeletesTags() {
 			pushed = append(pushed, hosted.PushedTag{Ref: ref, At: o.Since})
 		}
 	}

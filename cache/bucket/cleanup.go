@@ -180,7 +180,7 @@ func (c *cleaner) suspect(ctx context.Context, change string) error {
 func parseRepository(name string) (content.Ref, bool) {
 	registry, repo, ok := strings.Cut(name, "/")
 	ref := content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}
-	return ref, ok && tagIn(ref, "any").Check() == nil
+	return ref, ok && ref.Tagged("any").Check() == nil
 }
 
 // cleanRepositories looks at each repository by itself.

@@ -174,7 +174,7 @@ func (b *Bucket) users(ctx context.Context, ref content.Ref, local hosted.Local)
 			}
 			continue
 		}
-		t := b.tag(tagIn(ref, name), local)
+		t := b.tag(ref.Tagged(name), local)
 		if err := t.read(ctx, b.Patience); err != nil {
 			return nil, nil, err
 		}

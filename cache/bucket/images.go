@@ -41,7 +41,7 @@ func (b *Bucket) Images(ctx context.Context, registry string, match func(tag con
 			repo := content.Ref{Registry: registry, Repo: some[i]}
 			prefix := b.repo(repo).tags()
 			return b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
-				if tag := tagIn(repo, strings.TrimPrefix(o.Key, prefix)); o.Size > 0 && match(tag) {
+				if tag := repo.Tagged(strings.TrimPrefix(o.Key, prefix)); o.Size > 0 && match(tag) {
 					found[i] = append(found[i], Image{Ref: tag})
 				}
 				return len(found[i]) < n

@@ -47,13 +47,6 @@ func (r repoKeys) referrers(subject content.Digest) string {
 	return string(r) + "referrers/" + text(subject) + "/"
 }
 
-// tagIn returns the name of a tag in the repository of ref.
-func tagIn(ref content.Ref, tag string) content.Ref {
-	ref = ref.Repository()
-	ref.Tag = tag
-	return ref
-}
-
 func (b *Bucket) blobKey(d content.Digest) string { return b.Prefix + "blobs/" + path(d) }
 
 // hasKeys begins the keys that say which repositories have a blob.

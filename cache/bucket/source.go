@@ -177,10 +177,7 @@ func (b *Bucket) knownManifest(ctx context.Context, ref content.Ref) (*manifest.
 }
 
 func (b *Bucket) openTags(ctx context.Context, ref content.Ref) (content.Answer, error) {
-	list := struct {
-		Name string   `json:"name"`
-		Tags []string `json:"tags"`
-	}{ref.Repo, []string{}}
+	list := content.TagList{Name: ref.Repo, Tags: []string{}}
 	prefix := b.repo(ref).tags()
 	known := false
 	err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {

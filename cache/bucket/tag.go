@@ -229,7 +229,7 @@ func (b *Bucket) Pushes(ctx context.Context, repo content.Ref, push func(hosted.
 	tags := make([]*tag, 0, len(r.tags))
 	for name, o := range r.tags {
 		if o.Size > 0 {
-			tags = append(tags, b.tag(tagIn(repo, name), nil))
+			tags = append(tags, b.tag(repo.Tagged(name), nil))
 		}
 	}
 	if err := each(ctx, len(tags), func(ctx context.Context, i int) error { return tags[i].read(ctx, b.Patience) }); err != nil {

@@ -64,6 +64,19 @@ func (r Ref) Blob(d Digest) Ref {
 	return Ref{Registry: r.Registry, Repo: r.Repo, Kind: KindBlob, Digest: d}
 }
 
+// Tagged returns the Ref of a tag in the repository of r.
+func (r Ref) Tagged(tag string) Ref {
+	return Ref{Registry: r.Registry, Repo: r.Repo, Kind: KindManifest, Tag: tag}
+}
+
+// TagList returns the Ref of the list of tags in the repository of r.
+func (r Ref) TagList() Ref { return Ref{Registry: r.Registry, Repo: r.Repo, Kind: KindTags} }
+
+// Referrers returns the Ref of the list of manifests that refer to a digest in the repository of r.
+func (r Ref) Referrers(d Digest) Ref {
+	return Ref{Registry: r.Registry, Repo: r.Repo, Kind: KindReferrers, Digest: d}
+}
+
 // Repository returns the Ref that stands for the complete repository of r.
 func (r Ref) Repository() Ref { return Ref{Registry: r.Registry, Repo: r.Repo, Kind: KindManifest} }
 

@@ -5,6 +5,7 @@ package content
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"time"
@@ -120,4 +121,26 @@ func ReadAll(ctx context.Context, src Source, ref Ref, most int64) (Answer, []by
 		return Answer{}, nil, Corrupt(ref, "the bytes are not those of its digest")
 	}
 	return a, data, nil
+}
+
+// MaxList is far more than any source allows a list, in bytes.
+const MaxList = 1 << 30
+
+// TagList is the document of a repository's tags.
+type TagList struct {
+	Name string   `json:"name"`
+	Tags []string `json:"tags"`
+}
+
+// ReadTags returns the tags of a repository.
+func ReadTags(ctx context.Context, src Source, repo Ref) ([]string, error) {
+	_, text, err := ReadAll(ctx, src, repo.TagList(), MaxList)
+	if err != nil {
+		return nil, err
+	}
+	var list struct{ Tags []string }
+	if err := json.Unmarshal(text, &list); err != nil {
+		return nil, fmt.Errorf("%s: %w", repo.TagList(), err)
+	}
+	return list.Tags, nil
 }

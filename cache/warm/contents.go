@@ -92,11 +92,8 @@ func (f *finder) contents(top content.Desc, bodies map[content.Digest][]byte) Co
 	return c
 }
 
-// maxDocument is far more than any source allows a manifest or a list.
-const maxDocument = 1 << 30
-
 // readDocument reads a whole manifest or list.
 func readDocument(ctx context.Context, src content.Source, ref content.Ref) (document, error) {
-	a, body, err := content.ReadAll(ctx, src, ref, maxDocument)
+	a, body, err := content.ReadAll(ctx, src, ref, content.MaxList)
 	return document{a.Desc, a.AsOf, body}, err
 }

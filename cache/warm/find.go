@@ -115,8 +115,7 @@ func (f *finder) addBlob(ref content.Ref, d content.Descriptor) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", ref, err)
 	}
-	ref.Kind = content.KindBlob
-	if ref = ref.At(digest); f.seen[ref] {
+	if ref = ref.Blob(digest); f.seen[ref] {
 		return nil
 	}
 	f.seen[ref] = true

@@ -119,7 +119,7 @@ func (i *image) alreadyPinned() bool {
 	if !is {
 		return false
 	}
-	list := i.listOf(i.name.At(i.digest))
+	list := i.name.Referrers(i.digest)
 	whole, listed := false, i.o.Referrers == ReferrersNever || i.unconfirmed || i.offline()
 	for _, x := range p.Parts {
 		if !i.w.Store.Holds(x.Digest) {

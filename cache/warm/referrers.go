@@ -28,7 +28,7 @@ func (f *finder) fetchReferrers(ctx context.Context) error {
 			manifests = append(manifests, x.Ref)
 		}
 	}
-	if f.needsList(f.listOf(manifests[0])) {
+	if f.needsList(manifests[0].Referrers(manifests[0].Digest)) {
 		signed := manifests[:1]
 		if f.everyTag {
 			signed = manifests
@@ -48,12 +48,6 @@ func (f *finder) fetchReferrers(ctx context.Context) error {
 	return nil
 }
 
-// listOf returns the Ref for the list of a manifest's referrers.
-func (f *finder) listOf(ref content.Ref) content.Ref {
-	ref.Kind = content.KindReferrers
-	return ref
-}
-
 // needsList reports whether a list of referrers must be requested.
 func (i *image) needsList(list content.Ref) bool {
 	return i.o.Referrers == ReferrersAlways || i.changed || i.o.Owner != "" || !i.w.Store.Knows(list)
@@ -61,7 +55,7 @@ func (i *image) needsList(list content.Ref) bool {
 
 // referrers fetches the referrers of a manifest, and their own referrers.
 func (f *finder) referrers(ctx context.Context, ref content.Ref, depth int) error {
-	list := f.listOf(ref)
+	list := ref.Referrers(ref.Digest)
 	if depth > maxDepth || f.seen[list] || !f.needsList(list) {
 		return nil
 	}
@@ -112,8 +106,7 @@ func (f *finder) list(ctx context.Context, ref content.Ref) ([]content.Descripto
 // cosign fetches the signatures whose tags are made from a manifest's digest.
 func (f *finder) cosign(ctx context.Context, signed content.Digest) error {
 	for _, suffix := range cosignTags {
-		ref := f.name
-		ref.Digest, ref.Tag = content.Digest{}, strings.Replace(signed.String(), ":", "-", 1)+suffix
+		ref := f.name.Tagged(strings.Replace(signed.String(), ":", "-", 1) + suffix)
 		// A HEAD, because usually there is no such tag, and a GET may count as a pull.
 		found, err := f.stat(ctx, ref)
 		if isUnavailable(err) {

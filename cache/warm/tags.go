@@ -59,9 +59,7 @@ func (w *Warmer) expand(ctx context.Context, repo content.Ref, item Item, newest
 	}
 	var all [][]content.Ref
 	for _, t := range tags {
-		ref := repo
-		ref.Tag = t
-		places, err := w.places(ref)
+		places, err := w.places(repo.Tagged(t))
 		if err != nil {
 			return nil, err
 		}
@@ -120,9 +118,7 @@ func (w *Warmer) tags(ctx context.Context, repo content.Ref) ([]string, error) {
 		return nil, err
 	}
 	defer func() { _ = b.Close() }()
-	var list struct {
-		Tags []string `json:"tags"`
-	}
+	var list struct{ Tags []string }
 	if err := json.Unmarshal(b.Bytes(), &list); err != nil {
 		return nil, fmt.Errorf("%s: %w", repo, err)
 	}

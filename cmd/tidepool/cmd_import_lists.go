@@ -118,11 +118,7 @@ func unlistedOf(ctx context.Context, from content.Source, lists *site.Import, go
 		if x.Error != "" || x.Recalled {
 			continue
 		}
-		isOurs := func(tag string) bool {
-			ref := x.ref.Repository()
-			ref.Tag = tag
-			return slices.Contains(refs, ref)
-		}
+		isOurs := func(tag string) bool { return slices.Contains(refs, x.ref.Tagged(tag)) }
 		for _, tag := range x.Tags {
 			if !isOurs(tag) {
 				x.Kept = append(x.Kept, tag)

@@ -109,10 +109,8 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 			x.Attached++
 		}
 	}
-	referrers := x.ref
-	referrers.Kind = content.KindReferrers
-	var list content.ReferrerList
-	if readJSON(ctx, src, referrers, &list) == nil {
+	if _, text, err := content.ReadAll(ctx, src, x.ref.Referrers(x.ref.Digest), content.MaxList); err == nil {
+		list, _ := content.ReadManifest(text) // they are only counted
 		x.Attached += len(list.Manifests)
 	}
 }
@@ -120,14 +118,13 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 // digestsOfTags returns the digests of all tags of a repository, zero for a recalled image. It returns none if one of them is not known,
 // because the image of that tag might be taken for unused.
 func digestsOfTags(ctx context.Context, src content.Source, repo content.Ref) (map[string]content.Digest, error) {
-	tags, err := tagsOf(ctx, src, repo)
+	tags, err := content.ReadTags(ctx, src, repo)
 	if err != nil && !errors.Is(err, content.ErrNotFound) { // images may be there by their digests only
 		return nil, err
 	}
 	names := make([]content.Ref, len(tags))
 	for i, tag := range tags {
-		names[i] = repo
-		names[i].Tag = tag
+		names[i] = repo.Tagged(tag)
 	}
 	isRecalled := func(err error) bool { return errors.Is(err, content.ErrRecalled) }
 	found, err := site.Digests(ctx, src, names, isRecalled)
@@ -176,9 +173,7 @@ func (p *deletions) carryOut(ctx context.Context, src *upstream.Registries) {
 
 func (x *deletion) deleteTags(ctx context.Context, src *upstream.Registries) error {
 	for _, tag := range x.Tags {
-		ref := x.ref.Repository()
-		ref.Tag = tag
-		if err := src.DeleteManifest(ctx, ref); err != nil {
+		if err := src.DeleteManifest(ctx, x.ref.Tagged(tag)); err != nil {
 			return err
 		}
 	}

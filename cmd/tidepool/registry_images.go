@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -96,7 +95,7 @@ func (c *choice) images(ctx context.Context, src content.Source, newest int) (re
 		ref.Tag, ref.Digest = c.Tag, c.Digest
 		return []content.Ref{ref}, nil
 	}
-	tags, err := tagsOf(ctx, src, ref)
+	tags, err := content.ReadTags(ctx, src, ref)
 	if err != nil {
 		return nil, err
 	}
@@ -107,26 +106,4 @@ func (c *choice) images(ctx context.Context, src content.Source, newest int) (re
 		return nil, fmt.Errorf("%s/%s has no such tag", ref.Registry, ref.Repo)
 	}
 	return refs, nil
-}
-
-// tagsOf returns the tags of a repository.
-func tagsOf(ctx context.Context, src content.Source, ref content.Ref) ([]string, error) {
-	ref = ref.Repository()
-	ref.Kind = content.KindTags
-	var list struct{ Tags []string }
-	err := readJSON(ctx, src, ref, &list)
-	return list.Tags, err
-}
-
-// readJSON reads a document of a registry.
-func readJSON(ctx context.Context, src content.Source, ref content.Ref, doc any) error {
-	const most = 1 << 30 // far more than any source allows a list
-	_, text, err := content.ReadAll(ctx, src, ref, most)
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(text, doc); err != nil {
-		return fmt.Errorf("%s: %w", ref, err)
-	}
-	return nil
 }

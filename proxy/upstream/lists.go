@@ -62,10 +62,7 @@ func (c *registryClient) tags(ctx context.Context, e *endpoint, ref content.Ref)
 		return content.Answer{}, err
 	}
 	slices.Sort(all)
-	a, err := listAnswer("application/json", struct {
-		Name string   `json:"name"`
-		Tags []string `json:"tags"`
-	}{ref.Repo, slices.Compact(all)})
+	a, err := listAnswer("application/json", content.TagList{Name: ref.Repo, Tags: slices.Compact(all)})
 	a.AsOf = since
 	return a, err
 }

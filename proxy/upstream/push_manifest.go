@@ -106,6 +106,5 @@ func (c *registryClient) addReferrer(ctx context.Context, e *endpoint, ref conte
 // the most in it ("Referrers Tag Schema").
 func referrersTag(ref content.Ref, d content.Digest) content.Ref {
 	hex := d.Hex()
-	ref.Kind, ref.Digest, ref.Tag = content.KindManifest, content.Digest{}, d.Algorithm()+"-"+hex[:min(len(hex), 64)]
-	return ref
+	return ref.Tagged(d.Algorithm() + "-" + hex[:min(len(hex), 64)])
 }

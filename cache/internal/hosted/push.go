@@ -148,9 +148,7 @@ func (p Push) Parse() (manifest.Document, error) {
 func (p Push) Names(d content.Digest) (names []content.Ref) {
 	for _, tag := range append([]string{p.Ref.Tag}, p.Tags...) {
 		if tag != "" {
-			name := p.Ref.Repository()
-			name.Tag = tag
-			names = append(names, name)
+			names = append(names, p.Ref.Tagged(tag))
 		}
 	}
 	if len(names) == 0 {

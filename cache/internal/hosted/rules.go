@@ -76,9 +76,7 @@ func (p Push) CheckSize(k manifest.Child, size int64) error {
 // have no tag.
 func AttachedTags(image content.Ref) (tags []content.Ref) {
 	for _, tag := range content.AttachedTags(image.Digest) {
-		name := image.Repository()
-		name.Tag = tag
-		tags = append(tags, name)
+		tags = append(tags, image.Tagged(tag))
 	}
 	return tags
 }

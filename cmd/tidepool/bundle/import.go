@@ -110,7 +110,7 @@ func (im *Importer) Need(ctx context.Context) (bytes int64, err error) {
 				}
 				seen[o.Digest] = true
 				g.Go(func() error {
-					there, err := im.there(ctx, blobOf(name, o))
+					there, err := im.there(ctx, name.Blob(o.Digest))
 					mu.Lock()
 					defer mu.Unlock()
 					if !there {
@@ -122,12 +122,6 @@ func (im *Importer) Need(ctx context.Context) (bytes int64, err error) {
 		}
 	}
 	return bytes, g.Wait()
-}
-
-func blobOf(name content.Ref, o Object) content.Ref {
-	ref := name.At(o.Digest)
-	ref.Kind = content.KindBlob
-	return ref
 }
 
 // there reports whether a repository has a blob. It asks once.
@@ -174,7 +168,7 @@ func (im *Importer) blobs(ctx context.Context, name content.Ref, r *Result) erro
 	g.SetLimit(pushes)
 	for _, o := range r.Blobs {
 		g.Go(func() error {
-			sent, err := im.blob(ctx, blobOf(name, o), o)
+			sent, err := im.blob(ctx, name.Blob(o.Digest), o)
 			mu.Lock()
 			defer mu.Unlock()
 			r.Sent += sent
@@ -313,8 +307,7 @@ func (im *Importer) manifests(ctx context.Context, name content.Ref, i Image) er
 		tags = append(tags[:len(tags):len(tags)], Tag{name.Tag, i.Digest})
 	}
 	for _, t := range tags {
-		ref := name.At(content.Digest{})
-		ref.Tag = t.Name
+		ref := name.Tagged(t.Name)
 		if bodies[t.Digest] == nil {
 			return fmt.Errorf("the archive does not have the manifest of %s: %w", ref, errLacks)
 		}

@@ -103,8 +103,7 @@ func descriptors(images []Image, referrers []Object) []content.Descriptor {
 		}
 		add(byDigest[i.Digest], map[string]string{refName: i.Name, containerd: i.Name})
 		for _, t := range i.Tags {
-			signature := ref.At(content.Digest{})
-			signature.Tag = t.Name
+			signature := ref.Tagged(t.Name)
 			add(byDigest[t.Digest], map[string]string{refName: signature.String(), containerd: signature.String()})
 		}
 	}

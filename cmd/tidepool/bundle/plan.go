@@ -249,9 +249,7 @@ func (p *Plan) blob(r Request, name content.Ref, d content.Desc) Object {
 		return o
 	}
 	if p.list(o) {
-		ref := name.At(d.Digest)
-		ref.Kind = content.KindBlob
-		p.origin[d.Digest] = ref
+		p.origin[d.Digest] = name.Blob(d.Digest)
 	}
 	return o
 }

@@ -15,7 +15,7 @@ func (im *Importer) preview(ctx context.Context, i Image) Result {
 	name, err := i.Ref()
 	for n := 0; n < len(i.Blobs) && err == nil; n++ {
 		o, isHere := i.Blobs[n], false
-		if isHere, err = im.there(ctx, blobOf(name, o)); isHere || err != nil {
+		if isHere, err = im.there(ctx, name.Blob(o.Digest)); isHere || err != nil {
 			continue
 		}
 		for _, from := range im.repositories(o) {
@@ -33,7 +33,7 @@ func (im *Importer) preview(ctx context.Context, i Image) Result {
 			r.Lacks = append(r.Lacks, o)
 			continue
 		}
-		im.remember(blobOf(name, o)) // another image will not need it again
+		im.remember(name.Blob(o.Digest)) // another image will not need it again
 	}
 	if err == nil && len(r.Lacks) > 0 {
 		err = fmt.Errorf("%d of its %d blobs are neither in the archive nor at the site: %w", len(r.Lacks), len(i.Blobs), errLacks)

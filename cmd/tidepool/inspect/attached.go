@@ -114,9 +114,7 @@ func (r reader) layersOf(ctx context.Context, digest, platform string) (all []At
 }
 
 func (r reader) referrers(ctx context.Context, d content.Digest, platform string) (all []Attached, err error) {
-	ref := r.repo.At(d)
-	ref.Kind = content.KindReferrers
-	_, list, err := r.document(ctx, ref)
+	_, list, err := r.document(ctx, r.repo.Referrers(d))
 	if errors.Is(err, content.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {
@@ -156,8 +154,7 @@ func (r reader) tagged(ctx context.Context, d content.Digest, platform string) (
 		if !strings.Contains(tag, ".") {
 			continue
 		}
-		ref := r.repo
-		ref.Tag = tag
+		ref := r.repo.Tagged(tag)
 		a, err := r.src.Resolve(ctx, ref, content.Whole)
 		if errors.Is(err, content.ErrNotFound) {
 			continue

@@ -70,22 +70,15 @@ func recordRef(signer string) content.Ref {
 // readRecords returns the records of all signers.
 func readRecords(ctx context.Context, from content.Source) (map[string]*Record, error) {
 	all := map[string]*Record{}
-	ref := recordRef("").Repository()
-	ref.Kind = content.KindTags
-	_, text, err := content.ReadAll(ctx, from, ref, maxRecord)
+	tags, err := content.ReadTags(ctx, from, recordRef(""))
 	if content.IsAbsent(err) {
 		return all, nil
-	}
-	var list struct{ Tags []string }
-	if err == nil {
-		err = json.Unmarshal(text, &list)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the lists that the site got cannot be read: %w", err)
 	}
-	for _, tag := range list.Tags {
-		ref := recordRef("")
-		ref.Tag = tag
+	for _, tag := range tags {
+		ref := recordRef("").Tagged(tag)
 		r, _, err := readRecord(ctx, from, ref)
 		switch {
 		case content.IsAbsent(err):
