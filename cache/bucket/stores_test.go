@@ -133,7 +133,8 @@ func TestStoresAgree(t *testing.T) {
 			for range 40 {
 				tag, manifest := pick("1 2 v1 A.sig"), pick("A B AB S")
 				steps = append(steps, []string{
-					"upload " + pick("a b"), "push " + manifest, "push " + manifest + " " + tag, "push " + manifest + " " + tag + " over=" + pick("A B"),
+					"upload " + pick("a b"), "push " + manifest, "push " + manifest + " " + tag,
+					"push " + manifest + " " + tag + " over=" + pick("A B"),
 					"delete " + tag, "delete @" + manifest, "delete @" + pick("a b"), "pull " + tag, "pull @" + manifest, "tags", "referrers A",
 				}[random.IntN(11)])
 			}

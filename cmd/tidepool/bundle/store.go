@@ -22,7 +22,8 @@ type store struct {
 var _ content.Source = (*store)(nil)
 
 func newStore() *store {
-	return &store{map[content.Digest]*io.SectionReader{}, map[content.Digest]string{}, map[string]content.Digest{}, map[content.Digest][]content.Descriptor{}}
+	return &store{map[content.Digest]*io.SectionReader{}, map[content.Digest]string{}, map[string]content.Digest{},
+		map[content.Digest][]content.Descriptor{}}
 }
 
 // put adds an object that the archive does not have as a file.
