@@ -1,7 +1,6 @@
 package content
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -38,10 +37,28 @@ type Manifest struct {
 // maxValues is far more than any manifest has. Without it, 4 MiB of empty entries would take hundreds of MiB of memory.
 const maxValues = 400_000
 
+// separators counts the commas between the values of a JSON text. Those in strings take no more memory than other letters.
+func separators(data []byte) (n int) {
+	inString := false
+	for i := 0; i < len(data); i++ {
+		switch data[i] {
+		case '\\':
+			i++
+		case '"':
+			inString = !inString
+		case ',':
+			if !inString {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 // ReadManifest reads a manifest or an index. Fields that are not needed to pull it stay empty if they have a wrong type, because
 // registries take such manifests.
 func ReadManifest(data []byte) (m Manifest, err error) {
-	if bytes.Count(data, []byte(",")) > maxValues {
+	if len(data) > maxValues && separators(data) > maxValues {
 		return m, fmt.Errorf("it has more than %d values", maxValues)
 	}
 	if json.Unmarshal(data, &m) == nil {

@@ -59,3 +59,21 @@ func TestReferrerListKeepsEntriesAsTheyAre(t *testing.T) {
 		t.Errorf("got %s, %v\nwant %s", got, err, want)
 	}
 }
+
+func TestOnlyValuesCountForTheLimit(t *testing.T) {
+	many := maxValues + 1
+	for _, x := range []struct {
+		what, text string
+		refused    bool
+	}{
+		{"commas in an annotation", `{"annotations":{"a":"` + strings.Repeat("1,", many) + `"}}`, false},
+		{"JSON in an annotation", `{"annotations":{"a":"` + strings.Repeat(`\"a\",`, many) + `"}}`, false},
+		{"an index of 10,000 images", `{"manifests":[` + strings.Repeat(`{"size":1,"platform":{"os":"a","architecture":"b"}},`, 10_000) + `{}]}`, false},
+		{"empty entries", `{"layers":[` + strings.Repeat("{},", many) + `{}]}`, true},
+		{"entries after a backslash", `{"mediaType":"\\","layers":[` + strings.Repeat("null,", many) + `{}]}`, true},
+	} {
+		if _, err := ReadManifest([]byte(x.text)); (err != nil) != x.refused {
+			t.Errorf("%s: %v", x.what, err)
+		}
+	}
+}
