@@ -40,7 +40,7 @@ func serveCmd() *cobra.Command {
 		cfg, err := load()
 		if err != nil {
 			warn(cmd, cfg.Warnings)
-			return startError(err, cfg.Missing)
+			return startError(err, cfg.FilesMissing)
 		}
 		log, lines, level := logger(cfg.Log, cmd.ErrOrStderr())
 		defer lines.Close()

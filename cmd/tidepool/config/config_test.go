@@ -513,7 +513,7 @@ func TestFileOfNoBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, in := range []config.Inputs{{File: file}, {Env: []string{"XDG_CONFIG_HOME=" + home}}} {
-		if l, err := config.Load(in); err == nil || !strings.Contains(err.Error(), "has 0 bytes") || l.Missing {
+		if l, err := config.Load(in); err == nil || !strings.Contains(err.Error(), "has 0 bytes") || l.FilesMissing {
 			t.Errorf("%+v: %v", in, err)
 		}
 	}

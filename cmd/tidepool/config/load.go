@@ -74,9 +74,9 @@ type Inputs struct {
 // Loaded is a configuration with the origins of its values.
 type Loaded struct {
 	Config
-	File     string   // that was read; empty: none
-	Warnings []string // what was passed over
-	Missing  bool     // there are faults, and each is a file that does not exist; it may a moment later
+	File         string   // that was read; empty: none
+	Warnings     []string // what was passed over
+	FilesMissing bool     // there are faults, and each is a file that does not exist; it may a moment later
 
 	origins map[string]Origin
 }
@@ -114,7 +114,7 @@ func Load(in Inputs) (Loaded, error) {
 		}
 		return a.At.Column - b.At.Column
 	})
-	return Loaded{File: l.File, Warnings: l.Warnings, Missing: l.missing == len(l.faults)}, l.faults
+	return Loaded{File: l.File, Warnings: l.Warnings, FilesMissing: l.missing == len(l.faults)}, l.faults
 }
 
 // loader is a configuration that is being read.
