@@ -30,18 +30,4 @@ func TestDescribed(t *testing.T) {
 	if paths := slices.Sorted(maps.Keys(Handler{Metrics: http.NotFoundHandler()}.paths())); !slices.Equal(described, paths) {
 		t.Errorf("described are %q\n    there are %q", described, paths)
 	}
-	for name, schema := range doc.Components.Schemas {
-		closed(t, name, schema.Value)
-	}
-}
-
-// closed checks that objects allow no additional fields. Otherwise, a field without a description would pass.
-func closed(t *testing.T, name string, s *openapi3.Schema) {
-	t.Helper()
-	if s.Type.Is("object") && s.AdditionalProperties.Schema == nil && (s.AdditionalProperties.Has == nil || *s.AdditionalProperties.Has) {
-		t.Errorf("%s has no additionalProperties: false", name)
-	}
-	for property, of := range s.Properties {
-		closed(t, name+"."+property, of.Value)
-	}
 }

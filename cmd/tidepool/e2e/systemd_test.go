@@ -100,7 +100,8 @@ func TestSystemdIsGone(t *testing.T) {
 	p.env = []string{"NOTIFY_SOCKET=/nowhere/socket", "WATCHDOG_USEC=never"}
 	p.restart()
 	p.await(t, "the log says so", func() bool {
-		return strings.Contains(programtest.Tail(p.Log), "cannot notify systemd: READY=1") && strings.Contains(programtest.Tail(p.Log), "cannot answer systemd's watchdog")
+		log := programtest.Tail(p.Log)
+		return strings.Contains(log, "cannot notify systemd: READY=1") && strings.Contains(log, "cannot answer systemd's watchdog")
 	})
 	if code := p.stop(t); code != 0 {
 		t.Errorf("exit status %d", code)

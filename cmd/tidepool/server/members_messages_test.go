@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -42,6 +44,26 @@ func TestListsOfEarlierMembers(t *testing.T) {
 			}
 		}
 		w.isRecalled(t, digestPath(one.Top.Digest), digestPath(two.Top.Digest))
+	})
+}
+
+// TestFieldsOfLaterMembersAreKept checks that what a later version adds to a recall or an admission is passed on, also after a restart.
+func TestFieldsOfLaterMembersAreKept(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		w, d := inBubble(t, origintest.New()), content.Sum(nil)
+		recall := `{"digest":"` + d.String() + `","image":"app","because":"GHSA-1","at":"2000-01-01T00:00:00Z","extra":"T-1"}`
+		w.fromMember("/recalls", `{"whole":true,"records":[`+recall+`]}`)
+		image := content.Ref{Registry: "docker.io", Repo: repo, Kind: content.KindManifest, Digest: d}
+		if err := w.store.Admit(image, cache.AdmissionException{At: time.Now(), Because: "urgent", Extra: "T-1"}); err != nil {
+			t.Fatal(err)
+		}
+		w.close()
+		w.open()
+		for _, path := range []string{"/recalls", "/admissions"} {
+			if a := w.fromMember(path, `{"whole":true}`); !strings.Contains(a.Body.String(), `"extra":"T-1"`) {
+				t.Errorf("%s: %s", path, a.Body)
+			}
+		}
 	})
 }
 

@@ -35,6 +35,9 @@ func describedBy(t *testing.T, w *pool) *described {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for name, schema := range doc.Components.Schemas {
+		checkClosed(t, name, schema.Value)
+	}
 	doc.Servers = openapi3.Servers{{URL: "http://" + w.AdminAddr.String()}}
 	d := &described{pool: w, unseen: map[string]bool{}, doc: doc}
 	if d.routes, err = legacy.NewRouter(doc); err != nil {
@@ -240,5 +243,16 @@ func (d *described) matches(t *testing.T, path string, doc []byte) {
 	v.(map[string]any)["upstreams"].([]any)[0].(map[string]any)["password"] = "x"
 	if schema.VisitJSON(v) == nil {
 		t.Error("what nobody described passes")
+	}
+}
+
+// checkClosed checks that objects allow no additional fields. Otherwise, a field without a description would pass.
+func checkClosed(t *testing.T, name string, s *openapi3.Schema) {
+	t.Helper()
+	if s.Type.Is("object") && s.AdditionalProperties.Schema == nil && (s.AdditionalProperties.Has == nil || *s.AdditionalProperties.Has) {
+		t.Errorf("%s has no additionalProperties: false", name)
+	}
+	for property, of := range s.Properties {
+		checkClosed(t, name+"."+property, of.Value)
 	}
 }

@@ -88,7 +88,8 @@ func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 		Claims: true, Heard: n.heard, Log: log,
 	})
 	if err != nil {
-		err = config.InUse("cluster-bind", string(cfg.Cluster.Bind), fmt.Errorf("cannot listen for gossip on %s (--cluster-bind): %w", cfg.Cluster.Bind, err))
+		bind := string(cfg.Cluster.Bind)
+		err = config.InUse("cluster-bind", bind, fmt.Errorf("cannot listen for gossip on %s (--cluster-bind): %w", bind, err))
 		return nil, errors.Join(err, n.listener.Close())
 	}
 	n.hotspots = &cluster.Hotspots{View: n.Gossip.View}

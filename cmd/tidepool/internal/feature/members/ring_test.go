@@ -41,7 +41,8 @@ func TestRing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if doc.Digest != want.Digest || doc.Repo != want.Repo || len(doc.Members) != 1 || strings.Join(doc.Owners, " ") != map[bool]string{false: "m1"}[what == ""] {
+		if doc.Digest != want.Digest || doc.Repo != want.Repo || len(doc.Members) != 1 ||
+			strings.Join(doc.Owners, " ") != map[bool]string{false: "m1"}[what == ""] {
 			t.Errorf("%q: %+v", what, doc)
 		}
 	}

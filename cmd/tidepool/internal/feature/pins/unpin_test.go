@@ -35,7 +35,8 @@ func amid(t *testing.T) (*service, cache.Ref) {
 		}
 	})
 	c := &node.Node{Name: "m1", Gossip: members, Router: &cluster.Router{Remotes: new(cluster.Remotes)}}
-	return &service{Host: &feature.Host{Store: store, Cluster: c}, log: zap.NewNop()}, cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}
+	s := &service{Host: &feature.Host{Store: store, Cluster: c}, log: zap.NewNop()}
+	return s, cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}
 }
 
 // TestUnpinCopiesOfRules checks that unpin removes pins that were made by hand, and copies for rules of members that
@@ -83,7 +84,8 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 	}
 	// One that was missing, or away, is told of its own rule's copies.
 	before := w.Store.Pins()[0].At
-	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m2", At: time.Now().Add(time.Minute), Ref: ref, Of: cluster.HeldFor("m1", "rules")})
+	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m2", At: time.Now().Add(time.Minute), Ref: ref,
+		Of: cluster.HeldFor("m1", "rules")})
 	if left := w.Store.Pins(); len(left) != 1 || left[0].At.Sub(before) < time.Minute {
 		t.Errorf("set at %v, and now %+v: the others would not take it again", before, left)
 	}
