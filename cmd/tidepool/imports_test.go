@@ -64,6 +64,8 @@ var importRules = []importRule{
 	{"cache/internal/download", []string{"cache/content", "cache/internal/disk", "cache/retry", "cache/system"},
 		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it fetches a blob for those who may read it, and does not know who may"},
+	{"cache/internal/delta", []string{"cache/content"}, []string{"github.com/klauspost/compress/zstd"},
+		"it turns layers into deltas and back, and does not know where they are stored or sent"},
 	{"cache/internal/keyed", []string{"cache/content", "cache/system"}, nil, "it merges and saves entries, and does not know what they say"},
 	{"cache/internal/recall", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it has a list, and does not know what is stored"},
@@ -74,7 +76,7 @@ var importRules = []importRule{
 	{"cache", []string{
 		"cache/signature", "cache/internal/admission", "cache/internal/recall", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
-		"cache/internal/keyed",
+		"cache/internal/keyed", "cache/internal/delta",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},

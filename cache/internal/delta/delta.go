@@ -1,0 +1,34 @@
+// Package delta describes a gzip layer by its difference from older layers, and gives it back bit for bit, whichever program
+// compressed it.
+//
+// A gzip file is a sequence of blocks. Each has a header with its Huffman codes, and tokens: a literal byte, or the length and the
+// distance of a match. Where the content has not changed, the new layer has the same tokens as the old one, but in other blocks with
+// other codes. After a change, some matches have other distances. So a delta has the headers, copies of old tokens, corrections of
+// their distances, and the new tokens. format.go has the layout.
+package delta
+
+import (
+	"errors"
+	"io"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Layer is a stored layer.
+type Layer struct {
+	io.ReaderAt
+	Size int64
+}
+
+var (
+	// ErrUnfit means that a layer has no delta: it is not a gzip file, or could not be written again bit for bit.
+	ErrUnfit = errors.New("the layer is not a gzip file that a delta can describe")
+	// ErrDamaged means that a delta does not give the layer: it is damaged, or was made for other layers.
+	ErrDamaged = errors.New("the delta is damaged, or is not for these layers")
+)
+
+// Target is the layer that a delta describes.
+type Target struct {
+	Digest content.Digest
+	Size   int64
+}

@@ -1,0 +1,100 @@
+package delta
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"io"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// largeLayer is a layer that needs no disk: gzip members of one size, most of them of random bytes that are stored.
+type largeLayer struct {
+	version int
+	text    []byte // a compressed member
+	number  int64
+	member  []byte // the last one that was read
+}
+
+const largeMember = 1 << 20
+
+func (l *largeLayer) memberAt(number int64) []byte {
+	if l.member != nil && l.number == number {
+		return l.member
+	}
+	seed := [32]byte{byte(number), byte(number >> 8)}
+	if number%500 == 499 {
+		seed[2] = byte(l.version)
+	}
+	random := rand.NewChaCha8(seed)
+	const trailer, blockHeader = 8, 5
+	m := append(append(l.member[:0], l.text...), l.text[:10]...)
+	for left := largeMember - len(m) - trailer; left > 0; {
+		n, final := min(left-blockHeader, 60_000), byte(0)
+		if left -= n + blockHeader; left == 0 {
+			final = 1
+		}
+		m = append(append(m, final, byte(n), byte(n>>8), ^byte(n), ^byte(n>>8)), make([]byte, n)...)
+		_, _ = random.Read(m[len(m)-n:])
+	}
+	l.number, l.member = number, append(m, make([]byte, trailer)...)
+	return l.member
+}
+
+func (l *largeLayer) ReadAt(p []byte, off int64) (n int, err error) {
+	for n < len(p) {
+		at := off + int64(n)
+		n += copy(p[n:], l.memberAt(at / largeMember)[at%largeMember:])
+	}
+	return n, nil
+}
+
+// heapWatcher finds the most memory that is in use while it is written to.
+type heapWatcher struct {
+	io.Writer
+	writes int
+	most   uint64
+}
+
+func (w *heapWatcher) Write(p []byte) (int, error) {
+	if w.writes++; w.writes < 50 || w.writes%1000 == 0 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		w.most = max(w.most, m.HeapAlloc)
+	}
+	return w.Writer.Write(p)
+}
+
+func TestLayerOfTenGigabytes(t *testing.T) {
+	if os.Getenv("TIDEPOOL_LONG") == "" {
+		t.Skip("takes minutes: set TIDEPOOL_LONG=1")
+	}
+	const size = 10 << 30
+	text := origintest.LayerVersion(9, 0, 50_000)
+	old, layer := []Layer{{&largeLayer{text: text}, size}}, &largeLayer{version: 1, text: text}
+	target := Target{content.Sum(nil), size}
+	var delta bytes.Buffer
+	making := &heapWatcher{Writer: &delta}
+	if err := Make(t.Context(), making, layer, target, old); err != nil {
+		t.Fatal(err)
+	}
+	want, got := sha256.New(), sha256.New()
+	applying, deltaSize := &heapWatcher{Writer: got}, uint64(delta.Len())
+	if err := Apply(t.Context(), applying, &delta, target, old); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.Copy(want, io.NewSectionReader(layer, 0, size)); err != nil || !bytes.Equal(got.Sum(nil), want.Sum(nil)) {
+		t.Errorf("another layer came back: %v", err)
+	}
+	buffer := uint64(delta.Cap())
+	t.Logf("delta %d, memory to make %d, to apply %d, each with a buffer of up to %d", deltaSize, making.most, applying.most, buffer)
+	if deltaSize > size/100 || making.most > 150e6+buffer || applying.most > 20e6+buffer {
+		t.Error("the delta or the memory is too large")
+	}
+}
