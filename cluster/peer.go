@@ -30,6 +30,7 @@ type Peer struct {
 	Sharing  *Sharing      // of blobs that several members receive at the same time; optional
 	Taker    *CopyReceiver // receives replicas; nil: refuses them
 	Claims   *Claims       // nil: refuses claims, as earlier versions do
+	Deltas   *Deltas       // nil: refuses requests about deltas, as earlier versions do
 	Clients  http.Handler  // answers clients' requests that other members pass on, without checking who sent them; nil: refuses them
 	// Operators answers requests for the admin API that other members make, without checking who sent them; nil: refuses them.
 	Operators http.Handler
@@ -54,7 +55,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer p.countResponse(w)()
-	if p.Sharing.serve(w, r, name) {
+	if p.Sharing.serve(w, r, name) || p.serveDelta(w, r) {
 		return
 	}
 	q, err := parseRequest(r)
@@ -90,7 +91,9 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if q.shared {
 		if plan, ok := p.Sharing.admit(ctx, name, q.ref, b); ok {
-			writeHeader(w.Header(), answerOf(b.Found))
+			a := answerOf(b.Found)
+			a.Delta = b.FromDelta()
+			writeHeader(w.Header(), a)
 			w.Header().Set(headShared, "1")
 			_ = json.NewEncoder(w).Encode(plan) // an error means that the other member has left
 			return
@@ -155,7 +158,7 @@ func (p *Peer) open(ctx context.Context, w http.ResponseWriter, q peerRequest) (
 // send sends the requested range of b.
 func (p *Peer) send(ctx context.Context, w http.ResponseWriter, line *http.ResponseController, q peerRequest, b *cache.Blob) {
 	a := answerOf(b.Found)
-	a.Off = q.want.Off
+	a.Off, a.Delta = q.want.Off, b.FromDelta()
 	n := q.want.N
 	switch {
 	case b.Size >= 0 && a.Off > b.Size:

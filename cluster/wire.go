@@ -30,6 +30,7 @@ const (
 	headAsOf    = "Tidepool-As-Of" // nanoseconds since 1970
 	headStale   = "Tidepool-Stale"
 	headFetched = "Tidepool-Fetched" // the registry had to be asked
+	headDelta   = "Tidepool-Delta"   // it sent a delta
 	headWork    = "Tidepool-Work"    // also in requests: recent requests served by the sender
 	headShared  = "Tidepool-Shared"  // the body is a receiverPlan: the blob comes from members that are receiving it too
 	headKeep    = "Tidepool-Keep"    // the other member should keep a copy, because the owner is overloaded
@@ -159,11 +160,15 @@ func writeHeader(h http.Header, a content.Answer) {
 	if a.Fetched {
 		h.Set(headFetched, "1")
 	}
+	if a.Delta {
+		h.Set(headDelta, "1")
+	}
 }
 
 // parseHeader parses the headers that writeHeader writes.
 func parseHeader(h http.Header) (a content.Answer, err error) {
 	a.MediaType, a.Stale, a.Fetched = h.Get(headType), h.Get(headStale) == "1", h.Get(headFetched) == "1"
+	a.Delta = h.Get(headDelta) == "1"
 	if a.Digest, err = digest(h.Get(headDigest)); err != nil {
 		return a, err
 	}

@@ -21,6 +21,9 @@ func (a *response) root() error {
 // content sends a manifest or a blob. It ignores the Accept header, because only the upstream's bytes and media type
 // are available.
 func (h *Handler) content(ctx context.Context, a *response) error {
+	if a.ask.isDelta {
+		return h.delta(ctx, a)
+	}
 	if h.redirect(ctx, a) {
 		return a.send(http.StatusTemporaryRedirect, nil)
 	}
@@ -121,6 +124,10 @@ func (a *response) sendContent(ctx context.Context, b *cache.Blob, size int64) e
 		size = b.Size
 	}
 	a.describe(b.Found)
+	if b.FromDelta() {
+		a.w.Header()["Cache-Status"] = statusFromDelta
+		a.addCacheKey()
+	}
 	switch spans, whole := within(a.ranges(a.digest), size); {
 	case whole:
 		return a.whole(ctx, b, size)

@@ -58,6 +58,9 @@ type Handler struct {
 	// upstreams that get clients' own logins. Optional.
 	Direct func(ctx context.Context, r *http.Request, blob content.Ref) string
 
+	// Deltas has the differences of layers from older ones, for other tidepools. nil: there are none.
+	Deltas content.DeltaSource
+
 	// CheckLogin asks an upstream registry whether it accepts the login in ctx (content.LoginOf). It returns
 	// content.ErrDenied if not. Optional: without it, a login is first checked when the client requests content.
 	CheckLogin func(ctx context.Context, registry string) error

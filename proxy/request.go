@@ -18,6 +18,7 @@ const (
 // parsedRequest is what the URL of a request asks for.
 type parsedRequest struct {
 	root       bool          // GET /v2/, which checks that this is a registry
+	isDelta    bool          // it asks for a delta of the blob
 	ref        content.Ref   // canonical; zero for root
 	digest     string        // ref.Digest as text
 	path       string        // as the client sent it, for the Link header of lists
@@ -44,6 +45,7 @@ func (n *Names) read(r *http.Request) (parsedRequest, error) {
 	case "_catalog":
 		err = errCatalog
 	default:
+		rest, ask.isDelta = cutDelta(r, rest)
 		err = ask.content(n, rest)
 	}
 	if err != nil {

@@ -217,6 +217,14 @@ func (c *Cached) resolveLast(ctx context.Context, ref content.Ref) (a content.An
 	return content.Answer{Desc: a.Desc, AsOf: last.At, Stale: isTag}, err
 }
 
+// OpenStored opens a blob that the bucket has. The registry is asked for a permission at most.
+func (c *Cached) OpenStored(ctx context.Context, blob content.Ref, want content.Want) (content.Answer, error) {
+	if !c.keeps(ctx, blob, want) {
+		return content.Answer{}, content.ErrNotHeld
+	}
+	return c.find(ctx, blob, want)
+}
+
 // find opens content that the bucket has.
 func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	if ref.Kind == content.KindManifest {

@@ -66,6 +66,12 @@ var importRules = []importRule{
 		"it fetches a blob for those who may read it, and does not know who may"},
 	{"cache/internal/delta", []string{"cache/content"}, []string{"github.com/klauspost/compress/zstd"},
 		"it turns layers into deltas and back, and does not know where they are stored or sent"},
+	{"cache/internal/delta/earlier", []string{"cache/content", "cache/internal/manifest"}, nil,
+		"it chooses by what it is told, and does not know what is stored"},
+	{"cache/internal/delta/sender", []string{"cache/content", "cache/internal/delta", "cache/internal/disk"},
+		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"}, "it makes deltas for those who may read them, and does not know who may"},
+	{"cache/internal/delta/receiver", []string{"cache/content", "cache/system", "cache/internal/delta", "cache/internal/disk", "cache/internal/download"},
+		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"}, "it is a source of layers, and does not know who reads them"},
 	{"cache/internal/keyed", []string{"cache/content", "cache/system"}, nil, "it merges and saves entries, and does not know what they say"},
 	{"cache/internal/recall", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it has a list, and does not know what is stored"},
@@ -76,7 +82,8 @@ var importRules = []importRule{
 	{"cache", []string{
 		"cache/signature", "cache/internal/admission", "cache/internal/recall", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
-		"cache/internal/keyed", "cache/internal/delta",
+		"cache/internal/keyed", "cache/internal/delta", "cache/internal/delta/earlier", "cache/internal/delta/sender",
+		"cache/internal/delta/receiver",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},

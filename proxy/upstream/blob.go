@@ -124,7 +124,7 @@ func (b *blobRanges) ask(ctx context.Context, want content.Want) (content.Answer
 
 // body returns the body of r, of which length bytes were announced.
 func (b *blobRanges) body(r *response, length int64) *body {
-	return newBody(r, length, b.client.shared.Timeouts.Stall, b.client.count.read, b.client.release)
+	return b.client.blobBody(r, length, b.client.release)
 }
 
 func (b *blobRanges) query() query {

@@ -17,6 +17,7 @@ type endpoint struct {
 	origin origin
 	push   bool // tokens are to allow pushes too
 	gate   gate
+	meter  meter
 }
 
 func newEndpoint(s string) (*endpoint, error) {
@@ -73,6 +74,7 @@ type learned struct {
 	heads     bool              // it has answered one for a manifest
 	oneRange  bool              // it ignores a request for several ranges
 	http2     bool              // it refuses to speak HTTP/1.1
+	tidepool  bool              // it has answered as one
 	login     challenge         // that it last asked for
 	repos     map[string]string // what its token server calls repositories, where that differs
 }

@@ -197,6 +197,9 @@ func (c *registryClient) transmit(ctx context.Context, e *endpoint, q query, u *
 	if err != nil {
 		return nil, r.fail(err)
 	}
+	if _, isTidepool := tidepoolStatus(r); isTidepool && own {
+		e.gate.learn(func(l *learned) { l.tidepool = true })
+	}
 	return r, nil
 }
 

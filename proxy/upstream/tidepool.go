@@ -3,6 +3,7 @@ package upstream
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -14,15 +15,21 @@ var ErrOnlyPulls = errors.New("only serves pulls")
 // tidepoolReason returns why another tidepool refuses a request, if that matters to the caller. The reason is in the Cache-Status header
 // (RFC 9211), because the answer to a HEAD request has no body.
 func tidepoolReason(r *response) error {
-	for status := range strings.SplitSeq(strings.Join(r.Header.Values("Cache-Status"), ","), ",") {
-		cache, parameters, _ := strings.Cut(status, ";")
-		switch {
-		case strings.TrimSpace(cache) != "tidepool":
-		case r.StatusCode == http.StatusMethodNotAllowed:
-			return ErrOnlyPulls
-		case strings.TrimSpace(parameters) == "detail=recalled":
-			return content.ErrRecalled
-		}
+	switch statuses, isTidepool := tidepoolStatus(r); {
+	case isTidepool && r.StatusCode == http.StatusMethodNotAllowed:
+		return ErrOnlyPulls
+	case slices.Contains(statuses, "detail=recalled"):
+		return content.ErrRecalled
 	}
 	return nil
+}
+
+// tidepoolStatus returns the parameters in Cache-Status of each tidepool that an answer has passed, and whether there is any.
+func tidepoolStatus(r *response) (statuses []string, isTidepool bool) {
+	for status := range strings.SplitSeq(strings.Join(r.Header.Values("Cache-Status"), ","), ",") {
+		if cache, parameters, _ := strings.Cut(status, ";"); strings.TrimSpace(cache) == "tidepool" {
+			statuses = append(statuses, strings.TrimSpace(parameters))
+		}
+	}
+	return statuses, len(statuses) > 0
 }

@@ -32,3 +32,13 @@ type Target struct {
 	Digest content.Digest
 	Size   int64
 }
+
+// gzipStart are the first bytes of a gzip member.
+const gzipStart = "\x1f\x8b\x08"
+
+// IsGzip reports whether a layer begins as a gzip file does. Others are unfit.
+func IsGzip(layer Layer) bool {
+	var start [len(gzipStart)]byte
+	n, _ := layer.ReadAt(start[:], 0)
+	return string(start[:n]) == gzipStart
+}

@@ -271,7 +271,7 @@ func TestHostileDeltasEnd(t *testing.T) {
 	for name, delta := range map[string][]byte{
 		"longer than the layer": longer,
 		"work without output":   withoutOutput,
-		"too long a stream":    forged(small, func(w *segmentWriter) { w.streams[sLiterals] = make([]byte, 4*maxSegment) }),
+		"too long a stream":     forged(small, func(w *segmentWriter) { w.streams[sLiterals] = make([]byte, 4*maxSegment) }),
 		"a huge size":           append(preamble(small), 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f),
 	} {
 		if got, err := applyDelta(delta, small, old); len(got) > 0 || !errors.Is(err, ErrDamaged) {

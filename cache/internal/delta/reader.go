@@ -123,7 +123,7 @@ func (r *reader) nextMember() error {
 	if err != nil {
 		return err
 	}
-	if !bytes.HasPrefix(data, []byte{0x1f, 0x8b, 8}) {
+	if !bytes.HasPrefix(data, []byte(gzipStart)) {
 		return io.EOF
 	}
 	flags := data[3]

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // Partial is the file of an unfinished download, together with its map. The map lists the byte ranges that were
@@ -169,6 +171,11 @@ func (p *Partial) Discard() {
 // process can resume the complete download.
 func (p *Partial) Commit(size int64, readers int, k Keeping) *Entry {
 	return p.disk.Index.add(Key{Digest: p.key.Digest}, size, p.reserved, p.path, readers, k)
+}
+
+// CommitAs is Commit for content that was made here, and whose digest was not known before.
+func (p *Partial) CommitAs(g content.Digest, size int64) {
+	p.disk.Index.add(Key{Digest: g}, size, p.reserved, p.path, 0, Kept)
 }
 
 // Record is an entry of the map: the range of n bytes from off on, and their checksum.

@@ -18,7 +18,7 @@ import (
 )
 
 // OriginOf returns the origin of an answer.
-func OriginOf(a content.Answer) Origin { return Origin{Via: a.Via, Fetched: a.Fetched} }
+func OriginOf(a content.Answer) Origin { return Origin{Via: a.Via, Fetched: a.Fetched, Delta: a.Delta} }
 
 // downloadKey identifies a download. Each registry has its own downloads, because bytes from one registry do not prove
 // that another one has them.
@@ -34,6 +34,7 @@ type Origin struct {
 	Joined  bool   // another request had started the download
 	Via     string // the cluster member that sent the answer; empty if none did
 	Fetched bool   // that member had to ask the registry for it
+	Delta   bool   // they were put together from a delta
 }
 
 // download is the download of one blob. It is shared by all readers of the blob.

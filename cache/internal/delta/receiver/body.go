@@ -1,0 +1,201 @@
+package receiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/delta"
+)
+
+// body is a range of a layer. It has the upstream's bytes of the layer until the delta is made, and from then on those that the delta
+// gives. If the delta fails, it goes on with the upstream's bytes. They are the same, so the reader notices none of this.
+type body struct {
+	r        *Receiver
+	ctx      context.Context
+	cancel   context.CancelFunc
+	delta    content.Delta
+	size     int64 // of the layer
+	pos, end int64
+
+	plain   io.ReadCloser // the upstream's bytes from pos on; nil: not requested
+	hasMore bool          // the download could use several connections without this body
+	search  *search       // nil: none is running
+
+	application *application // nil: none is running
+	part        []byte       // what it has given and is not read yet
+	partEnd     int64        // where that ends in the layer
+	failures    int
+}
+
+const (
+	// maxPercent is the size of the largest delta that is fetched, compared with what is missing of the layer.
+	maxPercent = 80
+	// maxFailures is how often a delta is tried that cannot be fetched while the layer can.
+	maxFailures = 3
+	// A delta gives nothing until it has reached the bytes that are missing. Clients and members do not wait for ever, so they get
+	// fillerSize bytes of the layer after each silence.
+	maxSilence, fillerSize = 5 * time.Second, 16 << 10
+	// minForConnections is the smallest rest of a layer for which a request is given up in order to get more connections.
+	minForConnections = 32 << 20
+)
+
+// errAskAgain makes the download request the rest again. It then gets the upstream's own answer.
+var errAskAgain = fmt.Errorf("the layer has no delta, and is requested again: %w", content.ErrUnavailable)
+
+// beginsWithDelta reports whether the delta is made already, and is applied now.
+func (b *body) beginsWithDelta() bool {
+	late := time.NewTimer(answerTime)
+	defer late.Stop()
+	select {
+	case <-b.search.done:
+		b.endSearch()
+	case <-b.search.slow:
+	case <-late.C:
+	}
+	return b.application != nil
+}
+
+// endSearch changes to the delta, if the search has found one that is smaller than the rest.
+func (b *body) endSearch() {
+	s := b.search
+	b.search = nil
+	if s.err == nil && s.found.Size < (b.end-b.pos)/100*maxPercent {
+		b.closePlain()
+		b.application, b.part, b.partEnd = b.r.startApplication(b.ctx, b.delta, b.size, s), nil, 0
+		return
+	}
+	s.release()
+	if b.ctx.Err() == nil && (s.err != nil || b.end == b.size) { // a longer range may still be worth it
+		b.giveUp()
+	}
+}
+
+// giveUp records that the layer is fetched whole.
+func (b *body) giveUp() { b.r.whole.Add(content.RequestOf(b.ctx, b.delta.Layer).Key(), time.Now()) }
+
+func (b *body) Read(p []byte) (n int, err error) {
+	for n == 0 && err == nil && len(p) > 0 {
+		if b.pos == b.end {
+			return 0, io.EOF
+		}
+		p = p[:min(int64(len(p)), b.end-b.pos)]
+		switch {
+		case b.application != nil:
+			n = b.readApplied(p)
+		case b.search != nil && isClosed(b.search.done):
+			if b.endSearch(); b.application == nil && b.hasMore && b.end == b.size && b.end-b.pos > minForConnections {
+				err = errAskAgain
+			}
+		default:
+			n, err = b.readPlain(p)
+		}
+	}
+	b.pos += int64(n)
+	return n, err
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func (b *body) readPlain(p []byte) (n int, err error) {
+	if b.plain == nil {
+		if b.plain, err = b.openPlain(b.end - b.pos); err != nil {
+			return 0, err
+		}
+	}
+	return b.plain.Read(p)
+}
+
+// openPlain requests the next n bytes of the layer.
+func (b *body) openPlain(n int64) (io.ReadCloser, error) {
+	a, err := b.r.o.Upstream().Open(b.ctx, b.delta.Layer, content.Want{Off: b.pos, N: n})
+	if err == nil && (a.Off != b.pos || a.Size != b.size) {
+		b.giveUp()
+		return nil, errors.Join(errAskAgain, a.Body.Close())
+	}
+	return a.Body, err
+}
+
+func (b *body) closePlain() {
+	if b.plain != nil {
+		_ = b.plain.Close()
+		b.plain = nil
+	}
+}
+
+// readApplied reads what the delta gives. It may return 0 before that is at the position.
+func (b *body) readApplied(p []byte) int {
+	silence := time.NewTimer(maxSilence)
+	defer silence.Stop()
+	for b.partEnd <= b.pos {
+		select {
+		case part, more := <-b.application.parts:
+			if !more {
+				b.fail(b.application.err)
+				return 0
+			}
+			b.part, b.partEnd = part, b.partEnd+int64(len(part))
+		case <-silence.C:
+			return b.readFiller(p[:min(len(p), fillerSize)])
+		}
+	}
+	n := copy(p, b.part[int64(len(b.part))-(b.partEnd-b.pos):])
+	b.r.rebuilt.Add(uint64(n))
+	if b.pos+int64(n) == b.end {
+		b.r.applied.Add(1)
+	}
+	return n
+}
+
+// readFiller reads the next bytes from the upstream. An error does not matter: the delta's download finds it too.
+func (b *body) readFiller(p []byte) int {
+	filler, err := b.openPlain(int64(len(p)))
+	if err != nil {
+		return 0
+	}
+	n, _ := io.ReadFull(filler, p)
+	_ = filler.Close()
+	return n
+}
+
+// fail goes on with the upstream's bytes. Unless the delta is wrong, it is asked for again meanwhile.
+func (b *body) fail(err error) {
+	b.application.stop()
+	b.application = nil
+	b.failures++
+	isWrong := errors.Is(err, delta.ErrDamaged) || errors.Is(err, content.ErrCorrupt)
+	switch {
+	case b.ctx.Err() != nil:
+	case !isWrong && b.failures < maxFailures:
+		b.search = b.r.startSearch(b.ctx, b.delta)
+	default:
+		b.giveUp()
+		b.r.failed.Add(1)
+		b.r.log.Warn("a delta cannot be used: the layer is fetched whole", zap.Stringer("ref", b.delta.Layer), zap.Error(err))
+	}
+}
+
+func (b *body) Close() error {
+	b.closePlain()
+	b.cancel()
+	if b.search != nil {
+		b.search.release()
+	}
+	if b.application != nil {
+		b.application.stop()
+	}
+	b.search, b.application = nil, nil
+	return nil
+}

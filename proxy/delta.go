@@ -1,0 +1,102 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Another tidepool asks for a layer as its difference from older ones by
+//
+//	GET or HEAD /v2/NAME/blobs/DIGEST/delta?from=DIGEST,DIGEST…[&wait=1]
+//
+// The answer is the delta as a blob with a digest of its own, 202 while it is made, or 404 if there will be none.
+
+var (
+	statusDelta     = []string{"tidepool; hit; detail=delta"}
+	statusPending   = []string{"tidepool; fwd=miss; detail=delta"}
+	statusFromDelta = []string{"tidepool; fwd=uri-miss; detail=delta"}
+)
+
+// cutDelta returns the path of the blob, if this is the path of its delta.
+func cutDelta(r *http.Request, path string) (blob string, ok bool) {
+	blob, ok = strings.CutSuffix(path, "/delta")
+	if !ok || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		return path, false
+	}
+	if _, verb, digest, _ := split(blob); verb != "blobs" || !strings.Contains(digest, ":") {
+		return path, false
+	}
+	return blob, true
+}
+
+// delta answers the request for a delta.
+func (h *Handler) delta(ctx context.Context, a *response) error {
+	if h.Deltas == nil {
+		return errRoute
+	}
+	query := a.r.URL.Query()
+	if len(query["from"]) != 1 {
+		return refuse(paramInvalid, "name the old layers once, as from=DIGEST,DIGEST")
+	}
+	d, err := content.ParseDelta(a.ask.ref, query.Get("from"))
+	if err != nil {
+		return refuse(paramInvalid, "%v", err)
+	}
+	found, err := h.Deltas.FindDelta(ctx, d, query.Get("wait") == "1")
+	if err == nil {
+		err = h.sendDelta(ctx, a, d, found)
+	}
+	if !errors.Is(err, content.ErrPending) {
+		return err
+	}
+	header := a.w.Header()
+	header["Cache-Status"], header["Cache-Control"], header["Retry-After"] = statusPending, []string{"no-store"}, []string{"1"}
+	return a.send(http.StatusAccepted, nil)
+}
+
+// sendDelta sends a delta, or one range of it.
+func (h *Handler) sendDelta(ctx context.Context, a *response, d content.Delta, found content.Desc) error {
+	if a.r.Method == http.MethodHead {
+		a.describeDelta(http.StatusOK, found, found.Size)
+		return nil
+	}
+	part, status := span{0, found.Size}, http.StatusOK
+	if spans, whole := within(a.ranges(found.Digest.String()), found.Size); !whole && len(spans) == 0 {
+		return outside(found.Size)
+	} else if !whole && len(spans) == 1 {
+		part, status = spans[0], http.StatusPartialContent
+	}
+	answer, err := h.Deltas.OpenDelta(ctx, d, content.Want{Off: part.off, N: part.n})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = answer.Body.Close() }()
+	if answer.Desc != found { // another member has it now
+		return content.ErrPending
+	}
+	if status == http.StatusPartialContent {
+		a.set("Content-Range", part.of(found.Size))
+	}
+	a.describeDelta(status, found, part.n)
+	for a.sent < part.n {
+		_ = a.SetWriteDeadline(time.Now().Add(grace)) // may fail in tests
+		if _, err := io.CopyN(struct{ io.Writer }{a}, answer.Body, min(part.n-a.sent, minRate*int64(grace/time.Second))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *response) describeDelta(status int, found content.Desc, length int64) {
+	a.status, a.ask.digest = status, found.Digest.String()
+	a.describe(cache.Found{Desc: found, From: cache.FromDisk})
+	a.w.Header()["Cache-Status"] = statusDelta
+	a.length(length)
+}

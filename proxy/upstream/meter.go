@@ -1,0 +1,60 @@
+package upstream
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// meter measures how fast blobs come from an endpoint: all of them together, and only while one is open. The result is the best of
+// the recent samples, because the endpoint may have waited for its own upstream in others.
+type meter struct {
+	mu      sync.Mutex
+	open    int
+	since   time.Time     // up to when took is counted
+	took    time.Duration // of the current sample
+	bytes   int64
+	samples [32]int64 // bytes a second
+	next    int
+}
+
+// A sample ends after sampleTime or sampleBytes. They are more than the kernel buffers for a connection.
+const sampleTime, sampleBytes = 250 * time.Millisecond, 8 << 20
+
+// add records that n bytes have come, and that more or fewer blobs are open from now on.
+func (m *meter) add(now time.Time, n, opened int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.open > 0 {
+		m.took += max(0, now.Sub(m.since))
+	}
+	m.since, m.open, m.bytes = now, m.open+opened, m.bytes+int64(n)
+	if m.took >= sampleTime || m.bytes >= sampleBytes && m.took > 0 {
+		m.samples[m.next] = 1 + int64(float64(m.bytes)/m.took.Seconds())
+		m.next, m.took, m.bytes = (m.next+1)%len(m.samples), 0, 0
+	}
+}
+
+// rate returns bytes a second; 0: there is no sample yet.
+func (m *meter) rate() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Max(m.samples[:])
+}
+
+// blobBody returns the body of r, of which length bytes were announced. That of a tidepool is measured. done is called at its end.
+func (c *registryClient) blobBody(r *response, length int64, done func()) *body {
+	if !r.at.gate.knows().tidepool {
+		return newBody(r, length, c.shared.Timeouts.Stall, c.count.read, done)
+	}
+	m := &r.at.meter
+	m.add(time.Now(), 0, 1)
+	count := func(n int) {
+		c.count.read(n)
+		m.add(time.Now(), n, 0)
+	}
+	return newBody(r, length, c.shared.Timeouts.Stall, count, func() {
+		m.add(time.Now(), 0, -1)
+		done()
+	})
+}
