@@ -333,6 +333,13 @@ ranges: arrived
 # never.
 fill: auto
 
+# Between two tidepools, a new layer can be sent as its difference from older ones (docs/slow-line.md).
+deltas:
+  # When an upstream that is a tidepool is asked for deltas: "auto" if its line is slower than 200 Mbit/s, "always" or "never".
+  fetch: auto
+  # How many deltas are made for other tidepools at a time. Each takes a processor and up to 150 MB; 0: none is made.
+  processors: 1
+
 # How fast stored files are read to find damaged ones, or off.
 scrub: 8MiB/s
 

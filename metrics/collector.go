@@ -42,6 +42,9 @@ func (r collector) Collect(out chan<- prometheus.Metric) {
 			"found there, missing, uploaded, and dropped because it was slow or down.",
 			"outcome", r.BucketCached())
 	}
+	if r.Deltas != nil {
+		to.deltas(r.Deltas())
+	}
 	if r.Logins != nil {
 		to.logins(r.Logins())
 	}

@@ -28,6 +28,7 @@ type Sources struct {
 	Saved     *Saved          // optional
 	Warmed    func() Warmed   // optional
 	Cluster   func() *Cluster // optional; returns nil if there is no cluster
+	Deltas    func() Deltas   // optional
 	Logins    func() Logins   // optional
 	Refused   func() bool     // whether the last changed configuration was refused; optional
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.

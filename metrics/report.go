@@ -26,6 +26,7 @@ type Traffic struct {
 	// Seconds is how much longer clients would have waited for the saved bytes, by the speed of those that came from upstreams; 0:
 	// none did.
 	Seconds      float64      `json:"saved_seconds"`
+	ByDeltas     uint64       `json:"saved_by_deltas_bytes,omitempty"` // what layers would have needed more than their deltas; not in Sum
 	Upstreams    []TrafficRow `json:"upstreams"`
 	Repositories []TrafficRow `json:"repositories"`
 	Clients      []TrafficRow `json:"clients"` // by their networks
@@ -60,6 +61,11 @@ func (s *Saved) Traffic(days int) Traffic {
 	for day, f := range s.sums.Fetched {
 		if day >= first {
 			all = all.plus(f)
+		}
+	}
+	for day, bytes := range s.sums.ByDeltas {
+		if day >= first {
+			r.ByDeltas += bytes
 		}
 	}
 	r.Sum = sumOf(r.Upstreams)
@@ -111,6 +117,7 @@ func (r *Traffic) Add(o Traffic) {
 		r.Since = o.Since
 	}
 	r.Seconds += o.Seconds
+	r.ByDeltas += o.ByDeltas
 	if r.Users == nil {
 		o.Users, o.Groups = nil, nil
 	}

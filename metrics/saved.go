@@ -65,9 +65,10 @@ type savings struct {
 	Upstreams    map[string]*savedOf `json:"upstreams"`
 	Repositories map[string]*savedOf `json:"repositories"`
 	Clients      map[string]*savedOf `json:"clients"`
-	Users        map[string]*savedOf `json:"users,omitempty"`   // by logins; earlier versions did not count them
-	Fetched      map[string]fetched  `json:"fetched,omitempty"` // by day
-	Sent         map[string]uint64   `json:"sent,omitempty"`    // bytes to clients, by day
+	Users        map[string]*savedOf `json:"users,omitempty"`     // by logins; earlier versions did not count them
+	Fetched      map[string]fetched  `json:"fetched,omitempty"`   // by day
+	Sent         map[string]uint64   `json:"sent,omitempty"`      // bytes to clients, by day
+	ByDeltas     map[string]uint64   `json:"by_deltas,omitempty"` // bytes that deltas have saved, by day
 }
 
 // savedOf is one row: the total, and the sums by day (2006-01-02, UTC).

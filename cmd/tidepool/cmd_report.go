@@ -71,8 +71,11 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 		fmt.Fprintf(out, ", for which clients would have waited about %s longer", time.Duration(r.Seconds*float64(time.Second)).Round(time.Second))
 	}
 	fmt.Fprintf(out, ".\n%s went to registries.\n", counting(int(sum.Spent), "pull"))
+	if r.ByDeltas > 0 {
+		fmt.Fprintf(out, "Deltas of new layers saved another %s.\n", humanize.Bytes(r.ByDeltas))
+	}
 	if price > 0 {
-		fmt.Fprintf(out, "At %g a gigabyte that is %.2f saved.\n", price, price*float64(sum.Saved.Bytes)/1e9)
+		fmt.Fprintf(out, "At %g a gigabyte that is %.2f saved.\n", price, price*float64(sum.Saved.Bytes+r.ByDeltas)/1e9)
 	}
 	if first := time.Now().AddDate(0, 0, -r.Days); r.Since.After(first) {
 		fmt.Fprintf(out, "Counting began on %s.\n", r.Since.UTC().Format(time.DateOnly))

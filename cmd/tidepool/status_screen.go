@@ -59,6 +59,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s under way", s.Version, lasting(s.Now.Sub(s.Started)), counting(s.Downloads, "download")))
 	p.hits(s.Hits, s.Cluster != nil)
 	p.saved(s.Saved)
+	p.deltas(s.Deltas)
 	p.tiers(s)
 	p.upstreams(s)
 	p.limits(s)
@@ -127,6 +128,22 @@ func (p page) saved(s server.SavedStatus) {
 		sum  metrics.Sum
 	}{{"since the start", s.Start}, {"in 30 days", s.Last}, {"since " + s.Since.UTC().Format(time.DateOnly), s.Ever}} {
 		p.row(plainly, of.when, comma(of.sum.Pulls), humanize.IBytes(of.sum.Bytes))
+	}
+}
+
+func (p page) deltas(n *metrics.Deltas) {
+	if n == nil {
+		return
+	}
+	p.head("DELTAS", "LAYERS", "BYTES", "SAVED")
+	if n.Received > 0 {
+		p.row(plainly, "received", comma(n.Applied), humanize.IBytes(n.Received), humanize.IBytes(n.Saved))
+	}
+	if n.Failed > 0 {
+		p.row(fair, "failed, so fetched whole", comma(n.Failed), "", "")
+	}
+	if n.Made+n.Sent > 0 {
+		p.row(plainly, "made and sent", comma(n.Made), humanize.IBytes(n.Sent), "")
 	}
 }
 

@@ -1,13 +1,18 @@
 package origintest
 
 import (
+	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"fmt"
+	"io"
 	"math/rand/v2"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// FilesVersion returns about size bytes like a tar of text files. Each version changes a few places of the one before it.
+// FilesVersion returns about size bytes of text. Each version changes a few places of the one before it.
 func FilesVersion(seed uint64, version, size int) []byte {
 	random := rand.New(rand.NewPCG(seed, 0))
 	words := make([]string, 4000)
@@ -27,11 +32,36 @@ func FilesVersion(seed uint64, version, size int) []byte {
 	return files
 }
 
-// LayerVersion returns FilesVersion compressed by gzip, which leaves about a third of the size.
+// LayerVersion returns a layer with FilesVersion in it. gzip leaves about a third of the size.
 func LayerVersion(seed uint64, version, size int) []byte {
-	var layer bytes.Buffer
-	w := gzip.NewWriter(&layer)
-	_, _ = w.Write(FilesVersion(seed, version, size)) // a Buffer does not fail
+	var layer bytes.Buffer // it does not fail
+	files, packer := FilesVersion(seed, version, size), gzip.NewWriter(&layer)
+	w := tar.NewWriter(packer)
+	_ = w.WriteHeader(&tar.Header{Name: fmt.Sprint(seed), Mode: 0o644, Size: int64(len(files)), ModTime: created})
+	_, _ = w.Write(files)
 	_ = w.Close()
+	_ = packer.Close()
 	return layer.Bytes()
+}
+
+// ImageOf returns an image for linux/amd64 with these layers. Clients can unpack those that are a tar compressed by gzip.
+func ImageOf(layers ...[]byte) *Image {
+	var s Spec
+	t, v := s.types(), Variant{Platform: "linux/amd64"}
+	cfg := config{Created: created, Platform: *platform(v.Platform), RootFS: rootFS{Type: "layers"}}
+	m := manifestJSON{SchemaVersion: 2, MediaType: t.manifest}
+	for _, data := range layers {
+		layer, sum := s.item(t.layers[TarGzip], Bytes(data)), sha256.New()
+		if files, err := gzip.NewReader(bytes.NewReader(data)); err == nil {
+			_, _ = io.Copy(sum, files)
+		}
+		v.Layers, m.Layers = append(v.Layers, layer), append(m.Layers, layer.Descriptor)
+		cfg.RootFS.DiffIDs = append(cfg.RootFS.DiffIDs, content.SHA256([sha256.Size]byte(sum.Sum(nil))))
+	}
+	v.Config = s.item(t.config, Bytes(marshal(cfg)))
+	m.Config = &v.Config.Descriptor
+	v.Manifest = s.item(t.manifest, Bytes(marshal(m)))
+	img := &Image{Top: v.Manifest}
+	img.add(v)
+	return img
 }

@@ -52,26 +52,20 @@ func deltaQuery(method string, d content.Delta) query {
 	return query{method: method, repo: d.Layer.Repo, tail: "blobs/" + d.Layer.Digest.String() + "/delta", params: "from=" + d.FromText()}
 }
 
-// askDelta takes none of the slots for downloads: the layer's own download may have the last one.
+// askDelta takes none of the slots for downloads: the layer's own download may have the last one. No failure counts against the
+// endpoint's health, because the layer may come all the same.
 func (r *Registries) askDelta(ctx context.Context, d content.Delta, q query, want content.Want) (content.Answer, error) {
 	c, err := r.clientFor(d.Layer, want)
 	if err != nil {
 		return content.Answer{}, err
 	}
-	ctx = waitingSince(ctx, time.Now())
-	a, err := c.attempt(ctx, c.deltaEndpoint(), func(e *endpoint) (content.Answer, error) {
-		res, err := c.send(ctx, e, q)
-		if err != nil {
-			return content.Answer{}, err
-		}
-		a, err := c.deltaAnswer(res, q, want)
+	var a content.Answer
+	res, err := c.send(waitingSince(ctx, time.Now()), c.deltaEndpoint(), q)
+	if err == nil {
+		a, err = c.deltaAnswer(res, q, want)
 		if a.Body == nil {
 			res.drop()
 		}
-		return a, err
-	})
-	if err == nil && a.Digest.IsZero() {
-		err = content.ErrPending
 	}
 	if err != nil {
 		return content.Answer{}, fmt.Errorf("the delta of %s: %w", d.Layer, err)
@@ -79,13 +73,13 @@ func (r *Registries) askDelta(ctx context.Context, d content.Delta, q query, wan
 	return a, nil
 }
 
-// deltaAnswer reads an answer. It has no digest if the delta is not made yet. No answer counts as an outage: layers may work all the same.
+// deltaAnswer reads an answer. A gateway may answer while the tidepool behind it restarts; other refusals mean that there is no delta.
 func (c *registryClient) deltaAnswer(r *response, q query, want content.Want) (content.Answer, error) {
 	if r.StatusCode == http.StatusAccepted {
-		return content.Answer{}, nil
+		return content.Answer{}, content.ErrPending
 	}
 	err := c.checkResponse(q, r)
-	if r.isLimit() {
+	if r.isLimit() || r.StatusCode >= http.StatusBadGateway && r.StatusCode <= http.StatusGatewayTimeout {
 		return content.Answer{}, err
 	}
 	if err != nil {

@@ -91,6 +91,9 @@ func (l *loader) checkServers() {
 	if l.Connections < 0 {
 		l.wrong("connections_per_client", "write a number of connections, or 0 for no limit")
 	}
+	if l.Deltas.Processors < 0 {
+		l.wrong("deltas.processors", "write how many deltas are made at a time, or 0 for none")
+	}
 	if time.Duration(l.Hold) > maxHold {
 		l.wrong("hold", "clients do not wait so long for an answer: write %s or less", Duration(maxHold))
 	}

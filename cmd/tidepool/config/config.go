@@ -48,6 +48,7 @@ type Config struct {
 	Push            Push                 `yaml:"push"`
 	Admit           Admit                `yaml:"admit"`
 	Bucket          Bucket               `yaml:"bucket"`
+	Deltas          Deltas               `yaml:"deltas"`
 	Webhooks        []Webhook            `yaml:"webhooks" doc:"URLs that are told what happens"`
 	Traces          Traces               `yaml:"traces"`
 	Cluster         Cluster              `yaml:"cluster"`
@@ -57,6 +58,12 @@ type Config struct {
 	Fill            Fill                 `yaml:"fill" doc:"when ranges fetch the whole blob: once half is stored (auto), at once (whole), never (asked)"`
 	ReloadOnChange  bool                 `yaml:"reload_on_change" doc:"read the configuration file again when it changes, without SIGHUP"`
 	Scrub           Rate                 `yaml:"scrub" doc:"how fast stored files are read to find damaged ones, or off"`
+}
+
+// Deltas configures how new layers are sent between tidepools as their differences from older ones.
+type Deltas struct {
+	Fetch      FetchDeltas `yaml:"fetch" doc:"when an upstream tidepool is asked for deltas: over a slow line (auto), always, never"`
+	Processors int         `yaml:"processors" doc:"how many deltas are made for other tidepools at a time; 0: none"`
 }
 
 // Log configures the log.
@@ -166,6 +173,7 @@ func Default() Config {
 		Drain:           Duration(30 * time.Second),
 		Push:            Push{Untagged: Duration(24 * time.Hour)},
 		Cluster:         Cluster{Bind: Off, Replicas: 1, RepairRate: 64 << 20},
+		Deltas:          Deltas{Fetch: "auto", Processors: 1},
 		Log:             Log{Level: "info", Format: "console"},
 		Tags:            []TagRule{{Match: "**", Fresh: Freshness(defaultFresh)}},
 		Missing:         Duration(30 * time.Second),

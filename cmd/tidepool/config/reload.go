@@ -9,7 +9,7 @@ import (
 
 // fixed are the keys that take effect only at a start. Each key below one of them does too.
 var fixed = []string{"listen", "admin", "metrics", "data", "disk", "overcommit", "memory", "connections_per_client", "missing",
-	"ranges", "fill", "scrub", "reload_on_change",
+	"ranges", "fill", "scrub", "reload_on_change", "deltas.processors",
 	"bucket.url", "bucket.cached", "bucket.endpoint", "bucket.region", "bucket.ca_file", "bucket.style", "bucket.storage_class", "bucket.kms_key",
 	"bucket.google", "bucket.public_endpoint",
 	"log", "cluster", "access.tls_cert", "access.tls_key", "access.client_ca", "access.forward_proxy", "access.audit"}

@@ -13,6 +13,7 @@ type (
 	BucketStyle string // where requests name a bucket
 	Access      string // whose login counts at an upstream
 	Event       string // kind of events
+	FetchDeltas string // when an upstream is asked for deltas
 	Fill        string // when a blob of which only ranges were requested is fetched whole
 	Identity    string // kind of Azure identity
 	IfNone      string // what a tag gives that has no old image
@@ -31,6 +32,7 @@ const Refuse IfNone = "refuse"
 // Words returns the allowed values, the usual one first.
 func (Access) Words() []string      { return []string{string(Shared), string(Caller)} }
 func (BucketStyle) Words() []string { return []string{"auto", "path", "host"} }
+func (FetchDeltas) Words() []string { return []string{"auto", "always", "never"} }
 func (Fill) Words() []string        { return []string{"auto", "whole", "asked"} }
 func (IfNone) Words() []string      { return []string{"serve", string(Refuse)} }
 func (LogFormat) Words() []string   { return []string{"console", "json"} }
@@ -51,6 +53,7 @@ func (Identity) Words() []string {
 func (a *Access) UnmarshalText(b []byte) error      { return choose(a, b) }
 func (s *BucketStyle) UnmarshalText(b []byte) error { return choose(s, b) }
 func (e *Event) UnmarshalText(b []byte) error       { return choose(e, b) }
+func (f *FetchDeltas) UnmarshalText(b []byte) error { return choose(f, b) }
 func (f *Fill) UnmarshalText(b []byte) error        { return choose(f, b) }
 func (i *Identity) UnmarshalText(b []byte) error    { return choose(i, b) }
 func (i *IfNone) UnmarshalText(b []byte) error      { return choose(i, b) }

@@ -5,6 +5,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/audit"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/deltas"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/forwardproxy"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
@@ -22,6 +23,7 @@ import (
 var features = []feature.New{
 	audit.New, // first: if its file cannot be opened, nothing else is
 	members.New,
+	deltas.New,
 	buckets.New,
 	logins.New,
 	upstreams.New,

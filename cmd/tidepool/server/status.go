@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -21,6 +22,7 @@ type Status struct {
 	Disk      TierStatus       `json:"disk"`
 	Memory    TierStatus       `json:"memory"`
 	Bucket    *BucketStatus    `json:"bucket,omitempty"`
+	Deltas    *metrics.Deltas  `json:"deltas,omitempty"`
 	Upstreams []UpstreamStatus `json:"upstreams"`
 	Logins    *LoginStatus     `json:"logins,omitempty"` // what has to be done about them
 	Cluster   *ClusterStatus   `json:"cluster,omitempty"`
@@ -74,6 +76,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Saved = part
 		case *BucketStatus:
 			s.Bucket = part
+		case *metrics.Deltas:
+			s.Deltas = part
 		case []UpstreamStatus:
 			s.Upstreams = part
 		case *LoginStatus:

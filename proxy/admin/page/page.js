@@ -187,7 +187,9 @@ let report;
 function worth() {
   const all = [];
   if (report?.saved_seconds >= 1) all.push(["Waiting time saved", duration(report.saved_seconds), "in 30 days, estimated"]);
-  if (report?.price > 0) all.push(["Money saved", (report.price * report.sum.saved.bytes / 1e9).toFixed(2), `in 30 days, at ${report.price} a gigabyte`]);
+  const byDeltas = report?.saved_by_deltas_bytes ?? 0;
+  if (byDeltas > 0) all.push(["Bytes saved by deltas", size(byDeltas), "in 30 days"]);
+  if (report?.price > 0) all.push(["Money saved", (report.price * (report.sum.saved.bytes + byDeltas) / 1e9).toFixed(2), `in 30 days, at ${report.price} a gigabyte`]);
   return all;
 }
 

@@ -155,6 +155,7 @@ func (b *body) readApplied(p []byte) int {
 	b.r.rebuilt.Add(uint64(n))
 	if b.pos+int64(n) == b.end {
 		b.r.applied.Add(1)
+		b.r.countSaved()
 	}
 	return n
 }
@@ -172,12 +173,11 @@ func (b *body) readFiller(p []byte) int {
 
 // fail goes on with the upstream's bytes. Unless the delta is wrong, it is asked for again meanwhile.
 func (b *body) fail(err error) {
-	b.application.stop()
-	b.application = nil
+	b.endApplication()
 	b.failures++
 	isWrong := errors.Is(err, delta.ErrDamaged) || errors.Is(err, content.ErrCorrupt)
 	switch {
-	case b.ctx.Err() != nil:
+	case b.ctx.Err() != nil || errors.Is(err, content.ErrClosed):
 	case !isWrong && b.failures < maxFailures:
 		b.search = b.r.startSearch(b.ctx, b.delta)
 	default:
@@ -193,9 +193,15 @@ func (b *body) Close() error {
 	if b.search != nil {
 		b.search.release()
 	}
+	b.search = nil
+	b.endApplication()
+	return nil
+}
+
+func (b *body) endApplication() {
 	if b.application != nil {
 		b.application.stop()
+		b.application = nil
+		b.r.countSaved()
 	}
-	b.search, b.application = nil, nil
-	return nil
 }

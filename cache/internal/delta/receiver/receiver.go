@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,7 +47,8 @@ type Options struct {
 	Upstream  func() Upstream
 	Mode      func() Mode
 	Earlier   func(ctx context.Context, layer content.Ref) content.Earlier
-	Elsewhere []Place // optional
+	Elsewhere []Place            // optional
+	Saved     func(bytes uint64) // is told what Stats.Saved grows by
 }
 
 // Stored opens a layer on this machine, if the client of ctx may read it.
@@ -62,7 +64,11 @@ type Receiver struct {
 	applying       chan struct{}                             // has a value for each delta that is applied
 	whole          *lru.Cache[content.RequestKey, time.Time] // layers that have no delta, and since when
 
-	applied, failed, rebuilt atomic.Uint64
+	applied, failed atomic.Uint64
+	rebuilt         atomic.Uint64 // bytes of layers that came from deltas
+
+	mu    sync.Mutex
+	saved uint64
 }
 
 const (
@@ -98,13 +104,25 @@ func (r *Receiver) Close() {
 type Stats struct {
 	Applied  uint64 // layers, or ranges of them, that deltas have completed
 	Failed   uint64 // deltas that were wrong, or could not be fetched
-	Rebuilt  uint64 // bytes of layers that came from deltas
 	Received uint64 // bytes of deltas
+	Saved    uint64 // bytes that the layers would have needed more
 }
 
 // Stats returns the counters.
 func (r *Receiver) Stats() Stats {
-	return Stats{r.applied.Load(), r.failed.Load(), r.rebuilt.Load(), r.deltas.all.Fetched.Load()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Stats{r.applied.Load(), r.failed.Load(), r.deltas.all.Fetched.Load(), r.saved}
+}
+
+// countSaved is called when a delta has ended. Deltas that gave nothing count against those that did.
+func (r *Receiver) countSaved() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if rebuilt, received := r.rebuilt.Load(), r.deltas.all.Fetched.Load(); rebuilt > received+r.saved {
+		r.o.Saved(rebuilt - received - r.saved)
+		r.saved = rebuilt - received
+	}
 }
 
 // Resolve implements content.Source.

@@ -32,7 +32,8 @@ type New func(h *Host, w *Wiring) (Feature, error)
 // Wiring is what features can change before the cache is opened.
 type Wiring struct {
 	Cache  cache.Options
-	Source content.Source // has what neither the cache nor another member has
+	Source content.Source     // has what neither the cache nor another member has
+	Copies []cache.DeltaPlace // have layers that a registry has sent before
 }
 
 // OnUnpushed has do called when pushed content was deleted, beside what other features do then.

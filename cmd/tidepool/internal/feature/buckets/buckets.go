@@ -38,14 +38,15 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	b.Pushed = func() { noteBucket(h.Config, h.Log) }
 	h.Bucket, w.Cache.Bucket, w.Cache.InBucket = b, b, h.InBucket
 	h.AtClose(b.Close)
-	others := w.Source
+	registries, others := w.Source, w.Source
 	if h.Config.Bucket.Cached {
 		s.cached = bucket.NewCached(bucket.CachedOptions{
-			Objects: b.Objects, Prefix: b.Prefix + "cache/", Next: func() content.Source { return h.Live().Registries }, Access: s.accessOf,
+			Objects: b.Objects, Prefix: b.Prefix + "cache/", Next: func() content.Source { return registries }, Access: s.accessOf,
 			Stored: func(ref content.Ref) (bucket.LocalFile, int64, error) { return h.Store.Stored(ref) },
 			Usable: func(tag content.Ref, asOf time.Time) bool { return h.Store.Usable(tag, asOf) },
 		})
 		h.AtClose(s.cached.Close)
+		w.Copies = append(w.Copies, s.cached)
 		others, w.Cache.Landed = s.cached, func(ref content.Ref, _ content.Desc, _ cache.Keeping) { s.cached.Upload(ref) }
 	}
 	w.Source = feature.SourceOf(func(registry string) content.Source {

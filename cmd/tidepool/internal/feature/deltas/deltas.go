@@ -1,0 +1,84 @@
+// Package deltas sends new layers to other tidepools as their differences from older ones, and fetches them so from an upstream that is
+// a tidepool. The packages below cache/internal/delta do the work.
+package deltas
+
+import (
+	"context"
+	_ "embed"
+	"sync/atomic"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/metrics"
+)
+
+//go:embed openapi.yaml
+var description string
+
+type service struct {
+	feature.Base
+	*feature.Host
+	wiring   *feature.Wiring
+	sender   *cache.DeltaSender
+	served   content.DeltaSource                 // the sender, or in a cluster that of a layer's owner
+	receiver atomic.Pointer[cache.DeltaReceiver] // nil before Start
+}
+
+// New makes the feature. It must come before features that look for content elsewhere before they ask a registry.
+func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
+	s := &service{Host: h, wiring: w}
+	registries := w.Source
+	w.Source = feature.SourceOf(func(string) content.Source {
+		if r := s.receiver.Load(); r != nil {
+			return r
+		}
+		return registries
+	})
+	h.Metrics.Deltas = s.counted
+	return s, nil
+}
+
+var modes = map[config.FetchDeltas]cache.DeltaMode{"auto": cache.DeltasAuto, "always": cache.DeltasAlways, "never": cache.DeltasNever}
+
+func (s *service) Start() error {
+	s.sender = s.Store.NewDeltaSender(s.Config.Deltas.Processors)
+	s.served = s.sender
+	o := cache.DeltaReceiverOptions{
+		Upstream: func() cache.DeltaUpstream { return s.Live().Registries },
+		Mode:     func() cache.DeltaMode { return modes[s.Live().Config.Deltas.Fetch] },
+		Saved:    func(bytes uint64) { s.Metrics.Saved.AddByDeltas(bytes) },
+		Earlier:  s.Store.EarlierLayers, Elsewhere: s.wiring.Copies,
+	}
+	if s.Cluster != nil {
+		members := &cluster.Deltas{Router: s.Cluster.Router, Sender: s.sender, Earlier: o.Earlier, Hosted: s.wiring.Cache.Hosted}
+		s.served, s.Cluster.Peer.Deltas = members, members
+		o.Earlier, o.Elsewhere = members.EarlierLayers, append([]cache.DeltaPlace{members}, o.Elsewhere...)
+	}
+	receiver := s.Store.NewDeltaReceiver(o)
+	s.receiver.Store(receiver)
+	s.AtClose(s.sender.Close)
+	s.AtClose(receiver.Close)
+	return nil
+}
+
+func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
+	r.Proxy.Deltas = s.served
+	r.Describe(description)
+	return nil
+}
+
+func (s *service) counted() metrics.Deltas {
+	sent, got := s.sender.Stats(), s.receiver.Load().Stats()
+	return metrics.Deltas{Applied: got.Applied, Failed: got.Failed, Received: got.Received, Saved: got.Saved, Made: sent.Made, Sent: sent.Sent}
+}
+
+// Status is missing at servers that have had nothing to do with deltas.
+func (s *service) Status(context.Context) any {
+	if n := s.counted(); n != (metrics.Deltas{}) {
+		return &n
+	}
+	return nil
+}
