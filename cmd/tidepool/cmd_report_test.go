@@ -90,3 +90,12 @@ func TestReportCommand(t *testing.T) {
 		t.Errorf("%d %s", code, errs)
 	}
 }
+
+func TestReportNamesDeltas(t *testing.T) {
+	var r server.Report
+	r.Days, r.ByDeltas, r.Sum.Saved.Bytes = 30, 2e9, 1e9
+	var out strings.Builder
+	if err := showReport(&out, r, 1, 0); err != nil || !strings.Contains(out.String(), "saved another 2.0 GB.\nAt 1 a gigabyte that is 3.00 saved") {
+		t.Errorf("%s: %v", &out, err)
+	}
+}

@@ -205,7 +205,8 @@ func (r *reader) readInBlock(tokens []token) (n int, err error) {
 		why := paused
 		if r.header.kind == stored {
 			got = widen(tokens[n:], data[:min(int64(len(data)), (r.storedEnd-r.pos)/8)])
-			if pos = 8 * got; got == 0 {
+			pos = 8 * got
+			if got == 0 {
 				why = ended
 			}
 		} else {

@@ -45,7 +45,8 @@ func (w *writer) beginBlock(data []byte, n int) bool {
 		return false
 	}
 	w.putBits(data, n)
-	if w.end = 0; w.header.kind == stored {
+	w.end = 0
+	if w.header.kind == stored {
 		return w.count == 0
 	}
 	w.shapes, w.distances = [shapes]uint32{}, [32]uint32{}

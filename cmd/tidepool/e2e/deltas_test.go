@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -91,7 +93,8 @@ func pullUpdate(ctx context.Context, addr, tag string, img *origintest.Image) er
 			return err
 		}
 		data, err := io.ReadAll(res.Body)
-		if _ = res.Body.Close(); err != nil || res.StatusCode != http.StatusOK {
+		_ = res.Body.Close()
+		if err != nil || res.StatusCode != http.StatusOK {
 			return fmt.Errorf("%s: %s, %v", path, res.Status, err)
 		}
 		if !item.Digest.Names(data) {
@@ -212,6 +215,29 @@ func TestPodmanGetsUpdateByDeltas(t *testing.T) {
 		line.Rate.Store(20_000)
 	}
 	if n := sumOfMetric(t, site, `tidepool_deltas_total{outcome="applied"}`); n != 2 {
+		t.Errorf("%v deltas were applied", n)
+	}
+}
+
+func TestOldLayersComeFromTheBucket(t *testing.T) {
+	o, line := origintest.New(), new(origintest.Line)
+	old, img := update(2, 1<<20, 0)
+	o.Put("library/app", "1", old)
+	o.Put("library/app", "2", img)
+	centre := endOfLine(t, 1, origintest.Serve(t, o).URL)
+	site := serve(t, "--upstream", "docker.io=http://"+slowLine(t, line, centre), "--config", newStorage(t).with("cached: true"))
+	must(t, pullUpdate(t.Context(), site.addr, "1", old))
+	eventually(t, "the tag, the manifest and its blobs are in the bucket", func() bool {
+		return state[server.Status](t, site, "/api/v1/status").Bucket.Cached.Uploaded == 5
+	})
+	must(t, site.Stop())
+	for _, layer := range old.Variants[0].Layers {
+		must(t, os.Remove(glob(t, filepath.Join(site.data, "blobs", "*", "*", "*"+layer.Digest.Hex()[8:]))[0]))
+	}
+	site.restart()
+	line.Rate.Store(20_000)
+	must(t, pullUpdate(t.Context(), site.addr, "2", img))
+	if n := sumOfMetric(t, []*tidepool{site}, `tidepool_deltas_total{outcome="applied"}`); n != 2 {
 		t.Errorf("%v deltas were applied", n)
 	}
 }

@@ -133,6 +133,7 @@ func TestPeopleSeeDeltas(t *testing.T) {
 		if report := docOf[Report](t, s.pool, "/api/v1/report"); report.ByDeltas != saved || saved == 0 {
 			t.Errorf("after a restart the report says %d, want %d", report.ByDeltas, saved)
 		}
+		describedBy(t, s.pool).matches(t, "/api/v1/report", s.admin("/api/v1/report").body)
 	})
 }
 

@@ -89,7 +89,8 @@ func (b *body) Read(p []byte) (n int, err error) {
 		case b.application != nil:
 			n = b.readApplied(p)
 		case b.search != nil && isClosed(b.search.done):
-			if b.endSearch(); b.application == nil && b.hasMore && b.end == b.size && b.end-b.pos > minForConnections {
+			b.endSearch()
+			if b.application == nil && b.hasMore && b.end == b.size && b.end-b.pos > minForConnections {
 				err = errAskAgain
 			}
 		default:

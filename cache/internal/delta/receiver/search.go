@@ -57,7 +57,8 @@ func (r *Receiver) find(ctx context.Context, d content.Delta, waits func()) (con
 			if err == nil || content.IsFinal(err) {
 				return found, err
 			}
-			if pause = askEvery - time.Since(began); !asked {
+			pause = askEvery - time.Since(began)
+			if !asked {
 				pause, asked = 0, true
 			}
 		}

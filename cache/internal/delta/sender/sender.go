@@ -137,9 +137,11 @@ func (b countedBody) Read(p []byte) (int, error) {
 func (s *Sender) find(ctx context.Context, d content.Delta, wait bool) (*disk.StoredFile, error) {
 	limited, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	if err := s.authorize(limited, d); limited.Err() != nil {
+	err := s.authorize(limited, d)
+	if limited.Err() != nil {
 		return nil, content.ErrPending
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	file, err := s.stored(ctx, d)
