@@ -151,9 +151,20 @@ func TestDeltasBetweenClusters(t *testing.T) {
 	}
 }
 
+// hasDeltas reports whether a centre has made the delta of each layer.
+func hasDeltas(centre *tidepool, old, img *origintest.Image) bool {
+	for i, layer := range img.Variants[0].Layers {
+		res, err := http.Head(fmt.Sprintf("http://%s/v2/library/app/blobs/%s/delta?wait=1&from=%s", centre.addr, layer.Digest, old.Variants[0].Layers[i].Digest))
+		if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusOK {
+			return false
+		}
+	}
+	return true
+}
+
 func TestUpdateOverBreakingLine(t *testing.T) {
 	testenv.NeedsLong(t)
-	old, img := update(2, 32<<20, 16<<20)
+	old, img := update(2, 12<<20, 6<<20)
 	for _, members := range []int{1, 3} {
 		t.Run(fmt.Sprint(members, " at either end"), func(t *testing.T) {
 			o, line := origintest.New(), new(origintest.Line)
@@ -161,9 +172,9 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 			o.Put("library/app", "1.4", img)
 			centre := endOfLine(t, members, origintest.Serve(t, o).URL)
 			site := endOfLine(t, members, "http://"+slowLine(t, line, centre))
-			line.Rate.Store(10e6)
+			line.Rate.Store(10e6) // slow too: the site remembers what it has measured
 			must(t, pullUpdate(t.Context(), site[0].addr, "1.3", old))
-			line.Rate.Store(10e6 / 8)
+			line.Rate.Store(30_000) // until the deltas are made, however busy this machine is
 			line.Bytes.Store(0)
 			var clients sync.WaitGroup
 			var done atomic.Int32
@@ -171,7 +182,7 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 			for n := range 20 {
 				clients.Go(func() {
 					for tries := 0; pullUpdate(t.Context(), site[n%members].addr, "1.4", img) != nil; tries++ {
-						if system.Sleep(t.Context(), time.Second) != nil || tries == 90 {
+						if system.Sleep(t.Context(), time.Second) != nil || tries == 200 {
 							return
 						}
 					}
@@ -184,19 +195,29 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 						p.Kill()
 					}
 					for _, p := range servers {
-						p.restart()
+						p.launch()
+					}
+					for _, p := range servers {
+						p.await(t, "tidepool is ready", func() bool { return programtest.Ready(p.admin) })
 					}
 				}
 			}
-			for i, fault := range []func(){line.Cut, line.Cut, kill(centre), line.Cut, line.Cut, kill(site), line.Cut} {
-				eventually(t, "the line carries more", func() bool { return line.Bytes.Load() > int64(i+1)*img.Size()/24 })
-				fault()
+			after := func(bytes int64, faults ...func()) {
+				for _, fault := range faults {
+					next := line.Bytes.Load() + bytes
+					eventually(t, "the line carries more", func() bool { return line.Bytes.Load() > next })
+					fault()
+				}
 			}
+			after(30_000, line.Cut, kill(centre), line.Cut)
+			eventually(t, "the deltas are made", func() bool { return hasDeltas(centre[0], old, img) })
+			line.Rate.Store(10e6 / 8)
+			after(img.Size()/20, line.Cut, kill(site), line.Cut, kill(centre), line.Cut)
 			clients.Wait()
 			percent := 100 * line.Bytes.Load() / img.Size()
 			t.Logf("the line carried %d %% of the image's %d bytes", percent, img.Size())
 			if done.Load() != 20 || percent >= 105 || sumOfMetric(t, site, `tidepool_deltas_total{outcome="applied"}`) == 0 {
-				t.Errorf("%d clients have the image, or no delta was applied", done.Load())
+				t.Errorf("%d of 20 clients have the image, and the line must have carried less than 105 %% of it, by deltas", done.Load())
 			}
 		})
 	}

@@ -184,6 +184,25 @@ func TestDeltaIsContinued(t *testing.T) {
 	})
 }
 
+// Members and clients give up a download that sends nothing for long.
+func TestClientIsNotLeftInSilence(t *testing.T) {
+	t.Parallel()
+	layer := layerOf(versions()[1])
+	good := deltaTo(t, layer.Content.Bytes(), layer.Digest)
+	bubble(t, "the delta takes 12 seconds", func(t *testing.T) {
+		o, s := behindPeer(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodGet {
+				time.Sleep(12 * time.Second)
+			}
+			sends(good, good)(w, r)
+		})
+		between(t, s.takes(o, "1", versions()[1]), 5, 15)
+		if n := o.Count(origintest.Of(layer.Digest)); n == 0 || s.deltas().Applied != 1 {
+			t.Errorf("no byte of the layer was requested meanwhile: %+v", s.deltas())
+		}
+	})
+}
+
 // restart returns a function that stops a server without waiting for its clients, and starts it again.
 func restart(w *pool) func() {
 	return func() {

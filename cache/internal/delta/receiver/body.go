@@ -112,7 +112,7 @@ func isClosed(c <-chan struct{}) bool {
 
 func (b *body) readPlain(p []byte) (n int, err error) {
 	if b.plain == nil {
-		if b.plain, err = b.openPlain(b.end - b.pos); err != nil {
+		if b.plain, err = b.openPlain(b.ctx, b.end-b.pos); err != nil {
 			return 0, err
 		}
 	}
@@ -120,8 +120,8 @@ func (b *body) readPlain(p []byte) (n int, err error) {
 }
 
 // openPlain requests the next n bytes of the layer.
-func (b *body) openPlain(n int64) (io.ReadCloser, error) {
-	a, err := b.r.o.Upstream().Open(b.ctx, b.delta.Layer, content.Want{Off: b.pos, N: n})
+func (b *body) openPlain(ctx context.Context, n int64) (io.ReadCloser, error) {
+	a, err := b.r.o.Upstream().Open(ctx, b.delta.Layer, content.Want{Off: b.pos, N: n})
 	if err == nil && (a.Off != b.pos || a.Size != b.size) {
 		b.giveUp()
 		return nil, errors.Join(errAskAgain, a.Body.Close())
@@ -163,7 +163,9 @@ func (b *body) readApplied(p []byte) int {
 
 // readFiller reads the next bytes from the upstream. An error does not matter: the delta's download finds it too.
 func (b *body) readFiller(p []byte) int {
-	filler, err := b.openPlain(int64(len(p)))
+	ctx, cancel := context.WithTimeout(b.ctx, maxSilence) // other downloads may have all connections
+	defer cancel()
+	filler, err := b.openPlain(ctx, int64(len(p)))
 	if err != nil {
 		return 0
 	}
