@@ -2,7 +2,6 @@ package cache
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -126,9 +125,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 		}
 	}
 	d := req.Ref.Digest
-	tag := func(ending string) Ref {
-		return Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindManifest, Tag: d.Algorithm() + "-" + d.Hex() + ending}
-	}
+	tag := func(ending string) Ref { return req.Ref.Tagged(d.Algorithm() + "-" + d.Hex() + ending) }
 	var listed []Digest
 	list := func(a answer, err error) {
 		note(err)
@@ -136,7 +133,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 			listed = append(listed, listedIn(a.doc.Data)...)
 		}
 	}
-	list(c.openList(ctx, req.For(Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: KindReferrers, Digest: d})))
+	list(c.openList(ctx, req.For(req.Ref.Referrers(d))))
 	list(c.findManifest(ctx, req.For(tag(""))))
 	found := []Ref{tag(".sig")}
 	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest
@@ -166,13 +163,7 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 
 // listedIn returns the manifests of an index that may have signatures, whatever types it gives them: those of cosign 3 are wrong.
 func listedIn(index []byte) (all []Digest) {
-	var list struct {
-		Manifests []struct {
-			Digest      Digest            `json:"digest"`
-			Annotations map[string]string `json:"annotations"`
-		} `json:"manifests"`
-	}
-	_ = json.Unmarshal(index, &list) // what is before a mistake counts
+	list, _ := content.ReadManifest(index) // what is before a mistake counts
 	for _, one := range list.Manifests {
 		if !one.Digest.IsZero() && signature.MayHaveSignature(one.Annotations) {
 			all = append(all, one.Digest)
@@ -183,16 +174,8 @@ func listedIn(index []byte) (all []Digest) {
 
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
 func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *AdmitRule) (signature.Signer, error) {
-	var m struct {
-		Annotations map[string]string `json:"annotations"`
-		Layers      []struct {
-			MediaType   string            `json:"mediaType"`
-			Digest      Digest            `json:"digest"`
-			Size        int64             `json:"size"`
-			Annotations map[string]string `json:"annotations"`
-		} `json:"layers"`
-	}
-	if json.Unmarshal(doc.Data, &m) != nil || !signature.MayHaveSignature(m.Annotations) {
+	m := doc.Fields()
+	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
 	}
 	var failed error

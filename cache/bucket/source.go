@@ -177,10 +177,7 @@ func (b *Bucket) knownManifest(ctx context.Context, ref content.Ref) (*manifest.
 }
 
 func (b *Bucket) openTags(ctx context.Context, ref content.Ref) (content.Answer, error) {
-	list := struct {
-		Name string   `json:"name"`
-		Tags []string `json:"tags"`
-	}{ref.Repo, []string{}}
+	list := content.TagList{Name: ref.Repo, Tags: []string{}}
 	prefix := b.repo(ref).tags()
 	known := false
 	err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
@@ -242,13 +239,13 @@ func (b *Bucket) openReferrers(ctx context.Context, ref content.Ref) (content.An
 	if err != nil {
 		return content.Answer{}, err
 	}
-	list := manifest.NewReferrerList()
+	list := content.NewReferrerList()
 	for _, doc := range docs {
 		if doc != nil {
-			list.Add(doc)
+			list.Add(doc.AsReferrer())
 		}
 	}
-	return answerJSON(list, manifest.TypeIndex)
+	return answerJSON(list, content.TypeIndex)
 }
 
 // Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative.

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -111,10 +109,8 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 			x.Attached++
 		}
 	}
-	referrers := x.ref
-	referrers.Kind = content.KindReferrers
-	var list struct{ Manifests []struct{} }
-	if readJSON(ctx, src, referrers, &list) == nil {
+	if _, text, err := content.ReadAll(ctx, src, x.ref.Referrers(x.ref.Digest), content.MaxList); err == nil {
+		list, _ := content.ReadManifest(text) // they are only counted
 		x.Attached += len(list.Manifests)
 	}
 }
@@ -122,14 +118,13 @@ func (x *deletion) complete(ctx context.Context, src content.Source, all map[str
 // digestsOfTags returns the digests of all tags of a repository, zero for a recalled image. It returns none if one of them is not known,
 // because the image of that tag might be taken for unused.
 func digestsOfTags(ctx context.Context, src content.Source, repo content.Ref) (map[string]content.Digest, error) {
-	tags, err := tagsOf(ctx, src, repo)
+	tags, err := content.ReadTags(ctx, src, repo)
 	if err != nil && !errors.Is(err, content.ErrNotFound) { // images may be there by their digests only
 		return nil, err
 	}
 	names := make([]content.Ref, len(tags))
 	for i, tag := range tags {
-		names[i] = repo
-		names[i].Tag = tag
+		names[i] = repo.Tagged(tag)
 	}
 	isRecalled := func(err error) bool { return errors.Is(err, content.ErrRecalled) }
 	found, err := site.Digests(ctx, src, names, isRecalled)
@@ -178,9 +173,7 @@ func (p *deletions) carryOut(ctx context.Context, src *upstream.Registries) {
 
 func (x *deletion) deleteTags(ctx context.Context, src *upstream.Registries) error {
 	for _, tag := range x.Tags {
-		ref := x.ref.Repository()
-		ref.Tag = tag
-		if err := src.DeleteManifest(ctx, ref); err != nil {
+		if err := src.DeleteManifest(ctx, x.ref.Tagged(tag)); err != nil {
 			return err
 		}
 	}
@@ -198,7 +191,7 @@ func (x *deletion) failed(err error) {
 }
 
 func (p *deletions) show(out io.Writer) error {
-	table, head := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), "IMAGE\tTAGS\tDIGEST\tALSO\n"
+	table := newTable(out, "IMAGE", "TAGS", "DIGEST", "ALSO")
 	for _, x := range p.Images {
 		if x.Error != "" {
 			continue
@@ -216,26 +209,12 @@ func (p *deletions) show(out io.Writer) error {
 		case x.Attached > 0:
 			also = "what belongs to it: " + counting(x.Attached, "manifest")
 		}
-		fmt.Fprint(table, head)
-		head = ""
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", printable(x.Image), printable(cmp.Or(strings.Join(x.Tags, ", "), "-")),
-			cmp.Or(x.Digest, "-"), printable(also))
+		table.row(x.Image, cmp.Or(strings.Join(x.Tags, ", "), "-"), cmp.Or(x.Digest, "-"), also)
 	}
 	return table.Flush()
 }
 
 // failure returns the error for images that were not deleted, and writes the reasons to why.
 func (p *deletions) failure(why io.Writer) error {
-	bad := 0
-	for _, x := range p.Images {
-		switch {
-		case x.Error == "":
-			continue
-		case len(p.Images) == 1:
-			return fmt.Errorf("%s is not deleted: %s", printable(x.Image), printable(x.Error))
-		}
-		bad++
-		fmt.Fprintf(why, "%s: %s\n", printable(x.Image), printable(x.Error))
-	}
-	return someFailed(bad, len(p.Images), "deleted")
+	return failures(why, p.Images, "deleted", func(x deletion) (string, string) { return x.Image, x.Error })
 }
