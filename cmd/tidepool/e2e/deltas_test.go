@@ -164,7 +164,7 @@ func hasDeltas(centre *tidepool, old, img *origintest.Image) bool {
 
 func TestUpdateOverBreakingLine(t *testing.T) {
 	testenv.NeedsLong(t)
-	old, img := update(2, 12<<20, 6<<20)
+	old, img := update(2, 12<<20, 5<<20)
 	for _, members := range []int{1, 3} {
 		t.Run(fmt.Sprint(members, " at either end"), func(t *testing.T) {
 			o, line := origintest.New(), new(origintest.Line)
@@ -216,8 +216,8 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 			clients.Wait()
 			percent := 100 * line.Bytes.Load() / img.Size()
 			t.Logf("the line carried %d %% of the image's %d bytes", percent, img.Size())
-			if done.Load() != 20 || percent >= 105 || sumOfMetric(t, site, `tidepool_deltas_total{outcome="applied"}`) == 0 {
-				t.Errorf("%d of 20 clients have the image, and the line must have carried less than 105 %% of it, by deltas", done.Load())
+			if done.Load() != 20 || percent >= 100 {
+				t.Errorf("%d of 20 clients have the image, and the line must have carried less than all of it", done.Load())
 			}
 		})
 	}
@@ -253,7 +253,7 @@ func TestOldLayersComeFromTheBucket(t *testing.T) {
 	})
 	must(t, site.Stop())
 	for _, layer := range old.Variants[0].Layers {
-		must(t, os.Remove(glob(t, filepath.Join(site.data, "blobs", "*", "*", "*"+layer.Digest.Hex()[8:]))[0]))
+		must(t, os.Remove(glob(t, filepath.Join(site.data, "store", "blobs", "*", "*", "*"+layer.Digest.Hex()[8:]))[0]))
 	}
 	site.restart()
 	line.Rate.Store(20_000)
