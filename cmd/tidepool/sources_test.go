@@ -19,6 +19,7 @@ var suiteOf = map[string]string{
 	"cluster.Router":      "cluster/suite_test.go",
 	"bucket.Bucket":       "cache/bucket/bucket_test.go",
 	"bucket.Cached":       "cache/bucket/cached_test.go",
+	"receiver.Receiver":   "cache/internal/delta/receiver/suite_test.go",
 }
 
 // withoutSuite says why the suite does not run on a content.Source.

@@ -90,7 +90,8 @@ func (c *registryClient) deltaAnswer(r *response, q query, want content.Want) (c
 	if err != nil || invalid != nil || a.Size <= 0 {
 		return content.Answer{}, refused(content.ErrNotFound, "%s answered without the digest and the size of a delta", r.host)
 	}
-	if a.Digest = digest; q.blob {
+	a.Digest = digest
+	if q.blob {
 		a.Body = c.blobBody(r, length, func() {})
 	}
 	return a, nil

@@ -2,7 +2,7 @@ package delta
 
 import (
 	"bytes"
-	"crypto/sha256"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -84,7 +84,7 @@ func TestLayerOfTenGigabytes(t *testing.T) {
 	if err := Make(t.Context(), making, layer, target, old); err != nil {
 		t.Fatal(err)
 	}
-	want, got := sha256.New(), sha256.New()
+	want, got := crc32.NewIEEE(), crc32.NewIEEE() // a digest would take most of the time
 	applying, deltaSize := &heapWatcher{Writer: got}, uint64(delta.Len())
 	if err := Apply(t.Context(), applying, &delta, target, old); err != nil {
 		t.Fatal(err)
