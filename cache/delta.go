@@ -69,9 +69,6 @@ func (c *Cache) NewDeltaReceiver(o DeltaReceiverOptions) *DeltaReceiver {
 	return receiver.New(o, cacheForDeltas{c}.openStored, c.disk, c.log)
 }
 
-// FromDelta reports whether the download of the blob has begun with a delta.
-func (b *Blob) FromDelta() bool { return b.From == FromUpstream && b.content.From.Delta }
-
 // EarlierLayers returns from which layers of earlier images a layer can be made, by the manifests and tags that this cache has.
 func (c *Cache) EarlierLayers(_ context.Context, layer Ref) content.Earlier {
 	repo := earlier.Repository{Seen: map[Digest]time.Time{}, Tags: map[string]Digest{}, Parents: c.ParentsOf}

@@ -204,6 +204,9 @@ func (b *Blob) Bytes() []byte { return b.content.Bytes() }
 // Close releases the blob. A download continues without its readers.
 func (b *Blob) Close() error { return b.content.Close() }
 
+// FromDelta reports whether the download of the blob has begun with a delta.
+func (b *Blob) FromDelta() bool { return b.From == FromUpstream && b.content.From.Delta }
+
 // Arrived returns how many bytes of the content are available now.
 func (b *Blob) Arrived() int64 { return b.content.Arrived() }
 

@@ -22,6 +22,16 @@ func (r *Registries) Line(registry string) (isTidepool bool, rate int64) {
 	return e.gate.knows().tidepool, e.meter.rate()
 }
 
+// MayBeTidepool reports whether that endpoint has answered as a tidepool, or has sent nothing yet.
+func (r *Registries) MayBeTidepool(registry string) bool {
+	c := r.configured[registry]
+	if c == nil {
+		return false
+	}
+	known := c.deltaEndpoint().gate.knows()
+	return known.tidepool || !known.content
+}
+
 // deltaEndpoint returns the endpoint that layers are requested from first. No other is asked for deltas.
 func (c *registryClient) deltaEndpoint() *endpoint {
 	if working, _ := order(c.endpoints, time.Now()); len(working) > 0 {

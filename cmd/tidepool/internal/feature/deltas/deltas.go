@@ -31,8 +31,8 @@ type service struct {
 func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	s := &service{Host: h, wiring: w}
 	registries := w.Source
-	w.Source = feature.SourceOf(func(string) content.Source {
-		if r := s.receiver.Load(); r != nil {
+	w.Source = feature.SourceOf(func(registry string) content.Source {
+		if r := s.receiver.Load(); r != nil && h.Live().Registries.MayBeTidepool(registry) {
 			return r
 		}
 		return registries
