@@ -83,11 +83,8 @@ const (
 	invalid             // the next bits are not a token that could be written again
 )
 
-// minInput is the number of bytes with which decode makes progress.
-const minInput = 16
-
-// decode reads tokens from in, without the first skip bits of it. It returns the number of tokens, and the position after them
-// in bits. Most of the time to make or to apply a delta is spent here.
+// decode reads tokens from in, which has 16 bytes or more, without its first skip bits. It returns the number of tokens, and the
+// position after them in bits. Most of the time to make or to apply a delta is spent here.
 func (d *decoder) decode(in []byte, skip uint, tokens []token) (n, pos int, why stop) {
 	bits, count, next := binary.LittleEndian.Uint64(in)>>skip, 56-skip, 7
 	for ; n < len(tokens) && next+8 <= len(in); n++ {
