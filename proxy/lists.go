@@ -15,8 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-const indexType = "application/vnd.oci.image.index.v1+json"
-
 // tags sends a page of the tag list (distribution-spec, "Listing Tags"). Pages are cut from the complete list in the
 // Store, so that any page size works, even while the upstream is down.
 func (h *Handler) tags(ctx context.Context, a *response) error {
@@ -32,16 +30,11 @@ func (h *Handler) tags(ctx context.Context, a *response) error {
 	if more {
 		a.set("Link", a.ask.next(n, page[len(page)-1]))
 	}
-	body, err := json.Marshal(tagList{a.ask.name, append([]string{}, page...)}) // an empty list must be [], not null
+	body, err := json.Marshal(content.TagList{Name: a.ask.name, Tags: append([]string{}, page...)}) // an empty list must be [], not null
 	if err != nil {
 		return err
 	}
 	return a.document(found, "application/json", body)
-}
-
-type tagList struct {
-	Name string   `json:"name"`
-	Tags []string `json:"tags"`
 }
 
 // tagList returns the tags of one repository; of a hosted one up to n after last.
@@ -55,7 +48,7 @@ func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n i
 			}
 			tags, known := store.TagsAfter(ref, last, n)
 			for _, body := range h.askMembers(ctx, ref, fmt.Sprintf("?n=%d&last=%s", max(0, n), url.QueryEscape(last)), n < 0) {
-				var more tagList
+				var more content.TagList
 				if json.Unmarshal(body, &more) == nil {
 					tags, known = append(tags, more.Tags...), true
 				}
@@ -70,7 +63,7 @@ func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n i
 	if err != nil {
 		return nil, found, err
 	}
-	var all tagList
+	var all content.TagList
 	if err := json.Unmarshal(list, &all); err != nil {
 		return nil, found, unreadable(err)
 	}
@@ -148,7 +141,7 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
-	return a.document(found, indexType, list)
+	return a.document(found, content.TypeIndex, list)
 }
 
 // askMembers returns the same list at the other members of the cluster. After a change of the members, each may have a part of it.
@@ -170,32 +163,16 @@ func joined(index []byte, more [][]byte) ([]byte, error) {
 	if len(more) == 0 {
 		return index, nil
 	}
-	type list struct {
-		SchemaVersion int               `json:"schemaVersion"`
-		MediaType     string            `json:"mediaType"`
-		Manifests     []json.RawMessage `json:"manifests"`
-	}
-	all, known := list{2, indexType, []json.RawMessage{}}, map[string]bool{}
+	all := content.NewReferrerList()
 	for _, text := range append([][]byte{index}, more...) {
-		var one list
-		if err := json.Unmarshal(text, &one); err != nil {
+		if err := all.Join(text); err != nil {
 			return nil, unreadable(err)
-		}
-		for _, m := range one.Manifests {
-			var d struct{ Digest string }
-			if err := json.Unmarshal(m, &d); err != nil {
-				return nil, unreadable(err)
-			}
-			if !known[d.Digest] {
-				known[d.Digest] = true
-				all.Manifests = append(all.Manifests, m)
-			}
 		}
 	}
 	return json.Marshal(all)
 }
 
-const emptyIndex = `{"schemaVersion":2,"mediaType":"` + indexType + `","manifests":[]}`
+const emptyIndex = `{"schemaVersion":2,"mediaType":"` + content.TypeIndex + `","manifests":[]}`
 
 // filter removes manifests of other artifact types from an index. It leaves the rest unchanged.
 func filter(index []byte, artifactTypes []string) ([]byte, error) {
@@ -216,13 +193,9 @@ func filter(index []byte, artifactTypes []string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-func typeOf(descriptor json.RawMessage) string {
-	var d struct {
-		ArtifactType string `json:"artifactType"`
-	}
-	if json.Unmarshal(descriptor, &d) != nil {
-		return ""
-	}
+func typeOf(entry json.RawMessage) string {
+	var d content.Descriptor
+	_ = json.Unmarshal(entry, &d) // an unreadable entry has no type
 	return d.ArtifactType
 }
 

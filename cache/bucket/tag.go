@@ -7,14 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 
 // tagRecord is the content of a tag's object. That of a deleted tag is empty. It stays, because a condition needs an object: else a
@@ -95,29 +94,21 @@ func (t *tag) checkMove(ctx context.Context, d content.Digest) error {
 	case !supported:
 		return fmt.Errorf("%s cannot be pushed with If-Match or If-None-Match: the bucket's storage ignores conditional writes: %w", t.name,
 			content.ErrUnsupported)
-	case t.Digest == *t.over || t.Digest == d:
-		return t.checkMutable(ctx, d)
-	case t.Digest.IsZero():
-		return fmt.Errorf("%s does not exist: %w", t.name, content.ErrChanged)
 	}
-	return fmt.Errorf("%s stands for %s: %w", t.name, t.Digest, content.ErrChanged)
+	if err := hosted.CheckOver(t.name, t.over, t.Digest, d); err != nil {
+		return err
+	}
+	return t.checkMutable(ctx, d)
 }
 
 // checkMutable returns an error if the tag may not get another digest. A zero digest means that it is to be deleted.
 func (t *tag) checkMutable(ctx context.Context, now content.Digest) error {
-	if !t.rule.Immutable {
-		return nil
+	mayHave := func(image content.Ref) bool {
+		_, err := t.manifest(ctx, image, t.Patience)
+		return !errors.Is(err, content.ErrNotFound)
 	}
-	if image, ok := content.AttachedTo(t.name.Tag); ok { // it gets each new signature, and can be deleted when the image is gone
-		if !now.IsZero() {
-			return nil
-		}
-		if _, err := t.manifest(ctx, t.name.Repository().At(image), t.Patience); errors.Is(err, content.ErrNotFound) {
-			return nil
-		}
-	}
-	if !t.Digest.IsZero() && t.Digest != now {
-		return &hosted.ImmutableError{Tag: t.name, Rule: t.rule.Name}
+	if err := t.rule.CheckMove(t.name, t.Digest, now, mayHave); err != nil || !t.rule.Fixes(t.name) {
+		return err
 	}
 	if supported, err := t.keepsConditions(ctx); err != nil || supported {
 		return err
@@ -132,7 +123,7 @@ func (t *tag) stays() bool {
 	if t.moved.IsZero() || t.etag == "" {
 		return false
 	}
-	if _, attached := content.AttachedTo(t.name.Tag); t.rule.Immutable && !attached && !t.Digest.IsZero() {
+	if t.rule.Fixes(t.name) && !t.Digest.IsZero() {
 		return !t.moved.Before(t.At)
 	}
 	return !t.moved.After(t.At)
@@ -174,36 +165,39 @@ func (t *tag) drop(ctx context.Context, unchanged bool) error {
 	return err
 }
 
+// afterConflict has the pauses after somebody else has written a tag first.
+var afterConflict = retry.Backoff{First: 15 * time.Millisecond, Longest: 1500 * time.Millisecond}
+
 // replace writes the tag's object, if nobody else has done so since it was read. Otherwise it reads it again, and asks again whether it
 // may.
-func (t *tag) replace(ctx context.Context, record []byte, may func() error) error {
-	end, probed := time.Now().Add(t.Patience), false
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		etag := t.etag
-		repeated, err := t.writeOnce(ctx, record)
+func (t *tag) replace(ctx context.Context, record []byte, may func() error) (err error) {
+	etag, repeated, probed := t.etag, false, false
+	for n := range afterConflict.TriesFor(ctx, t.Patience) {
+		if n > 0 {
+			if err := t.read(ctx, t.Patience); err != nil {
+				return err
+			}
+			switch {
+			case bytes.Equal(t.now, record):
+				return nil // the answer to an earlier write was lost
+			case t.etag == etag && !probed:
+				t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
+				probed = true
+			case t.etag != etag && repeated && t.over != nil:
+				return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
+					content.ErrUnavailable)
+			}
+			if err := may(); err != nil {
+				return err
+			}
+		}
+		etag = t.etag
+		repeated, err = t.writeOnce(ctx, record)
 		if !errors.Is(err, errChanged) && !(errors.Is(err, content.ErrNotFound) && etag != "") {
 			return err
 		}
-		if system.Sleep(ctx, pause/2+rand.N(pause/2)) != nil || time.Now().After(end) {
-			return fmt.Errorf("%s: the bucket says at each try that the tag was changed in the meantime: %w", t.name, content.ErrUnavailable)
-		}
-		if err := t.read(ctx, t.Patience); err != nil {
-			return err
-		}
-		switch {
-		case bytes.Equal(t.now, record):
-			return nil // the answer to an earlier write was lost
-		case t.etag == etag && !probed:
-			t.setConditions(unknown) // nobody has changed it, so the storage may be another version now
-			probed = true
-		case t.etag != etag && repeated && t.over != nil:
-			return fmt.Errorf("%s was changed, and an answer of the bucket was lost, so this push may have come before: %w", t.name,
-				content.ErrUnavailable)
-		}
-		if err := may(); err != nil {
-			return err
-		}
 	}
+	return fmt.Errorf("%s: the bucket says at each try that the tag was changed in the meantime: %w", t.name, content.ErrUnavailable)
 }
 
 // writeOnce writes the tag's object if that is as it was read. It reports whether the request had to be repeated.
@@ -235,7 +229,7 @@ func (b *Bucket) Pushes(ctx context.Context, repo content.Ref, push func(hosted.
 	tags := make([]*tag, 0, len(r.tags))
 	for name, o := range r.tags {
 		if o.Size > 0 {
-			tags = append(tags, b.tag(tagIn(repo, name), nil))
+			tags = append(tags, b.tag(repo.Tagged(name), nil))
 		}
 	}
 	if err := each(ctx, len(tags), func(ctx context.Context, i int) error { return tags[i].read(ctx, b.Patience) }); err != nil {

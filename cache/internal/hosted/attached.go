@@ -18,14 +18,16 @@ func (s *Store) attachedTo(image content.Ref) []Pin {
 		return nil
 	}
 	attached := slices.DeleteFunc(s.Referrers(image), func(p Pin) bool { return !p.IsPushed() || p.Ref.Tag != "" })
-	for _, tag := range content.AttachedTags(image.Digest) {
-		name := image.Repository()
-		name.Tag = tag
+	for _, name := range AttachedTags(image) {
 		if m, ok := s.Pushed(name); ok {
 			attached = append(attached, m.Pin)
 		}
 	}
-	return attached
+	// To remove the name that is a digest deletes the manifest with all its tags. So a referrer stays if other pushed content has it.
+	isOther := func(p Pin) bool {
+		return p.IsPushed() && !slices.ContainsFunc(attached, func(a Pin) bool { return a.Ref == p.Ref })
+	}
+	return slices.DeleteFunc(slices.Clone(attached), func(p Pin) bool { return p.Ref.Tag == "" && slices.ContainsFunc(s.Holds(p.Ref), isOther) })
 }
 
 // dropAttached deletes what belongs to images that are gone, and what belongs to that in turn. It returns the deleted pins.
