@@ -59,7 +59,7 @@ What a file leaves out, because the site has it (--have, --since), is shown as "
 	return cmd
 }
 
-// notInFile says that a delta leaves something out.
+// notInFile says that an update leaves something out.
 const notInFile = "not in this file"
 
 // inspected is what an archive says of an image.

@@ -33,6 +33,7 @@ type exporting struct {
 	partSize  string
 	signKey   string
 	self      bool
+	deltas    bool
 	keys      func() ([]ed25519.PublicKey, error)
 	out       bundle.Output
 	asJSON    *bool
@@ -47,6 +48,10 @@ else refers to them, under their full names and with the same digests. tidepool 
 archive in the form of an OCI image layout, so skopeo, podman, ctr and others read it too.
 
 --have and --since leave out layers that the site has. The image stays complete there, with all names and digests.
+
+With --have and a receipt, a new layer is written as a delta where it can be: as its difference from older layers that the site has. The
+tidepool that has the images makes the deltas, and the command waits for them before it writes. --deltas asks for them with --since and
+with receipts of earlier versions too: the tidepool that imports the file must know deltas.
 
 --list says that the site should have these images and no others of this list: tidepool import --remove then deletes what earlier lists of
 this name have brought. The list is signed, so it needs --sign-key, and its number grows by itself.
@@ -71,6 +76,8 @@ The exit code is 3 if an image was left out or a registry lacks a part of one, a
 	x.lists = fileFlag(flags)
 	flags.StringSliceVar(&x.have, "have", nil, "`FILE` of tidepool inventory, or a receipt of tidepool import: leave out what the site has")
 	flags.StringSliceVar(&x.since, "since", nil, "`FILE` of an earlier export: leave out what a site has that imported it")
+	flags.BoolVar(&x.deltas, "deltas", false, "write new layers as deltas from those that the site has; --deltas=false: never "+
+		"(default: if the receipts of --have say that the site can use them)")
 	flags.StringVar(&x.want, "want", "", "`FILE` that tidepool import wrote: export what the site lacks")
 	flags.StringSliceVar(&x.platforms, "platform", nil, "`OS/ARCH` to export; all platforms by default")
 	flags.IntVar(&x.newest, "newest", 0, "`N` newest of the tags that a range or a pattern matches; 0: all of them")
@@ -155,6 +162,10 @@ func (x *exporting) check(images []string) (err error) {
 		return errors.New("--want brings what is missing of a list: leave out --list")
 	case x.out.List != "" && x.signKey == "":
 		return errors.New("--list: sites take a list only from its signer: add --sign-key FILE")
+	case x.deltas && len(x.have)+len(x.since) == 0:
+		return errors.New("--deltas needs the images that the site has: add --have RECEIPT or --since FILE")
+	case x.deltas && x.registry.address == fromUpstreams:
+		return errors.New("--deltas: a tidepool makes them, and registries do not: leave out --from " + fromUpstreams)
 	case x.newest < 0:
 		return fmt.Errorf("--newest: %d is not a number of tags", x.newest)
 	}
@@ -210,7 +221,8 @@ func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []stri
 		}
 		r.Platforms = append(r.Platforms, p)
 	}
-	if r.Have, err = x.holdings(); err != nil {
+	has, err := x.holdings()
+	if err != nil {
 		return r, usageError{err}
 	}
 	src, all, err := x.registry.findEach(cmd.Context(), cfg, images, x.newest, false)
@@ -229,7 +241,10 @@ func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []stri
 			r.Absent = append(r.Absent, bundle.LeftOut{Image: c.text, Error: c.err.Error()})
 		}
 	}
-	r.Source, r.Images = src, wantedOf(cmd, all)
+	r.Source, r.Images, r.Have = src, wantedOf(cmd, all), has.blobs
+	if x.wantsDeltas(cmd, has) {
+		r.Deltas, r.Earlier = src, has.images()
+	}
 	return r, nil
 }
 
@@ -271,7 +286,9 @@ type exported struct {
 	Images  int              `json:"images"`
 	Objects int              `json:"objects"`
 	Bytes   int64            `json:"bytes"`
-	Kept    int64            `json:"kept"` // bytes that an interrupted run had written
+	Kept    int64            `json:"kept"`                  // bytes that an interrupted run had written
+	Deltas  int              `json:"deltas,omitempty"`      // layers that are written as one
+	Saved   int64            `json:"saved_bytes,omitempty"` // what these would have needed more
 	LeftOut []bundle.LeftOut `json:"left_out"`
 }
 
@@ -304,7 +321,7 @@ func (x *exporting) write(cmd *cobra.Command, cfg config.Loaded, plan *bundle.Pl
 		return err
 	}
 	r := exported{Schema: server.Schema, File: x.out.File, Images: len(l.Images), Objects: len(l.Contents), Bytes: size, Kept: kept,
-		LeftOut: append([]bundle.LeftOut{}, plan.LeftOut...)}
+		Deltas: len(l.Deltas), Saved: l.Saved(), LeftOut: append([]bundle.LeftOut{}, plan.LeftOut...)}
 	return r.say(cmd.OutOrStdout(), *x.asJSON)
 }
 
@@ -315,6 +332,9 @@ func (r exported) say(out io.Writer, asJSON bool) error {
 	text := fmt.Sprintf("%s: %s, %s", r.File, counting(r.Images, "image"), humanize.Bytes(positive(r.Bytes)))
 	if r.Kept > 0 {
 		text += ", of which an earlier run had written " + humanize.Bytes(positive(r.Kept))
+	}
+	if r.Deltas > 0 {
+		text += fmt.Sprintf("; %s saved %s", counting(r.Deltas, "delta"), humanize.Bytes(positive(r.Saved)))
 	}
 	_, err := fmt.Fprintln(out, text)
 	return err

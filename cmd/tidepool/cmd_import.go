@@ -58,6 +58,8 @@ If the command is interrupted, run it again: it does not send again what the reg
 With --verify-key the whole file is checked before anything changes. Without it, damaged content is reported and the rest
 is imported.
 
+Layers that a file has as deltas are put together first, in $TMPDIR, from the old layers in the registry.
+
 Files that leave out what the site has may come in any order. What is missing for an image is written to --want.
 
 The exit code is 3 if some images could not be imported, and 1 if none could.`,

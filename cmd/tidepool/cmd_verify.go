@@ -98,13 +98,14 @@ type record struct {
 	Images  []string        `json:"images"`
 	Recalls []bundle.Recall `json:"recalls,omitempty"`
 	Objects int             `json:"objects"`
+	Deltas  int             `json:"deltas,omitempty"` // objects that stand for a layer
 	Bytes   int64           `json:"bytes"`
 	Damaged []string        `json:"damaged"`
 }
 
 func newRecord(file string, b *bundle.Bundle, trusted bool) record {
 	r := record{Schema: server.Schema, File: file, Created: b.Created, Trusted: trusted, Images: []string{}, Objects: len(b.Contents),
-		Bytes: b.Size, Damaged: []string{}, Recalls: recallsIn(b)}
+		Deltas: len(b.Deltas), Bytes: b.Size, Damaged: []string{}, Recalls: recallsIn(b)}
 	if k := b.PublicKey(); k != nil {
 		r.Signer = bundle.Fingerprint(k)
 	}
@@ -139,6 +140,9 @@ func (r record) say(out io.Writer) error {
 	}
 	if len(r.Damaged) == 0 {
 		line("contents:  %d objects, all digests are right", r.Objects)
+	}
+	if r.Deltas > 0 {
+		line("deltas:    %d, for which import needs the old layers at the site", r.Deltas)
 	}
 	for _, d := range r.Damaged {
 		line("damaged:   %s", printable(d))

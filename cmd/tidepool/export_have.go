@@ -7,55 +7,106 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
-// holdings returns what a site has, by its inventories and receipts and by files that it got; nil if none are named. The number of the
-// list that is exported becomes higher than those of this list that they name.
-func (x *exporting) holdings() (bundle.Holdings, error) {
+// siteHas is what the files of --have and --since say about a site.
+type siteHas struct {
+	blobs      bundle.Holdings // nil: no file is named
+	deliveries []delivery
+	useDeltas  bool // all files say that the site can
+}
+
+// delivery is what a site got at one time.
+type delivery struct {
+	at     time.Time
+	images []string // each with its digest
+}
+
+// images returns the images that the site has, those that it got last first.
+func (s siteHas) images() (all []bundle.Wanted) {
+	slices.SortStableFunc(s.deliveries, func(a, b delivery) int { return b.at.Compare(a.at) })
+	for _, d := range s.deliveries {
+		for _, name := range d.images {
+			if w, err := bundle.ParseWanted(name); err == nil {
+				all = append(all, w)
+			}
+		}
+	}
+	return all
+}
+
+// wantsDeltas reports whether the source is asked for deltas.
+func (x *exporting) wantsDeltas(cmd *cobra.Command, has siteHas) bool {
+	if !cmd.Flags().Changed("deltas") {
+		return has.useDeltas && x.registry.address != fromUpstreams
+	}
+	if x.deltas && len(has.deliveries) == 0 {
+		warn(cmd, []string{"--deltas: an inventory names no images to compare with, so layers stay whole: add a receipt, or --since FILE"})
+	}
+	return x.deltas
+}
+
+// holdings returns what a site has, by its inventories and receipts and by files that it got. The number of the list that is exported
+// becomes higher than those of this list that they name.
+func (x *exporting) holdings() (has siteHas, err error) {
 	trusted, err := x.keys()
 	if err != nil || len(x.have)+len(x.since) == 0 {
-		return nil, err
+		return has, err
 	}
+	has.useDeltas = len(x.since) == 0
 	var all []*bundle.Inventory
 	var sites []ed25519.PublicKey
 	for _, name := range x.have {
-		v, signer, err := x.readHave(name, trusted)
+		r, err := x.readHave(name, trusted)
 		if err != nil {
-			return nil, fmt.Errorf("--have: %s: %w", name, err)
+			return has, fmt.Errorf("--have: %s: %w", name, err)
 		}
-		all = append(all, v)
-		if signer != nil {
-			sites = append(sites, signer)
+		all, has.useDeltas = append(all, &r.Have), has.useDeltas && r.Deltas
+		if r.Signer != nil {
+			sites, has.deliveries = append(sites, r.Signer), append(has.deliveries, delivery{r.Received, r.There})
 		}
 	}
 	isUnnamed := func(v *bundle.Inventory) bool { return len(v.Servers) == 0 }
 	if slices.ContainsFunc(all, isUnnamed) && slices.ContainsFunc(sites, func(k ed25519.PublicKey) bool { return !k.Equal(sites[0]) }) {
-		return nil, errors.New("--have: the receipts are of several sites, and not all name their server: export a file for each site")
+		return has, errors.New("--have: the receipts are of several sites, and not all name their server: export a file for each site")
 	}
 	v := bundle.Common(all)
-	return v, x.addEarlier(v)
+	lists, err := x.readSince()
+	for _, l := range lists {
+		v.AddBundle(l)
+		d := delivery{at: l.Created}
+		for _, i := range l.Images {
+			d.images = append(d.images, i.NameAndDigest())
+		}
+		has.deliveries = append(has.deliveries, d)
+	}
+	has.blobs = v
+	return has, err
 }
 
-// readHave reads an inventory or a receipt. Only a receipt has a signer.
-func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (v *bundle.Inventory, signer ed25519.PublicKey, err error) {
+// readHave reads a receipt, or an inventory as a receipt that has only its blobs.
+func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (*site.Receipt, error) {
 	text, err := os.ReadFile(file)
 	switch {
 	case err != nil:
-		return nil, nil, err
+		return nil, err
 	case site.IsReceipt(text):
 		r, err := site.ReadReceipt(text, trusted)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		return &r.Have, r.Signer, x.checkReceipt(r, len(trusted) > 0)
+		return r, x.checkReceipt(r, len(trusted) > 0)
 	case len(trusted) > 0:
-		return nil, nil, errors.New("it is not signed: --verify-key takes only receipts of tidepool import")
+		return nil, errors.New("it is not signed: --verify-key takes only receipts of tidepool import")
 	}
-	v = &bundle.Inventory{}
-	return v, nil, v.Read(bytes.NewReader(text))
+	r := &site.Receipt{}
+	return r, r.Have.Read(bytes.NewReader(text))
 }
 
 // checkReceipt returns an error if a receipt may be of another site than that of the list.
@@ -73,9 +124,9 @@ func (x *exporting) checkReceipt(r *site.Receipt, isTrusted bool) error {
 		r.Lists[0].Name, x.out.List)
 }
 
-// addEarlier adds what a site has that got the files of --since. Of several with the same list only the newest counts: the site may
+// readSince returns the lists of the files of --since. Of several with the same list only the newest counts: the site may
 // have deleted what only earlier ones had.
-func (x *exporting) addEarlier(v *bundle.Inventory) error {
+func (x *exporting) readSince() ([]*bundle.List, error) {
 	var lists []*bundle.List
 	for _, name := range x.since {
 		b, err := bundle.Open(name, nil)
@@ -83,17 +134,12 @@ func (x *exporting) addEarlier(v *bundle.Inventory) error {
 			err = b.Close()
 		}
 		if err != nil {
-			return fmt.Errorf("--since: %w", err)
+			return nil, fmt.Errorf("--since: %w", err)
 		}
 		lists = append(lists, b.List)
 		if b.Site != nil && b.Site.Name == x.out.List {
 			x.out.After = max(x.out.After, b.Site.Number)
 		}
 	}
-	for _, l := range lists {
-		if !slices.ContainsFunc(lists, l.IsOlder) {
-			v.AddBundle(l)
-		}
-	}
-	return nil
+	return slices.DeleteFunc(slices.Clone(lists), func(l *bundle.List) bool { return slices.ContainsFunc(lists, l.IsOlder) }), nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -47,7 +46,7 @@ func (f *receiptFlags) check() (err error) {
 
 // write writes what the site has now: the images of the files, and those of newer lists that came before.
 func (f *receiptFlags) write(ctx context.Context, r *imported, lists *site.Import, at content.Source, servers []string) error {
-	doc := site.Receipt{Received: time.Now(), Have: bundle.Inventory{Servers: servers}}
+	doc := site.Receipt{Received: time.Now(), Deltas: true, Have: bundle.Inventory{Servers: servers}}
 	for _, l := range r.Lists {
 		l.Number = max(l.Number, l.Newest)
 		if !slices.Contains(doc.Lists, l.ListNumber) {
@@ -61,7 +60,7 @@ func (f *receiptFlags) write(ctx context.Context, r *imported, lists *site.Impor
 		}
 	}
 	for _, i := range images {
-		name := strings.TrimSuffix(i.Name, "@"+i.Digest.String()) + "@" + i.Digest.String()
+		name := i.NameAndDigest()
 		if i.Err != nil {
 			doc.Lacks = append(doc.Lacks, name)
 			continue

@@ -18,7 +18,8 @@ type imported struct {
 	Schema  int           `json:"schema"`
 	Images  int           `json:"images"`
 	Failed  int           `json:"failed"`
-	Bytes   int64         `json:"bytes"` // that were sent
+	Bytes   int64         `json:"bytes"`                 // that were sent
+	Saved   int64         `json:"saved_bytes,omitempty"` // of these, what deltas have kept out of the files
 	Results []importEvent `json:"results"`
 
 	DryRun   bool          `json:"dry_run"` // nothing was imported or deleted
@@ -52,6 +53,7 @@ func (r *imported) add(i bundle.Result) {
 	for _, o := range i.Lacks {
 		e.Lacks = append(e.Lacks, o.Digest.String())
 	}
+	r.Saved += i.Saved
 	r.Images, r.Bytes, r.Results, r.done = r.Images+1, r.Bytes+i.Sent, append(r.Results, e), append(r.done, i)
 }
 
@@ -84,6 +86,9 @@ func (r *imported) end(cmd *cobra.Command, asJSON bool) (err error) {
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), form, counting(r.Images, "image"), r.Images-r.Failed,
 			humanize.Bytes(positive(r.Bytes)), r.Failed)
+		if r.Saved > 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "deltas saved %s on the medium\n", humanize.Bytes(positive(r.Saved)))
+		}
 		err = errors.Join(err, r.sayLists(cmd.OutOrStdout()))
 	}
 	if err != nil {

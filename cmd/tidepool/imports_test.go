@@ -158,7 +158,7 @@ var importRules = []importRule{
 		"it turns text into text, and reads no files"},
 	{"cmd/tidepool/localca", []string{"proxy/access", "cache/system"}, nil,
 		"it writes certificates, and knows neither the server nor its clients"},
-	{"cmd/tidepool/bundle", []string{"cache/content", "cache/retry", "cache/textfile", "cache/system", "cache/warm", "proxy/upstream"},
+	{"cmd/tidepool/bundle", []string{"cache", "cache/content", "cache/retry", "cache/textfile", "cache/system", "cache/warm", "proxy/upstream"},
 		[]string{"github.com/dustin/go-humanize", "github.com/klauspost/compress/zstd", "golang.org/x/"},
 		"it reads and writes archives, and knows neither the server nor its configuration"},
 	{"cmd/tidepool/site", []string{"cache/content", "cache/retry", "cache/textfile", "cache/warm", "cmd/tidepool/bundle", "proxy/upstream"},

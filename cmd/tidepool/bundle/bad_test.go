@@ -93,6 +93,11 @@ func TestBadBundles(t *testing.T) {
 		return last(func(i *item) { i.Typeflag, i.Name, i.Linkname, i.Size, i.body = kind, name, to, 0, nil })
 	}
 	blob := unpack(t, good)[len(unpack(t, good))-1].Name
+	listed, none := "sha256:"+filepath.Base(blob), "sha256:"+strings.Repeat("0", 64)
+	part := `{"digest": "` + none + `", "size": 1, "from": "` + app + `"}`
+	withDelta := func(delta, old string) func([]item) []item {
+		return edit(`"files"`, `"deltas": [{"layer": `+part+`, "delta": {"digest": "`+delta+`"}, "old": [`+old+`]}], "files"`)
+	}
 	cases := map[string]struct {
 		from    []byte
 		change  func([]item) []item // of the files
@@ -100,26 +105,31 @@ func TestBadBundles(t *testing.T) {
 		trusted []ed25519.PublicKey
 		say     string
 	}{
-		"empty":                 {raw: func([]byte) []byte { return nil }, say: "not a bundle"},
-		"text":                  {raw: func([]byte) []byte { return []byte("alpine:3\n") }, say: "not a bundle"},
-		"zeros":                 {raw: func([]byte) []byte { return make([]byte, 1<<20) }, say: "not a bundle"},
-		"noise":                 {raw: func([]byte) []byte { return bytes.Repeat([]byte{0xa5, 7}, 1<<16) }, say: "not a bundle"},
-		"gzip":                  {raw: func([]byte) []byte { return append([]byte{0x1f, 0x8b, 8, 0}, make([]byte, 4096)...) }, say: "not a bundle"},
-		"another archive":       {change: func(all []item) []item { return all[len(all)-1:] }, say: "not a bundle"},
-		"bytes behind it":       {raw: func(b []byte) []byte { return append(b, 1) }, say: "1 bytes more"},
-		"a file behind it":      {change: func(all []item) []item { return append(all, all[1]) }, say: "bytes more"},
-		"cut in its list":       {raw: func(b []byte) []byte { return b[:700] }, say: "damaged"},
-		"broken list":           {change: edit("{", "["), say: "cannot be read"},
-		"newer schema":          {change: edit(`"schema": 1`, `"schema": 2`), say: "schema 2"},
-		"negative size":         {change: edit(`"size": `, `"size": -`), say: "impossible"},
-		"size beyond all disks": {change: edit(`"size": `, `"size": 99999999999999`), say: "impossible"},
-		"sizes that overflow":   {change: edit(`"size": `, `"size": 99999999999999999999`), say: "cannot be read"},
-		"tiny parts":            {change: edit(`"files"`, `"part_size": 1, "files"`), say: "size of the parts"},
-		"parts in one file":     {change: edit(`"files"`, `"part_size": 4000000, "files"`), say: "name that it was written with"},
-		"path as a name":        {change: edit("docker.io/library/app:1", "docker.io/../../app:1"), say: "not the complete name"},
-		"no name":               {change: edit("docker.io/library/app:1", ""), say: "not the complete name"},
-		"control characters":    {change: edit("docker.io/library/app:1", `docker.io/app:1\u001b[2J`), say: "not the complete name"},
-		"digest that is none":   {change: edit(`"digest": "sha256:`, `"digest": "sha256:../`), say: "not a digest"},
+		"empty":                   {raw: func([]byte) []byte { return nil }, say: "not a bundle"},
+		"text":                    {raw: func([]byte) []byte { return []byte("alpine:3\n") }, say: "not a bundle"},
+		"zeros":                   {raw: func([]byte) []byte { return make([]byte, 1<<20) }, say: "not a bundle"},
+		"noise":                   {raw: func([]byte) []byte { return bytes.Repeat([]byte{0xa5, 7}, 1<<16) }, say: "not a bundle"},
+		"gzip":                    {raw: func([]byte) []byte { return append([]byte{0x1f, 0x8b, 8, 0}, make([]byte, 4096)...) }, say: "not a bundle"},
+		"another archive":         {change: func(all []item) []item { return all[len(all)-1:] }, say: "not a bundle"},
+		"bytes behind it":         {raw: func(b []byte) []byte { return append(b, 1) }, say: "1 bytes more"},
+		"a file behind it":        {change: func(all []item) []item { return append(all, all[1]) }, say: "bytes more"},
+		"cut in its list":         {raw: func(b []byte) []byte { return b[:700] }, say: "damaged"},
+		"broken list":             {change: edit("{", "["), say: "cannot be read"},
+		"newer schema":            {change: edit(`"schema": 1`, `"schema": 3`), say: "schema 3"},
+		"delta without a layer":   {change: edit(`"files"`, `"deltas": [{}], "files"`), say: "impossible delta"},
+		"delta that is not in it": {change: withDelta(none, part), say: "impossible delta"},
+		"delta from nothing":      {change: withDelta(listed, ""), say: "from 0 old layers"},
+		"delta from too many":     {change: withDelta(listed, strings.Repeat(part+",", 8)+part), say: "from 9 old layers"},
+		"delta from a path":       {change: withDelta(listed, strings.Replace(part, app, "../..", 1)), say: `of "../.."`},
+		"negative size":           {change: edit(`"size": `, `"size": -`), say: "impossible"},
+		"size beyond all disks":   {change: edit(`"size": `, `"size": 99999999999999`), say: "impossible"},
+		"sizes that overflow":     {change: edit(`"size": `, `"size": 99999999999999999999`), say: "cannot be read"},
+		"tiny parts":              {change: edit(`"files"`, `"part_size": 1, "files"`), say: "size of the parts"},
+		"parts in one file":       {change: edit(`"files"`, `"part_size": 4000000, "files"`), say: "name that it was written with"},
+		"path as a name":          {change: edit("docker.io/library/app:1", "docker.io/../../app:1"), say: "not the complete name"},
+		"no name":                 {change: edit("docker.io/library/app:1", ""), say: "not the complete name"},
+		"control characters":      {change: edit("docker.io/library/app:1", `docker.io/app:1\u001b[2J`), say: "not the complete name"},
+		"digest that is none":     {change: edit(`"digest": "sha256:`, `"digest": "sha256:../`), say: "not a digest"},
 		"object listed twice": {change: func(all []item) []item {
 			return edit(`"contents": [`, `"contents": [`+string(all[0].body[bytes.LastIndex(all[0].body, []byte("{")):bytes.LastIndex(all[0].body, []byte("}\n ]"))+1])+",")(all)
 		}, say: "impossible"},

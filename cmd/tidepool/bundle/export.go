@@ -15,7 +15,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -78,9 +77,13 @@ type lostError struct {
 	blob content.Digest
 }
 
-// leaveOut makes the plan again without a blob.
+// leaveOut makes the plan again without a blob, or with the layer in place of a delta.
 func (p *Plan) leaveOut(ctx context.Context, lost *lostError) error {
-	p.lost[lost.blob] = lost.error
+	if name, isDelta := p.deltaNames[lost.blob]; isDelta {
+		p.request.whole[name.Layer.Digest] = true
+	} else {
+		p.lost[lost.blob] = lost.error
+	}
 	again, err := newPlan(ctx, p.request, p.lost)
 	if err == nil {
 		*p = *again
@@ -101,7 +104,10 @@ func room(file string, need int64) error {
 // head returns the list and everything before the objects. From an earlier run it takes the time.
 func (p *Plan) head(o Output, before *List) (*List, []byte, error) {
 	l := &List{Schema: Schema, Created: o.Now.UTC().Truncate(time.Second), PartSize: o.PartSize, Images: p.images, Contents: p.contents,
-		Files: map[string]content.Digest{}, Recalls: o.Recalls}
+		Files: map[string]content.Digest{}, Recalls: o.Recalls, Deltas: p.deltas}
+	if len(l.Deltas) > 0 {
+		l.Schema = deltaSchema
+	}
 	if before != nil {
 		l.Created = before.Created
 	}
@@ -217,21 +223,12 @@ func (p *Plan) object(ctx context.Context, w *volumeWriter, e entry, moved func(
 	return &lostError{content.Corrupt(p.origin[e.Digest], "the registry sent other bytes"), e.Digest}
 }
 
-// fetching has the tries of a blob whose source breaks off.
-var fetching = retry.Budget{Tries: 5, Final: func(err error) bool { return isWriteError(err) || content.IsFinal(err) }}
-
-// fetch reads a blob from an offset on. It goes on where a source breaks off.
+// fetch reads a blob or a delta from an offset on.
 func (p *Plan) fetch(ctx context.Context, w *volumeWriter, e entry, off int64, sum hash.Hash, moved func()) error {
 	ref := p.origin[e.Digest]
-	b := make([]byte, copyBuffer)
-	if off == e.Size {
-		return nil
-	}
-	err := fetching.Do(ctx, func() (int64, error) {
-		n, err := p.fetchOnce(ctx, io.MultiWriter(w, sum), ref, off, e.Size, b, moved)
-		off += n
-		return n, err
-	})
+	open := func(want content.Want) (content.Answer, error) { return p.open(ctx, e.Digest, want) }
+	from := download{ref, open, off, e.Size, moved}
+	err := from.copyTo(ctx, io.MultiWriter(w, sum))
 	switch {
 	case err == nil:
 		return nil
@@ -250,41 +247,4 @@ func (p *Plan) sourceAnswers(ctx context.Context, blob content.Ref) bool {
 		}
 	}
 	return false
-}
-
-// writeError is an error of the output, not of the source.
-type writeError struct{ error }
-
-func (e *writeError) Unwrap() error { return e.error }
-
-func isWriteError(err error) bool {
-	_, is := errors.AsType[*writeError](err)
-	return is
-}
-
-// fetchOnce copies a blob from an offset on until it is complete or the source breaks off.
-func (p *Plan) fetchOnce(ctx context.Context, to io.Writer, ref content.Ref, off, size int64, b []byte, moved func()) (done int64, err error) {
-	a, err := p.request.Source.Open(ctx, ref, content.Want{Off: off, N: -1})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = a.Body.Close() }()
-	if _, err := io.CopyN(io.Discard, a.Body, off-a.Off); err != nil {
-		return 0, err
-	}
-	for off+done < size {
-		n, err := a.Body.Read(b[:min(int64(len(b)), size-off-done)])
-		if _, failed := to.Write(b[:n]); failed != nil {
-			return done, &writeError{failed}
-		}
-		done += int64(n)
-		moved()
-		if errors.Is(err, io.EOF) && off+done < size {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return done, fmt.Errorf("%s: %w", ref, err)
-		}
-	}
-	return done, nil
 }

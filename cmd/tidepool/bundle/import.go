@@ -23,6 +23,8 @@ type Archive interface {
 	Held() []Image
 	// Object returns the bytes of a manifest or a blob, unverified; nil if the archive does not have it.
 	Object(d content.Digest) *io.SectionReader
+	// Delta returns the delta that the archive has in place of a layer.
+	Delta(layer content.Digest) (Delta, bool)
 	// Check reads an object and returns an error if it is damaged.
 	Check(d content.Digest, moved func(n int)) error
 	Close() error
@@ -43,14 +45,16 @@ type Importer struct {
 	Sessions Sessions
 	Moved    func(n int) // called for bytes that are read to be sent; optional
 
-	mu   sync.Mutex                       // guards what follows
-	have map[content.Digest][]content.Ref // repositories of the registry that have a blob
+	mu      sync.Mutex                       // guards what follows
+	have    map[content.Digest][]content.Ref // repositories of the registry that have a blob
+	applied map[content.Ref]applied
 }
 
 // Result is how the import of an image ended.
 type Result struct {
 	Image
 	Sent       int64    // bytes of blobs
+	Saved      int64    // bytes of these that deltas have kept out of the archives
 	Lacks      []Object // blobs that neither the archives nor the registry have, or that are damaged
 	Incomplete bool     // it failed because something of it must be brought, see Want
 	Recalled   bool     // it failed because the registry refuses it as harmful: bringing it again does not help
@@ -65,6 +69,7 @@ const pushes = 4
 
 // Run imports all images, and reports each result.
 func (im *Importer) Run(ctx context.Context, report func(Result)) {
+	im.applyDeltas(ctx)
 	im.each(ctx, func(i Image) { report(im.image(ctx, i)) })
 }
 
@@ -105,7 +110,7 @@ func (im *Importer) Need(ctx context.Context) (bytes int64, err error) {
 				return 0, err
 			}
 			for _, o := range i.Blobs {
-				if seen[o.Digest] || im.archive(o.Digest) == nil {
+				if seen[o.Digest] || !im.brings(o.Digest) {
 					continue
 				}
 				seen[o.Digest] = true
@@ -162,19 +167,26 @@ func (im *Importer) image(ctx context.Context, i Image) Result {
 }
 
 func (im *Importer) blobs(ctx context.Context, name content.Ref, r *Result) error {
-	var mu sync.Mutex // guards r and damage
-	var damage error
+	var mu sync.Mutex // guards r, damage and unapplied
+	var damage, unapplied error
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(pushes)
 	for _, o := range r.Blobs {
 		g.Go(func() error {
-			sent, err := im.blob(ctx, name.Blob(o.Digest), o)
+			done := im.takeApplied(name.Blob(o.Digest))
+			sent, err := done.sent, done.err
+			if sent == 0 && err == nil {
+				sent, err = im.blob(ctx, name.Blob(o.Digest), o)
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			r.Sent += sent
+			r.Sent, r.Saved = r.Sent+sent, r.Saved+done.saved
 			if isMissingOrDamaged(err) {
 				r.Lacks = append(r.Lacks, o)
 				damage = cmp.Or(damage, isDamage(err))
+				if _, is := errors.AsType[*deltaError](err); is {
+					unapplied = err
+				}
 				return nil
 			}
 			return err
@@ -182,9 +194,7 @@ func (im *Importer) blobs(ctx context.Context, name content.Ref, r *Result) erro
 	}
 	err := g.Wait()
 	slices.SortFunc(r.Lacks, func(a, b Object) int { return strings.Compare(a.Digest.String(), b.Digest.String()) })
-	if err == nil && damage != nil {
-		return damage
-	}
+	err = cmp.Or(err, damage, unapplied)
 	if err == nil && len(r.Lacks) > 0 {
 		return fmt.Errorf("%d of its %d blobs are neither in the archive nor at the site: %w", len(r.Lacks), len(r.Blobs), errLacks)
 	}
@@ -214,10 +224,22 @@ func (im *Importer) blob(ctx context.Context, ref content.Ref, o Object) (sent i
 	if there, err := im.there(ctx, ref); there || err != nil {
 		return 0, err
 	}
-	u := upstream.Upload{Ref: ref, Size: o.Size, From: im.repositories(o)}
 	a := im.archive(o.Digest)
-	if a != nil {
-		u.Data = &counted{a.Object(o.Digest), im.Moved}
+	if a == nil {
+		return im.push(ctx, ref, o, nil)
+	}
+	sent, err = im.push(ctx, ref, o, a.Object(o.Digest))
+	if errors.Is(err, content.ErrCorrupt) {
+		err = cmp.Or(a.Check(o.Digest, func(int) {}), err)
+	}
+	return sent, err
+}
+
+// push pushes a blob. Without data the registry must take it from another repository.
+func (im *Importer) push(ctx context.Context, ref content.Ref, o Object, data io.ReaderAt) (sent int64, err error) {
+	u := upstream.Upload{Ref: ref, Size: o.Size, From: im.repositories(o)}
+	if data != nil {
+		u.Data = &counted{data, im.Moved}
 		u.Session, u.Began = im.Sessions.get(ref), func(session string) { im.Sessions.put(ref, session) }
 	} else if len(u.From) == 0 {
 		return 0, fmt.Errorf("%s: %w", ref, content.ErrNotFound)
@@ -225,14 +247,9 @@ func (im *Importer) blob(ctx context.Context, ref content.Ref, o Object) (sent i
 	sent, err = im.To.PushBlob(ctx, u)
 	if err == nil {
 		im.remember(ref)
-		im.Sessions.remove(ref)
-		return sent, nil
 	}
-	if a != nil && errors.Is(err, content.ErrCorrupt) {
+	if err == nil || errors.Is(err, content.ErrCorrupt) {
 		im.Sessions.remove(ref)
-		if damage := a.Check(o.Digest, func(int) {}); damage != nil {
-			return sent, damage
-		}
 	}
 	return sent, err
 }
@@ -275,7 +292,7 @@ func (im *Importer) repositories(o Object) []content.Ref {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	all := im.have[o.Digest]
-	if from, err := parseName(o.From + "@" + o.Digest.String()); err == nil {
+	if from, err := o.ref(); err == nil {
 		all = append(all[:len(all):len(all)], from)
 	}
 	return all[:min(len(all), 2)]

@@ -9,6 +9,7 @@ package bundle
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -16,6 +17,9 @@ import (
 
 // Schema is the version of the list. Fields may be added to a schema, and never change their meaning.
 const Schema = 1
+
+// deltaSchema is the version of a list with deltas. Programs that do not know them must refuse it, or they would take layers for missing.
+const deltaSchema = 2
 
 // List says what a bundle has.
 type List struct {
@@ -28,6 +32,7 @@ type List struct {
 	Recalls  []Recall                  `json:"recalls,omitempty"`
 	Images   []Image                   `json:"images"`
 	Contents []Object                  `json:"contents"` // what the bundle has, in this order
+	Deltas   []Delta                   `json:"deltas,omitempty"`
 }
 
 // Image is an image with all that belongs to it, whether the bundle has it or the receiver is said to have it already.
@@ -60,6 +65,11 @@ type Tag struct {
 // Ref returns the image's name, with its tag if it has one and otherwise with its digest.
 func (i Image) Ref() (content.Ref, error) { return parseName(i.Name) }
 
+// NameAndDigest returns the image's name with its digest, and with its tag if it has one.
+func (i Image) NameAndDigest() string {
+	return strings.TrimSuffix(i.Name, "@"+i.Digest.String()) + "@" + i.Digest.String()
+}
+
 // maxList is the size of the largest list, in bytes. It is enough for some hundred thousand objects.
 const maxList = 64 << 20
 
@@ -75,8 +85,9 @@ func decodeList(b []byte) (*List, error) {
 	if err := json.Unmarshal(b, l); err != nil {
 		return nil, fmt.Errorf("its list cannot be read: %w", err)
 	}
-	if l.Schema != Schema {
-		return nil, fmt.Errorf("its list is of schema %d, and this tidepool reads %d: use the version that wrote it, or a newer one", l.Schema, Schema)
+	if l.Schema != Schema && l.Schema != deltaSchema {
+		return nil, fmt.Errorf("its list is of schema %d, and this tidepool reads up to %d: use the version that wrote it, or a newer one",
+			l.Schema, deltaSchema)
 	}
 	return l, l.check()
 }
@@ -96,6 +107,11 @@ func (l *List) check() error {
 	if l.Site != nil {
 		if name, err := ListName(l.Site.Name); err != nil || name != l.Site.Name || l.Site.Number <= 0 {
 			return fmt.Errorf("its list for a site has an impossible name or number: %.200q, %d", l.Site.Name, l.Site.Number)
+		}
+	}
+	for _, d := range l.Deltas {
+		if err := d.check(seen); err != nil {
+			return fmt.Errorf("its list has an impossible delta: %w", err)
 		}
 	}
 	for _, r := range l.Recalls {

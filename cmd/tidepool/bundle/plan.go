@@ -21,6 +21,11 @@ type Request struct {
 	Platforms []warm.Platform // for images with several platforms; none: all
 	Have      Holdings        // what the receiver has already; nil: nothing
 	Absent    []LeftOut       // names that no images were found for, such as a range of versions without a match
+
+	Deltas  content.DeltaSource // asked for the differences of layers from those of Earlier; nil: layers stay whole
+	Earlier []Wanted            // images that the receiver has, each with its digest, those that it got last first
+
+	whole map[content.Digest]bool // layers whose deltas could not be read
 }
 
 // Wanted is an image to export.
@@ -59,6 +64,9 @@ type Plan struct {
 	referrers []Object
 	listed    map[content.Digest]bool // what contents has
 
+	deltas     []Delta
+	deltaNames map[content.Digest]content.Delta // by the digests of the deltas
+
 	lacksRecalled bool // an image is left out because it is recalled
 }
 
@@ -69,6 +77,7 @@ const (
 
 // NewPlan finds all that belongs to the images. An image that fails is left out.
 func NewPlan(ctx context.Context, r Request) (*Plan, error) {
+	r.whole = map[content.Digest]bool{}
 	return newPlan(ctx, r, map[content.Digest]error{})
 }
 
@@ -83,10 +92,7 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 		})
 	}
 	_ = g.Wait() // no function returns an error
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
-	}
-	p := &Plan{request: r, lost: lost, LeftOut: slices.Clone(r.Absent),
+	p := &Plan{request: r, lost: lost, LeftOut: slices.Clone(r.Absent), deltaNames: map[content.Digest]content.Delta{},
 		origin: map[content.Digest]content.Ref{}, bodies: map[content.Digest][]byte{}, listed: map[content.Digest]bool{}}
 	for _, x := range r.Absent {
 		p.absent = append(p.absent, x.Image)
@@ -97,6 +103,12 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 	isBlob := func(o Object) bool { return o.Type == "" }
 	blobs := slices.DeleteFunc(slices.Clone(p.contents), func(o Object) bool { return !isBlob(o) })
 	p.contents = append(slices.DeleteFunc(p.contents, isBlob), blobs...) // a receiver reads the manifests first
+	if r.Deltas != nil {
+		p.useDeltas(ctx)
+	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
 	return p, nil
 }
 

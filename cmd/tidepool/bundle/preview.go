@@ -1,7 +1,9 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 )
 
@@ -12,6 +14,7 @@ func (im *Importer) Preview(ctx context.Context, report func(Result)) {
 
 func (im *Importer) preview(ctx context.Context, i Image) Result {
 	r := Result{Image: i}
+	var unapplied error
 	name, err := i.Ref()
 	for n := 0; n < len(i.Blobs) && err == nil; n++ {
 		o, isHere := i.Blobs[n], false
@@ -25,16 +28,24 @@ func (im *Importer) preview(ctx context.Context, i Image) Result {
 				break
 			}
 		}
+		delta, withDelta := im.delta(o.Digest)
 		switch {
 		case isHere || err != nil:
 		case im.archive(o.Digest) != nil:
 			r.Sent += o.Size
+		case withDelta != nil:
+			if err = im.checkOld(ctx, delta, len(im.From)); errors.Is(err, errLacks) {
+				r.Lacks, unapplied, err = append(r.Lacks, o), err, nil
+				continue
+			}
+			r.Sent, r.Saved = r.Sent+o.Size, r.Saved+delta.Saved()
 		default:
 			r.Lacks = append(r.Lacks, o)
 			continue
 		}
 		im.remember(name.Blob(o.Digest)) // another image will not need it again
 	}
+	err = cmp.Or(err, unapplied)
 	if err == nil && len(r.Lacks) > 0 {
 		err = fmt.Errorf("%d of its %d blobs are neither in the archive nor at the site: %w", len(r.Lacks), len(i.Blobs), errLacks)
 	}

@@ -42,7 +42,7 @@ func (w *Want) Write(to io.Writer) error {
 	out := bufio.NewWriter(to)
 	fmt.Fprintln(out, "# What a site lacks, for tidepool export --want")
 	for _, i := range w.Images {
-		fmt.Fprint(out, strings.TrimSuffix(i.Name.String(), "@"+i.Digest.String())+"@"+i.Digest.String())
+		fmt.Fprint(out, Image{Name: i.Name.String(), Digest: i.Digest}.NameAndDigest())
 		for _, p := range i.platforms {
 			fmt.Fprint(out, " ", p)
 		}
@@ -63,20 +63,10 @@ func ReadWant(r io.Reader) (*Want, error) {
 	}
 	err = readSections(text, func(line string) error {
 		words := strings.Fields(line)
-		name := words[0]
-		tagged, digest, _ := strings.Cut(name, "@")
-		d, err := content.ParseDigest(digest)
-		if err != nil {
-			return fmt.Errorf("%.80q is not an image with its digest: %w", name, err)
-		}
-		ref, err := parseName(tagged)
-		if err != nil { // it has no tag
-			ref, err = parseName(name)
-		}
+		i, err := ParseWanted(words[0])
 		if err != nil {
 			return err
 		}
-		i := Wanted{Name: ref, Digest: d}
 		for _, text := range words[1:] {
 			p, err := warm.ParsePlatform(text)
 			if err != nil {
@@ -88,4 +78,18 @@ func ReadWant(r io.Reader) (*Want, error) {
 		return nil
 	}, func(_ string, d content.Digest) { w.blobs[d] = true })
 	return w, err
+}
+
+// ParseWanted parses the complete name of an image with its digest, as NameAndDigest writes it.
+func ParseWanted(name string) (Wanted, error) {
+	tagged, digest, _ := strings.Cut(name, "@")
+	d, err := content.ParseDigest(digest)
+	if err != nil {
+		return Wanted{}, fmt.Errorf("%.80q is not an image with its digest: %w", name, err)
+	}
+	ref, err := parseName(tagged)
+	if err != nil { // it has no tag
+		ref, err = parseName(name)
+	}
+	return Wanted{Name: ref, Digest: d}, err
 }

@@ -23,6 +23,7 @@ type Receipt struct {
 	There    []string     // images of these files that the site has, with their digests
 	Lacks    []string     // those that it does not have whole
 	Removed  []string     // images that were deleted
+	Deltas   bool         // the program that wrote it can import deltas
 	Have     bundle.Inventory
 	Signer   ed25519.PublicKey // set by ReadReceipt
 }
@@ -38,6 +39,7 @@ type ListNumber struct {
 const (
 	titleKey     = "Receipt of tidepool import, for tidepool export"
 	receivedKey  = "received"
+	deltasKey    = "deltas"
 	listKey      = "list"
 	thereKey     = "has"
 	lacksKey     = "lacks"
@@ -46,12 +48,18 @@ const (
 	signatureKey = "signature"
 )
 
+// deltaFormat names the format of deltas. A receipt may name several, separated by spaces.
+const deltaFormat = "1"
+
 // Text returns the receipt, signed by a key.
 func (r *Receipt) Text(key ed25519.PrivateKey) ([]byte, error) {
 	var b bytes.Buffer
 	say := func(key, value string) { fmt.Fprintf(&b, "# %s: %s\n", key, value) }
 	say(titleKey, "--have")
 	say(receivedKey, r.Received.UTC().Format(time.RFC3339))
+	if r.Deltas {
+		say(deltasKey, deltaFormat)
+	}
 	for _, l := range r.Lists {
 		say(listKey, fmt.Sprintf("%d %s %s", l.Number, l.Signer, l.Name))
 	}
@@ -123,6 +131,8 @@ func (r *Receipt) read(key, value string) (err error) {
 	switch key {
 	case receivedKey:
 		r.Received, err = time.Parse(time.RFC3339, value)
+	case deltasKey:
+		r.Deltas = slices.Contains(strings.Fields(value), deltaFormat)
 	case listKey:
 		words := strings.SplitN(value, " ", 3)
 		if len(words) < 3 {
