@@ -172,7 +172,7 @@ func TestLayersWithoutDeltas(t *testing.T) {
 	for seed, tag := range []string{"1", "2"} {
 		layers := []origintest.Layer{{Size: 50 << 10, Form: origintest.TarZstd}}
 		g.registry.PutImage("library/zstd", tag, origintest.Spec{Seed: uint64(seed), Layers: layers})
-		g.registry.Put("library/unrelated", tag, origintest.Build(origintest.Spec{Seed: uint64(seed + 7), Layers: []origintest.Layer{{Size: 50 << 10}}}))
+		g.registry.PutImage("library/unrelated", tag, origintest.Spec{Seed: uint64(seed + 7), Layers: []origintest.Layer{{Size: 50 << 10}}})
 		g.registry.Put("library/app", tag, updated(seed, 1))
 	}
 	g.visit("1.tar", "zstd:1", "unrelated:1", "app:1")

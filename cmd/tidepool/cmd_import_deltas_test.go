@@ -114,7 +114,7 @@ func TestDeltasToAnotherRegistry(t *testing.T) {
 
 	hasMoved.Store(false)
 	isWrong.Store(true)
-	code, _, errs := says(t.Context(), "import", g.file("2.tar"), "--to", to.URL, "--want", g.file("want.txt"))
+	code, _, errs := typed(t, "import", g.file("2.tar"), "--to", to.URL, "--want", g.file("want.txt"))
 	if code != partlyDone || !strings.Contains(errs, "does not give that layer") || !bytes.Contains(g.read("want.txt"), []byte(second)) {
 		t.Errorf("with wrong bytes of an old layer: %d %s", code, errs)
 	}

@@ -26,7 +26,8 @@ func (e *deltaError) Error() string { return e.why + ": " + errLacks.Error() }
 func (e *deltaError) Unwrap() error { return errLacks }
 
 func lacksOld(d Delta, old Object) error {
-	return &deltaError{fmt.Sprintf("the delta of %s needs the old layer %s, which the site does not have in %s", d.Layer.Digest, old.Digest, old.From)}
+	const why = "the delta of %s needs the old layer %s, which the site does not have in %s"
+	return &deltaError{fmt.Sprintf(why, d.Layer.Digest, old.Digest, old.From)}
 }
 
 // delta returns the delta of a layer that no archive has whole, and the archive that has it; nil: none has.
