@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"github.com/tidepool-oci/tidepool/bench/netns"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+var imageNames = []string{"debian", "python", "node", "java", "go"}
+
+// imageLayers has the layers of the images. Those of Java and Go have the program only, so that no base hides what it costs.
+var imageLayers = map[string][]string{
+	"debian": {"base"}, "python": {"base", "install", "python"}, "node": {"base", "node"}, "java": {"java"}, "go": {"go"},
+}
+
+func measureVisits(ctx context.Context, o options) error {
+	heading("image", "first file", "second, without deltas", "with them", "third, without deltas", "with them")
+	for _, name := range o.images {
+		cells, err := visits(ctx, o, name)
+		if err != nil {
+			return err
+		}
+		netns.Row(os.Stdout, append([]string{name}, cells...)...)
+	}
+	return nil
+}
+
+// visits carries three versions of an image to a new site, with the commands of docs/air-gap.md, and returns the sizes of the files.
+func visits(ctx context.Context, o options, name string) (cells []string, err error) {
+	origin, dir := origintest.New(), filepath.Join(o.Dir, name)
+	registry, err := origintest.Listen(origin, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer registry.Close()
+	centre := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(dir, "centre"), Flags: []string{"--upstream", "docker.io=" + registry.URL}}
+	site := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(dir, "site"), Config: "offline: true\naccess: {open: true}\n"}
+	for _, s := range []*programtest.Server{centre, site} {
+		if err := s.Start(ctx); err != nil {
+			return nil, err
+		}
+		defer func() { _ = s.Stop() }()
+	}
+	key, file, receipt := filepath.Join(dir, "key"), filepath.Join(dir, "site.tar"), filepath.Join(dir, "receipt.txt")
+	if err := writeKey(key); err != nil {
+		return nil, err
+	}
+	export := func(args ...string) (int64, error) {
+		if err := tidepool(ctx, centre, append([]string{"export", "-o", file, "--list", "site", "--sign-key", key}, args...)...); err != nil {
+			return 0, err
+		}
+		return sizeOf(file)
+	}
+	for version := 1; version <= 3; version++ {
+		img, err := o.image(name, version)
+		if err != nil {
+			return nil, err
+		}
+		origin.Put("library/"+name, fmt.Sprint(version), img)
+		args := []string{fmt.Sprint(name, ":", version)}
+		if version > 1 {
+			args = append(args, "--have", receipt)
+		}
+		whole, err := export(append(args, "--deltas=false")...)
+		if err != nil {
+			return nil, err
+		}
+		cells = append(cells, megabytes(whole))
+		if version > 1 {
+			size, err := export(args...)
+			if err != nil {
+				return nil, err
+			}
+			cells = append(cells, share(size, whole))
+		}
+		err = tidepool(ctx, site, "import", file, "--verify-key", key, "--remove", "--yes", "--receipt", receipt, "--sign-key", key)
+		if err != nil {
+			return nil, err
+		}
+		if err := serves(site, name, img); err != nil {
+			return nil, err
+		}
+	}
+	return cells, nil
+}
+
+// serves returns an error unless a server sends all blobs of an image, with the right bytes.
+func serves(s *programtest.Server, name string, img *origintest.Image) error {
+	for _, b := range img.Blobs {
+		res, err := http.Get(fmt.Sprintf("http://%s/v2/library/%s/blobs/%s", s.Listen, name, b.Digest))
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(b.Content.Compare(res.Body, 0, b.Size), res.Body.Close()); err != nil {
+			return fmt.Errorf("%s of %s at the site: %s: %w", b.Digest, name, res.Status, err)
+		}
+	}
+	return nil
+}
+
+// image returns a version of an image, compressed by Go's gzip.
+func (o options) image(name string, version int) (*origintest.Image, error) {
+	var layers [][]byte
+	for _, layer := range imageLayers[name] {
+		file, err := o.layer(layer, version, "go")
+		if err != nil {
+			return nil, err
+		}
+		data, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		layers = append(layers, data)
+	}
+	return origintest.ImageOf(layers...), nil
+}
+
+// tidepool runs a command on the machine of a server.
+func tidepool(ctx context.Context, at *programtest.Server, args ...string) error {
+	cmd := exec.CommandContext(ctx, at.Binary, slices.Concat(args, []string{"--listen", at.Listen, "--admin", at.Admin})...)
+	cmd.Dir, cmd.Env = at.Dir, append(programtest.Environment(at.Dir), "TMPDIR="+at.Dir)
+	if said, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("tidepool %v: %w: %s", args, err, said)
+	}
+	return nil
+}
+
+func writeKey(file string) error {
+	_, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+}
