@@ -71,6 +71,32 @@ func checkHeld(t *testing.T, d *Store, g content.Digest, data []byte) {
 	}
 }
 
+// TestRoomIsMadeAgain loses the space that was made for a push, before the push has reserved it.
+func TestRoomIsMadeAgain(t *testing.T) {
+	const half = 512 << 10
+	for name, lose := range map[string]func(*Index){
+		"to another push":     func(b *Index) { b.Reserve(half) },
+		"to a smaller budget": func(b *Index) { b.setBudget(2*half, 0) },
+	} {
+		d, _ := openStepFS(t)
+		d.Index.Reserve(2 * half) // stands for two deleted images
+		freed := 0
+		d.MakeRoom = func(int64) bool {
+			if freed == 2 {
+				return false
+			}
+			d.Index.Release(half)
+			if freed++; freed == 1 {
+				lose(d.Index)
+			}
+			return true
+		}
+		if !d.ReservePushed(half) || freed != 2 || d.ReservePushed(half) {
+			t.Errorf("%s: %d images went, and there must be room for exactly one push", name, freed)
+		}
+	}
+}
+
 // TestPushedDuringRemoval pushes content while its old file is deleted. At each step of the one, the other runs if it can.
 func TestPushedDuringRemoval(t *testing.T) {
 	data := []byte("pushed again")

@@ -136,9 +136,15 @@ func (u *Upload) Discard() {
 	u.disk.Index.Unlink(u.path + targetSuffix)
 }
 
-// ReservePushed reserves n bytes for pushed content. If there is no space, it takes that of unused content.
+// ReservePushed reserves n bytes for pushed content. If there is no space, it takes that of unused content. It does so again if the space
+// is gone before it is reserved: another push may take it, or a measurement of the file system from before it was freed.
 func (d *Store) ReservePushed(n int64) bool {
-	return d.Index.Reserve(n) || d.MakeRoom != nil && d.MakeRoom(d.Index.shortage(n)) && d.Index.Reserve(n)
+	for !d.Index.Reserve(n) {
+		if d.MakeRoom == nil || !d.MakeRoom(d.Index.shortage(n)) {
+			return false
+		}
+	}
+	return true
 }
 
 // RemoveNow removes the content that is not pinned, and its files. It returns its size.
