@@ -58,6 +58,7 @@ type request struct {
 	waited  time.Duration // for bytes, since the plan was last told
 	file    disk.File     // for writing; nil until the source has answered
 	pending disk.Record   // received bytes that are not yet in the partial file's map
+	since   time.Time     // when the first of them were written
 	open    *response     // of a download that could not be stored: it has the first bytes; else nil
 }
 
@@ -70,6 +71,8 @@ const (
 	// bufferedReadTime is the maximum time of a read from the buffer. Waiting for the network takes longer.
 	tlsRecord        = 16 << 10
 	bufferedReadTime = time.Millisecond
+	// recordEvery limits what a killed process loses on a slow line, where a ProgressStep takes long.
+	recordEvery = 250 * time.Millisecond
 )
 
 // errEnough ends a request at the end of its segment.
@@ -385,8 +388,11 @@ func (f *download) write(r *request, off int64, p []byte) error {
 		f.flushRecord(r)
 		r.pending.Off = off
 	}
+	if r.pending.N == 0 {
+		r.since = time.Now()
+	}
 	r.pending.Add(p)
-	if r.pending.N >= ProgressStep {
+	if r.pending.N >= ProgressStep || time.Since(r.since) > recordEvery {
 		f.flushRecord(r)
 	}
 	return nil
