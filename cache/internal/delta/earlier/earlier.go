@@ -4,7 +4,6 @@ package earlier
 
 import (
 	"cmp"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -90,17 +89,13 @@ func (r Repository) layers(image content.Digest) (all []content.Desc) {
 // platform returns what an index says about an image; "": none does.
 func (r Repository) platform(image content.Digest) string {
 	for _, parent := range r.newestFirst(r.Parents(image)) {
-		var index struct {
-			Manifests []struct {
-				Digest   string
-				Platform struct{ OS, Architecture, Variant string }
-			}
-		}
-		if doc := r.Manifest(parent); doc == nil || json.Unmarshal(doc.Data, &index) != nil {
+		doc := r.Manifest(parent)
+		if doc == nil {
 			continue
 		}
+		index, _ := content.ReadManifest(doc.Data) // it was read before it was stored
 		for _, m := range index.Manifests {
-			if m.Digest == image.String() {
+			if m.Digest == image && m.Platform != nil {
 				return m.Platform.OS + m.Platform.Architecture + m.Platform.Variant
 			}
 		}

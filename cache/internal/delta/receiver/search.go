@@ -20,7 +20,7 @@ type search struct {
 	err   error
 	found content.Desc
 	old   []delta.Layer
-	held  []func() // see release
+	undo  []func() // what release does
 }
 
 const (
@@ -73,7 +73,7 @@ func (r *Receiver) find(ctx context.Context, d content.Delta, waits func()) (con
 func (r *Receiver) prepare(ctx context.Context, d content.Delta, s *search) error {
 	select {
 	case r.applying <- struct{}{}:
-		s.held = append(s.held, func() { <-r.applying })
+		s.undo = append(s.undo, func() { <-r.applying })
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -82,7 +82,7 @@ func (r *Receiver) prepare(ctx context.Context, d content.Delta, s *search) erro
 		if err != nil {
 			return err
 		}
-		s.old, s.held = append(s.old, old), append(s.held, func() { _ = open.Close() })
+		s.old, s.undo = append(s.old, old), append(s.undo, func() { _ = open.Close() })
 	}
 	return nil
 }
@@ -90,8 +90,8 @@ func (r *Receiver) prepare(ctx context.Context, d content.Delta, s *search) erro
 // release closes the old layers, and lets another delta be applied. It waits for the end of the search.
 func (s *search) release() {
 	<-s.done
-	for _, release := range s.held {
-		release()
+	for _, undo := range s.undo {
+		undo()
 	}
 }
 
