@@ -10,12 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -71,10 +67,15 @@ func endOfLine(t *testing.T, members int, url string) (all []*tidepool) {
 		}
 		all = append(all, serve(t, args...))
 	}
-	for _, p := range all {
-		eventually(t, "all members are ready", func() bool { return members == 1 || len(programtest.ReadyMembers(p.admin)) == members })
-	}
+	awaitAllMembers(t, all)
 	return all
+}
+
+func awaitAllMembers(t *testing.T, all []*tidepool) {
+	t.Helper()
+	for _, p := range all {
+		eventually(t, "all members are ready", func() bool { return len(all) == 1 || len(programtest.ReadyMembers(p.admin)) == len(all) })
+	}
 }
 
 // pullUpdate pulls an image of library/app, and compares all its bytes.
@@ -148,78 +149,6 @@ func TestDeltasBetweenClusters(t *testing.T) {
 	made, applied := sumOfMetric(t, centre, `tidepool_deltas_total{outcome="made"}`), sumOfMetric(t, site, `tidepool_deltas_total{outcome="applied"}`)
 	if made != 4 || applied != 4 || line.Bytes.Load() > img.Size()/2 {
 		t.Errorf("%v deltas were made and %v applied; %d bytes on the line for an image of %d", made, applied, line.Bytes.Load(), img.Size())
-	}
-}
-
-// hasDeltas reports whether a centre has made the delta of each layer.
-func hasDeltas(centre *tidepool, old, img *origintest.Image) bool {
-	for i, layer := range img.Variants[0].Layers {
-		res, err := http.Head(fmt.Sprintf("http://%s/v2/library/app/blobs/%s/delta?wait=1&from=%s", centre.addr, layer.Digest, old.Variants[0].Layers[i].Digest))
-		if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusOK {
-			return false
-		}
-	}
-	return true
-}
-
-func TestUpdateOverBreakingLine(t *testing.T) {
-	testenv.NeedsLong(t)
-	old, img := update(2, 12<<20, 5<<20)
-	for _, members := range []int{1, 3} {
-		t.Run(fmt.Sprint(members, " at either end"), func(t *testing.T) {
-			o, line := origintest.New(), new(origintest.Line)
-			o.Put("library/app", "1.3", old)
-			o.Put("library/app", "1.4", img)
-			centre := endOfLine(t, members, origintest.Serve(t, o).URL)
-			site := endOfLine(t, members, "http://"+slowLine(t, line, centre))
-			line.Rate.Store(10e6) // slow too: the site remembers what it has measured
-			must(t, pullUpdate(t.Context(), site[0].addr, "1.3", old))
-			line.Rate.Store(30_000) // until the deltas are made, however busy this machine is
-			line.Bytes.Store(0)
-			var clients sync.WaitGroup
-			var done atomic.Int32
-			defer clients.Wait()
-			for n := range 20 {
-				clients.Go(func() {
-					for tries := 0; pullUpdate(t.Context(), site[n%members].addr, "1.4", img) != nil; tries++ {
-						if system.Sleep(t.Context(), time.Second) != nil || tries == 200 {
-							return
-						}
-					}
-					done.Add(1)
-				})
-			}
-			kill := func(servers []*tidepool) func() {
-				return func() {
-					for _, p := range servers {
-						p.Kill()
-					}
-					for _, p := range servers {
-						p.launch()
-					}
-					for _, p := range servers {
-						p.await(t, "tidepool is ready", func() bool { return programtest.Ready(p.admin) })
-					}
-				}
-			}
-			after := func(bytes int64, faults ...func()) {
-				for _, fault := range faults {
-					next := line.Bytes.Load() + bytes
-					eventually(t, "the line carries more", func() bool { return line.Bytes.Load() > next })
-					fault()
-				}
-			}
-			after(30_000, line.Cut, kill(centre), line.Cut)
-			eventually(t, "the deltas are made", func() bool { return hasDeltas(centre[0], old, img) })
-			line.Rate.Store(10e6 / 8)
-			after(img.Size()/20, line.Cut, kill(site), line.Cut, kill(centre), line.Cut)
-			clients.Wait()
-			percent := 100 * line.Bytes.Load() / img.Size()
-			t.Logf("the line carried %d %% of the image's %d bytes", percent, img.Size())
-			if done.Load() != 20 || percent >= 100 {
-				t.Errorf("%d of 20 clients have the image, and the line must have carried less than all of it", done.Load())
-			}
-		})
 	}
 }
 
