@@ -9,42 +9,27 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // Process is a program that a benchmark has started.
-type Process struct {
-	*exec.Cmd
-	started *programtest.Process // nil: the caller has started Cmd
-}
+type Process struct{ *exec.Cmd }
 
-// Start starts a program that writes its output to a new file.
+// Start starts a program that writes its errors to a file.
 func Start(log string, env []string, name string, args ...string) (Process, error) {
-	if err := os.WriteFile(log, nil, 0o600); err != nil {
+	f, err := os.Create(log)
+	if err != nil {
 		return Process{}, err
 	}
-	cmd := exec.Command(name, args...)
-	cmd.Env = env
-	started, err := programtest.Start(cmd, log)
-	return Process{cmd, started}, err
-}
-
-// Wait waits for the process to end.
-func (p Process) Wait() error {
-	if p.started == nil {
-		return p.Cmd.Wait()
-	}
-	<-p.started.Ended()
-	return p.started.Wait()
+	defer func() { _ = f.Close() }()
+	p := Process{exec.Command(name, args...)}
+	p.Stderr, p.Env = f, env
+	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return p, p.Cmd.Start()
 }
 
 // Stop ends the process and waits for it.
 func (p Process) Stop() error {
-	switch {
-	case p.started != nil:
-		return p.started.Stop()
-	case p.Cmd == nil || p.Process == nil:
+	if p.Cmd == nil || p.Process == nil {
 		return nil
 	}
 	return errors.Join(p.Process.Signal(syscall.SIGTERM), p.Wait())

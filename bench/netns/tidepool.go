@@ -20,6 +20,7 @@ type Tidepool struct {
 	Connections int    // that the client keeps open
 	Admin       string // address of the running server's admin listener
 
+	server *programtest.Server // nil: none runs
 	base   string
 	client *http.Client
 }
@@ -33,7 +34,7 @@ func (t *Tidepool) Start(ctx context.Context, config, first string, env []string
 	if err := s.Launch(); err != nil {
 		return 0, err
 	}
-	t.Process, t.Admin, t.base = Process{s.Cmd, s.Process}, s.Admin, "http://"+s.Listen
+	t.server, t.Process, t.Admin, t.base = s, Process{s.Cmd}, s.Admin, "http://"+s.Listen
 	t.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: t.Connections}, Timeout: time.Minute}
 	var last error
 	err = s.Await(ctx, "the first answer", func() bool {
@@ -45,12 +46,12 @@ func (t *Tidepool) Start(ctx context.Context, config, first string, env []string
 
 // Stop stops the process, if it runs.
 func (t *Tidepool) Stop() error {
-	if t.Cmd == nil {
+	if t.server == nil {
 		return nil
 	}
 	t.client.CloseIdleConnections()
-	err := t.Process.Stop()
-	t.Process = Process{}
+	err := t.server.Stop()
+	t.server, t.Process = nil, Process{}
 	return err
 }
 

@@ -25,7 +25,14 @@ func (l *List) Saved() (bytes int64) {
 	return bytes
 }
 
-// Delta implements Archive.
+// withDeltas is an Archive that may have deltas. Other tools write none.
+type withDeltas interface {
+	Delta(layer content.Digest) (Delta, bool)
+}
+
+var _ withDeltas = (*Bundle)(nil)
+
+// Delta returns the delta that the file has in place of a layer.
 func (l *List) Delta(layer content.Digest) (Delta, bool) {
 	n := slices.IndexFunc(l.Deltas, func(d Delta) bool { return d.Layer.Digest == layer })
 	if n < 0 {
@@ -33,9 +40,6 @@ func (l *List) Delta(layer content.Digest) (Delta, bool) {
 	}
 	return l.Deltas[n], true
 }
-
-// Delta implements Archive. Other tools write no deltas.
-func (*Foreign) Delta(content.Digest) (Delta, bool) { return Delta{}, false }
 
 // check finds what no tidepool would have written.
 func (d Delta) check(contents map[content.Digest]bool) error {

@@ -23,8 +23,6 @@ type Archive interface {
 	Held() []Image
 	// Object returns the bytes of a manifest or a blob, unverified; nil if the archive does not have it.
 	Object(d content.Digest) *io.SectionReader
-	// Delta returns the delta that the archive has in place of a layer.
-	Delta(layer content.Digest) (Delta, bool)
 	// Check reads an object and returns an error if it is damaged.
 	Check(d content.Digest, moved func(n int)) error
 	Close() error

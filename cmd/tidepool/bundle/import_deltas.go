@@ -33,7 +33,11 @@ func lacksOld(d Delta, old Object) error {
 // delta returns the delta of a layer that no archive has whole, and the archive that has it; nil: none has.
 func (im *Importer) delta(layer content.Digest) (Delta, Archive) {
 	for _, a := range im.From {
-		if d, ok := a.Delta(layer); ok && im.archive(layer) == nil {
+		file, ok := a.(withDeltas)
+		if !ok {
+			continue
+		}
+		if d, ok := file.Delta(layer); ok && im.archive(layer) == nil {
 			return d, a
 		}
 	}

@@ -69,15 +69,15 @@ func (x *Import) Prepare(ctx context.Context, archives []bundle.Archive) (_ []bu
 	chosen := slices.Clone(archives)
 	for n, a := range chosen {
 		if b, ok := a.(*bundle.Bundle); ok && x.Newest(b) > numberOf(b) {
-			chosen[n] = some{a, slices.DeleteFunc(slices.Clone(b.Images), func(i bundle.Image) bool { return x.replaced(b, i) })}
+			chosen[n] = some{b, slices.DeleteFunc(slices.Clone(b.Images), func(i bundle.Image) bool { return x.replaced(b, i) })}
 		}
 	}
 	return chosen, nil
 }
 
-// some is an archive of which only some images are imported. The others may need its blobs.
+// some is an archive of which only some images are imported. The others may need its blobs and deltas.
 type some struct {
-	bundle.Archive
+	*bundle.Bundle
 	images []bundle.Image
 }
 
@@ -157,7 +157,7 @@ func (x *Import) Begin(ctx context.Context, archives []bundle.Archive) error {
 		var coming []bundle.Image
 		for _, a := range archives {
 			s, isSome := a.(some)
-			if a == bundle.Archive(b) || isSome && s.Archive == bundle.Archive(b) {
+			if a == bundle.Archive(b) || isSome && s.Bundle == b {
 				coming = slices.DeleteFunc(slices.Clone(a.Held()), func(i bundle.Image) bool { return x.there[i.Name] == i.Digest })
 			}
 		}
