@@ -37,7 +37,7 @@ type decodedChunk struct {
 const (
 	chunkSize    = 4096
 	cachedChunks = 512     // 8 MiB
-	maxChunks    = 2 << 20 // 48 MiB for 8 billion tokens; further ones are not found
+	maxChunks    = 3 << 20 // 72 MiB for 12.9 billion tokens; further ones are not found
 	maxAnchors   = 4 << 20 // 32 MiB
 	anchorSize   = 16
 	numberBits   = 36 // of a token's number in an anchor
@@ -65,6 +65,7 @@ func newIndex(ctx context.Context, layers []Layer) (*index, error) {
 	for size/int64(x.spacing) > maxAnchors && x.spacing < chunkSize {
 		x.spacing *= 2
 	}
+	x.chunks = make([]chunk, 0, min(size/chunkSize+int64(len(layers)), maxChunks))
 	x.anchors = make([]uint64, min(2*size/int64(x.spacing)+chunkSize, maxAnchors))
 	for i := range layers {
 		if err := x.add(i); err != nil && err != io.EOF && !errors.Is(err, ErrUnfit) {

@@ -2,6 +2,7 @@ package delta
 
 import (
 	"bytes"
+	"encoding/binary"
 	"hash/crc32"
 	"io"
 	"math/rand/v2"
@@ -27,11 +28,10 @@ func (l *largeLayer) memberAt(number int64) []byte {
 	if l.member != nil && l.number == number {
 		return l.member
 	}
-	seed := [32]byte{byte(number), byte(number >> 8)}
+	random := rand.NewPCG(uint64(number), 0)
 	if number%500 == 499 {
-		seed[2] = byte(l.version)
+		random.Seed(uint64(number), uint64(l.version))
 	}
-	random := rand.NewChaCha8(seed)
 	const trailer, blockHeader = 8, 5
 	m := append(append(l.member[:0], l.text...), l.text[:10]...)
 	for left := largeMember - len(m) - trailer; left > 0; {
@@ -40,7 +40,9 @@ func (l *largeLayer) memberAt(number int64) []byte {
 			final = 1
 		}
 		m = append(append(m, final, byte(n), byte(n>>8), ^byte(n), ^byte(n>>8)), make([]byte, n)...)
-		_, _ = random.Read(m[len(m)-n:])
+		for rest := m[len(m)-n:]; len(rest) >= 8; rest = rest[8:] {
+			binary.LittleEndian.PutUint64(rest, random.Uint64())
+		}
 	}
 	l.number, l.member = number, append(m, make([]byte, trailer)...)
 	return l.member
