@@ -115,6 +115,26 @@ func TestUpdatesComeAsDeltas(t *testing.T) {
 	}
 }
 
+func TestPushedImagesComeAsDeltas(t *testing.T) {
+	t.Parallel()
+	bubble(t, "pushed to the centre", func(t *testing.T) {
+		centre := inBubble(t, origintest.New(), plan{file: withApps})
+		s := siteOf(t, centre, 0, func(p *plan) { p.registries[apps] = centre.url + "/v2/" + apps })
+		for i, img := range versions()[:2] {
+			layer := layerOf(img)
+			for _, b := range img.Blobs {
+				centre.blob(apps+"/app", b.Content.Bytes())
+			}
+			manifest := img.Top.Content.Bytes()
+			centre.manifest(apps+"/app", fmt.Sprint(i), manifest).is(t, http.StatusCreated)
+			s.line.Bytes.Store(0)
+			s.has(fmt.Sprint(apps, "/app/manifests/", i), manifest)
+			s.has(apps+"/app/blobs/"+layer.Digest.String(), layer.Content.Bytes())
+		}
+		between(t, 100*s.line.Bytes.Load()/versions()[1].Size(), 0, 10)
+	})
+}
+
 func TestPeopleSeeDeltas(t *testing.T) {
 	t.Parallel()
 	bubble(t, "site", func(t *testing.T) {
