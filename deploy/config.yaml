@@ -140,9 +140,11 @@ upstreams:
 #    cleartext_login: false
 # Token servers on other hosts that the login may go to.
 #    realm: auth.corp
-# Hosts that the registry may redirect to although they have private addresses or no TLS. With an HTTPS_PROXY: all hosts that it
+# Hosts that the registry may redirect to although they have private addresses or no TLS. With a proxy: all hosts that it
 # redirects to.
 #    redirect_hosts: [minio.corp:9000, "*.cdn.corp", 10.1.0.0/16]
+# The proxy for all its requests, or off. By default HTTPS_PROXY and NO_PROXY decide. TIDEPOOL_PROXY_REGISTRY_CORP sets it too.
+#    proxy: http://proxy.corp:3128
 # More certificate authorities; tidepool's own certificate and its key (PEM).
 #    ca_file: /etc/ssl/corp.pem
 #    cert_file: /etc/ssl/tidepool.pem

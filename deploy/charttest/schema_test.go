@@ -62,7 +62,7 @@ func asHelmReads(schema map[string]any) {
 		if key == "on" {
 			schema["true"] = below
 		}
-		if slices.Contains([]string{"limit", "requests", "scrub", "audit"}, key) {
+		if slices.Contains([]string{"limit", "requests", "scrub", "audit", "proxy"}, key) {
 			schema[key] = map[string]any{"description": below["description"], "anyOf": []any{below, map[string]any{"enum": []bool{false}}}}
 			delete(below, "description")
 		}
@@ -76,7 +76,7 @@ replicas: 1
 config:
   hold: 20s
   scrub: off
-  upstreams: {apps.corp: {type: hosted}, ghcr.io: {requests: off, limit: off, credentials: [{username: a}]}}
+  upstreams: {apps.corp: {type: hosted}, ghcr.io: {requests: off, limit: off, proxy: off, credentials: [{username: a}]}}
   access: {audit: off, rules: [{who: anyone, may: pull, on: "docker.io/**"}]}
   push: {rules: [{on: "apps.corp/**", immutable: true}]}
   admit: {rules: [{on: ["ghcr.io/**"], age: 3d}]}

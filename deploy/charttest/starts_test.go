@@ -63,6 +63,8 @@ func TestEgress(t *testing.T) {
 		"keys, by the old name":  {`config: {door: {issuers: {a: {issuer: "https://a", keys_url: "https://oidc.corp:8445/jwks"}}}}`, []string{"8445"}, nil},
 		"a proxy":                {`extraEnv: [{name: HTTPS_PROXY, value: "http://user:word@proxy.corp:3128"}]`, []string{"3128"}, nil},
 		"a proxy, briefly":       {`extraEnv: [{name: https_proxy, value: "proxy.corp:3128"}, {name: NO_PROXY, value: "a:1"}]`, []string{"3128"}, []string{"1"}},
+		"an upstream's proxy":    {`config: {upstreams: {r.corp: {proxy: "a:b/c@proxy.corp:3129"}, s.corp: {proxy: off}}}`, []string{"3129"}, []string{"80"}},
+		"its variable":           {`extraEnv: [{name: TIDEPOOL_PROXY_GHCR_IO, value: "socks5://proxy.corp"}]`, []string{"1080"}, []string{"80"}},
 		"a variable":             {`extraEnv: [{name: TIDEPOOL_UPSTREAM, value: "r.corp=http://r.corp:5000,s.corp=https://s.corp:5002"}]`, []string{"5000", "5002"}, nil},
 		"any upstream":           {`config: {any_upstream: true}`, []string{"443", "5000"}, nil},
 		"Amazon":                 {`config: {upstreams: {r.corp: {credentials: [{aws: {}}]}}}`, []string{google + ":80", "169.254.170.23:80", "[fd00:ec2::23]:80"}, []string{"80"}},

@@ -36,7 +36,7 @@ func newRegistryClient(conf Config, s *shared, written bool) (*registryClient, e
 	}
 	c.marks, _ = lru.New[credential, mark](maxMarks) // fails only for a size below 1
 	c.offline.Store(conf.Offline)
-	c.guard = newGuard(conf.Name, s, c.offlineError)
+	c.guard = newGuard(conf, s, c.offlineError)
 	if conf.Name == "" {
 		f.add("", errors.New("an upstream needs a name"))
 	}

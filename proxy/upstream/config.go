@@ -40,6 +40,10 @@ type Config struct {
 	// resolved by a proxy only: "minio.corp", "minio.corp:9000", "*.cdn.corp", "10.1.0.0/16".
 	RedirectHosts []string
 
+	// Proxy returns the proxy for each of this registry's requests, also to its token servers and to where it redirects. nil: as
+	// Options.Proxy says.
+	Proxy func(*http.Request) (*url.URL, error) `json:"-"`
+
 	CAFile             string // certificates to trust besides the system's (PEM)
 	CertFile, KeyFile  string // our own certificate for the endpoints (PEM); read again for each handshake
 	ServerCert         string // a server with this certificate is trusted at any address (PEM); read again for each handshake

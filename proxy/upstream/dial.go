@@ -30,7 +30,8 @@ type dialPolicy struct {
 	known    hosts         // belonging to well-known registries: may be reached through a proxy that resolves names for us
 
 	shared  *shared
-	proxies sync.Map // the proxies that Options.Proxy named, by host:port; as few as the operator has
+	proxy   func(*http.Request) (*url.URL, error)
+	proxies sync.Map // those that proxy has named, by host:port; as few as the operator has
 	dialer  net.Dialer
 	offline func() error
 }
@@ -46,9 +47,14 @@ const (
 	silence = probeAfter + probes*probeEvery
 )
 
-func newGuard(registry string, s *shared, offline func() error) *dialPolicy {
+func newGuard(conf Config, s *shared, offline func() error) *dialPolicy {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeEvery, Count: probes}
-	return &dialPolicy{registry: registry, shared: s, dialer: net.Dialer{KeepAliveConfig: keepAlive, Resolver: s.Resolver}, offline: offline}
+	g := &dialPolicy{registry: conf.Name, shared: s, proxy: conf.Proxy, offline: offline,
+		dialer: net.Dialer{KeepAliveConfig: keepAlive, Resolver: s.Resolver}}
+	if g.proxy == nil {
+		g.proxy = s.Proxy
+	}
+	return g
 }
 
 // scarcePauses lie between the tries to connect while this machine has no room for a connection: about a second in all.
@@ -174,7 +180,7 @@ func (g *dialPolicy) check(ctx context.Context, host, port string, a netip.Addr)
 // choose returns the proxy for a request if the target is allowed. A proxy resolves names itself, so the target must be
 // known by name.
 func (g *dialPolicy) choose(r *http.Request) (*url.URL, error) {
-	p, err := g.shared.Proxy(r)
+	p, err := g.proxy(r)
 	if err != nil || p == nil {
 		return p, err
 	}

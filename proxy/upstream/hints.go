@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"syscall"
@@ -20,8 +21,16 @@ func hint(err error) string {
 		name    x509.HostnameError
 		invalid x509.CertificateInvalidError
 		record  tls.RecordHeaderError
+		refusal *ProxyError
+		op      *net.OpError
 	)
 	switch {
+	case errors.As(err, &refusal):
+		return refusal.Error() + ": " + refusal.Remedy()
+	case errors.As(err, &op) && op.Op == "proxyconnect" && errors.As(err, &record):
+		return "its proxy answers in plain HTTP: write http:// in the proxy's URL, also for registries with TLS"
+	case errors.As(err, &op) && op.Op == "proxyconnect":
+		return "cannot connect to its proxy: " + op.Err.Error()
 	case errors.As(err, &unknown):
 		return "its certificate is self-signed or of an unknown authority: set ca_file to the authority's certificate"
 	case errors.As(err, &name):

@@ -113,7 +113,10 @@ func (c *registryClient) sendHTTP(r *response, transport *http.Transport, req *h
 	} else {
 		r.Response, err = transport.RoundTrip(req)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return CheckProxyLogin(transport, r.Response)
 }
 
 // fail returns the error for a request without an answer.

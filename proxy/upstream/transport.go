@@ -102,6 +102,7 @@ func keyPair(certFile, keyFile string) (*tls.Certificate, error) {
 func newTransport(conf *tls.Config, g *dialPolicy, h2 bool) *http.Transport {
 	t := &http.Transport{
 		Proxy:                  g.choose,
+		OnProxyConnectResponse: CheckTunnel,
 		DialContext:            g.dial,
 		TLSClientConfig:        conf.Clone(),
 		TLSHandshakeTimeout:    g.shared.Timeouts.TLS,

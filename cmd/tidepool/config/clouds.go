@@ -31,7 +31,7 @@ type Azure struct {
 }
 
 // forUpstream returns the credential as package upstream takes it.
-func (c Credential) forUpstream(registry string) upstream.Credential {
+func (c Credential) forUpstream(registry string, proxy Proxy) upstream.Credential {
 	out := upstream.Credential{Username: c.Username, Password: c.Password, PasswordFile: c.PasswordFile, Endpoint: c.Endpoint}
 	switch {
 	case c.AWS != nil:
@@ -42,6 +42,9 @@ func (c Credential) forUpstream(registry string) upstream.Credential {
 		a := *c.Azure
 		out.Make = cloud.Azure{Identity: string(a.Identity), Tenant: a.Tenant, Client: a.Client,
 			SecretFile: a.SecretFile, CertificateFile: a.CertificateFile, Authority: a.Authority}.Make
+	}
+	if out.Make != nil && proxy != (Proxy{}) {
+		out.Make = cloud.Through(proxy.forUpstream(), out.Make)
 	}
 	return out
 }

@@ -79,7 +79,11 @@ func (d *decoder) scalar(n *yaml.Node, v reflect.Value, path string) {
 		return
 	}
 	if first, _ := utf8.DecodeRuneInString(n.Value); strings.ContainsRune("“”„‘’«»", first) {
-		d.fault(n, path, "%s: %s stands in quotation marks of a word processor: write \"", path, n.Value)
+		shown := n.Value
+		if v.Type() == reflect.TypeFor[Proxy]() { // it may have a password
+			shown = "the URL"
+		}
+		d.fault(n, path, "%s: %s stands in quotation marks of a word processor: write \"", path, shown)
 		return
 	}
 	if rate := new(Rate); path == "cluster.repair_rate" && set(reflect.ValueOf(rate).Elem(), n.Value) == nil {

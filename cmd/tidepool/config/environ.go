@@ -40,7 +40,7 @@ func variableName(upstream string) string {
 }
 
 // readLogins reads the logins in TIDEPOOL_USERNAME_…, TIDEPOOL_PASSWORD_… and TIDEPOOL_PASSWORD_…_FILE. They are an
-// upstream's first login, or complete it.
+// upstream's first login, or complete it. It also reads TIDEPOOL_PROXY_….
 func (l *loader) readLogins() {
 	names := slices.Collect(maps.Keys(l.Upstreams))
 	if l.WellKnown {
@@ -49,6 +49,7 @@ func (l *loader) readLogins() {
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		l.readLogin(name)
+		l.readProxy(name)
 	}
 }
 
@@ -103,7 +104,7 @@ func (l *loader) warnUnknown() {
 		}
 		warning := "unknown variable " + name
 		switch meant := Meant(strings.TrimPrefix(name, "TIDEPOOL_"), flags); {
-		case strings.HasPrefix(name, usernamePrefix) || strings.HasPrefix(name, passwordPrefix):
+		case strings.HasPrefix(name, usernamePrefix) || strings.HasPrefix(name, passwordPrefix) || strings.HasPrefix(name, proxyPrefix):
 			warning += ": no upstream of that name is configured"
 		case strings.HasPrefix(meant, "--"):
 			warning += ": did you mean " + Setting{Flag: strings.TrimPrefix(meant, "--")}.Variable() + "?"

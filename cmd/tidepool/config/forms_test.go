@@ -30,6 +30,7 @@ func TestForms(t *testing.T) {
 		{new(Bound), []string{"5m", "forever"}, []string{"never"}},
 		{new(Term), []string{"5m", "1s"}, []string{"5"}},
 		{new(Address), []string{":5000", "127.0.0.1:5000", "[::1]:5000", "off", "tidepool.corp:80"}, []string{"5000", "http://a:1", "a:b"}},
+		{new(Proxy), []string{"off", "http://a", "HTTPS://a:1/", "socks5h://a:b@[::1]:1080", "a.corp:3128"}, []string{"none", "a.corp", "ftp://a"}},
 		{new(Endpoint), []string{"https://a", "http://a.corp:5000/path", "HTTPS://a", "https://[::1]:5000"}, []string{"ftp://a", "a.corp", "https://", "https://me@a", "https://a?b"}},
 	} {
 		typ := reflect.TypeOf(c.value).Elem()

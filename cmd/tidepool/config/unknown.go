@@ -24,7 +24,8 @@ const (
 var others = reversed(map[string]string{
 	endpointsKey: `
 		proxy.remoteurl extensions.sync.registries.urls proxypass upstream registries mirroredregistries
-		registrymirrors insecureregistries mirror mirrors registry remote remoteurl proxy`,
+		registrymirrors insecureregistries mirror mirrors registry remote remoteurl`,
+	"upstreams.NAME.proxy, or for all upstreams the variable HTTPS_PROXY": "proxy",
 	credentialsKey: "proxy.username proxy.password user username password",
 	"tags.fresh":   "proxy.ttl proxycachevalid resolvelatesttag cache.ttl expire maxage ttl",
 	"listen": `
@@ -75,6 +76,7 @@ var ofUpstream = reversed(map[string]string{
 	"credentials":          "username password user auth login",
 	"insecure_skip_verify": "skipverify tlsverify tlsskipverify",
 	"ca_file":              "ca cacert cacertificate certdir",
+	"proxy":                "httpproxy httpsproxy proxyurl noproxy",
 	"limit":                "ratelimit maxrate",
 })
 

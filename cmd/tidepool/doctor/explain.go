@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // explain says why a request to a host failed, and what to do.
@@ -22,7 +24,14 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 	var wrongName x509.HostnameError
 	var plain tls.RecordHeaderError
 	var outer *url.Error
+	var refusal *upstream.ProxyError
+	var op *net.OpError
 	switch {
+	case errors.As(err, &refusal):
+		return fmt.Sprintf("for %s, %v", host, refusal), refusal.Remedy()
+	case errors.As(err, &op) && op.Op == "proxyconnect":
+		return fmt.Sprintf("the proxy for %s cannot be reached: %v", host, op.Err),
+			"correct proxy under this upstream, or HTTPS_PROXY; most proxies have http:// in their URL, also for registries with TLS"
 	case errors.As(err, &name):
 		return fmt.Sprintf("the name %s cannot be resolved", name.Name), "check the spelling, and this machine's name service (/etc/resolv.conf)"
 	case errors.As(err, &unknown):
@@ -43,7 +52,7 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 		return host + " refuses connections", "check whether it runs, its port, and firewalls that reject"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
 		return fmt.Sprintf("%s does not answer within %v", host, patience), "check firewalls that drop packets; " +
-			"if this network needs a proxy, set HTTPS_PROXY for the server"
+			"if this network needs a proxy, set HTTPS_PROXY for the server, or proxy under this upstream"
 	case errors.As(err, &outer):
 		err = outer.Err
 	}

@@ -76,7 +76,14 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 			return problem(part, "correct its ca_file", "%v", err)
 		}
 	}
-	res, err := e.get(ctx, endpoint+"/v2/", trust)
+	transport := e.transport(trust)
+	if conf.Proxy != nil {
+		transport.Proxy = conf.Proxy
+	}
+	res, err := getBy(ctx, transport, endpoint+"/v2/")
+	if err == nil {
+		err = upstream.CheckProxyLogin(transport, res)
+	}
 	if err != nil {
 		why, remedy := explain(at.Host, err, e.Now())
 		return problem(part, remedy, "%s", why)
@@ -102,13 +109,22 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 
 // get makes a request without a login, for all or a range of what is there, and follows no redirect.
 func (e Examination) get(ctx context.Context, address string, trust *tls.Config, ranges ...string) (*http.Response, error) {
+	return getBy(ctx, e.transport(trust), address, ranges...)
+}
+
+func (e Examination) transport(trust *tls.Config) *http.Transport {
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: upstream.CheckTunnel, TLSClientConfig: trust,
+		DialContext: e.Dial, DisableKeepAlives: true}
+}
+
+func getBy(ctx context.Context, transport *http.Transport, address string, ranges ...string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header = http.Header{"User-Agent": {"tidepool-doctor"}, "Range": ranges}
 	client := http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DialContext: e.Dial, DisableKeepAlives: true},
+		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return client.Do(req)

@@ -58,8 +58,11 @@ func (a AWS) Make(ctx context.Context, host string) (upstream.Made, error) {
 }
 
 func (a AWS) load(ctx context.Context, region string) (aws.Config, error) {
-	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithSharedConfigProfile(a.Profile),
-		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.DisableKeepAlives = true })))
+	client := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) {
+		t.DisableKeepAlives = true
+		useProxy(ctx, t)
+	})
+	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithSharedConfigProfile(a.Profile), config.WithHTTPClient(client))
 	if err != nil {
 		return cfg, fmt.Errorf("the AWS configuration cannot be used: %w", harmless(err))
 	}

@@ -40,7 +40,7 @@ type Azure struct {
 
 // Make requests a token from Microsoft Entra, which the registry exchanges for its own. It is an upstream.Maker.
 func (a Azure) Make(ctx context.Context, _ string) (upstream.Made, error) {
-	who, secret, err := a.credential()
+	who, secret, err := a.credential(ctx)
 	if err != nil {
 		return upstream.Made{}, fmt.Errorf("Azure identity %s not found: %s", a.Identity, oneCause(err, secret))
 	}
@@ -52,8 +52,8 @@ func (a Azure) Make(ctx context.Context, _ string) (upstream.Made, error) {
 }
 
 // credential returns the Azure credential, and the secret in it, if any.
-func (a Azure) credential() (who azcore.TokenCredential, secret string, err error) {
-	o := azcore.ClientOptions{Transport: client()}
+func (a Azure) credential(ctx context.Context) (who azcore.TokenCredential, secret string, err error) {
+	o := azcore.ClientOptions{Transport: client(ctx)}
 	private := a.Authority != "" // nobody else is asked whether it is one of Azure's
 	if private {
 		o.Cloud = azcloud.Configuration{ActiveDirectoryAuthorityHost: a.Authority}

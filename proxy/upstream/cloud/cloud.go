@@ -6,7 +6,9 @@
 package cloud
 
 import (
+	"context"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -19,10 +21,36 @@ var (
 	AzureHosts  = upstream.AzureHosts
 )
 
+type proxyFunc = func(*http.Request) (*url.URL, error)
+
+type proxyKey struct{}
+
+// Through returns a Maker that reaches the cloud's API through a proxy, in place of HTTPS_PROXY. Requests without TLS do not go
+// there: they are for metadata services, which would tell the proxy's identity and not this machine's.
+func Through(proxy func(*http.Request) (*url.URL, error), maker upstream.Maker) upstream.Maker {
+	forTLS := func(r *http.Request) (*url.URL, error) {
+		if r.URL.Scheme != "https" {
+			return nil, nil
+		}
+		return proxy(r)
+	}
+	return func(ctx context.Context, host string) (upstream.Made, error) {
+		return maker(context.WithValue(ctx, proxyKey{}, forTLS), host)
+	}
+}
+
+// useProxy gives t the proxy of Through, or else that of the environment.
+func useProxy(ctx context.Context, t *http.Transport) {
+	t.Proxy, t.OnProxyConnectResponse = http.ProxyFromEnvironment, upstream.CheckTunnel
+	if proxy, ok := ctx.Value(proxyKey{}).(proxyFunc); ok {
+		t.Proxy = proxy
+	}
+}
+
 // client is for the few requests that a login takes, hours apart, so it keeps no connections.
-func client() *http.Client {
+func client(ctx context.Context) *http.Client {
 	c := direct()
-	c.Transport.(*http.Transport).Proxy = http.ProxyFromEnvironment
+	useProxy(ctx, c.Transport.(*http.Transport))
 	return c
 }
 

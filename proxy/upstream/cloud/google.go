@@ -31,7 +31,7 @@ func Google(ctx context.Context, _ string) (upstream.Made, error) {
 	if os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") == "" && !exists(gcloudFile()) {
 		return machine(ctx)
 	}
-	ctx = context.WithValue(ctx, oauth2.HTTPClient, client())
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, client(ctx))
 	who, err := google.FindDefaultCredentials(ctx, googleScope)
 	if err != nil {
 		return upstream.Made{}, fmt.Errorf("Google credentials cannot be used: %w", err)

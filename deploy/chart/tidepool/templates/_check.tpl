@@ -33,5 +33,5 @@
 {{- /* config as it was meant: Helm reads the key on as true, and the value off as false. */ -}}
 {{- define "tidepool.given" -}}
 {{- $text := regexReplaceAll "(?m)^([ -]*)\"true\":" (toYaml .Values.config) "${1}\"on\":" -}}
-{{ regexReplaceAll "(?m)^([ -]*(?:limit|requests|scrub|audit)): false$" $text "${1}: \"off\"" }}
+{{ regexReplaceAll "(?m)^([ -]*(?:limit|requests|scrub|audit|proxy)): false$" $text "${1}: \"off\"" }}
 {{- end -}}

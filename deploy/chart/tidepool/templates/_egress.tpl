@@ -6,6 +6,7 @@
 {{ include "tidepool.lines" (default (printf "https://%s" $name) $u.endpoints) }}
 {{ include "tidepool.lines" $u.realm }}
 {{ include "tidepool.lines" $u.redirect_hosts }}
+{{ include "tidepool.proxy" $u.proxy }}
 {{- range $u.credentials }}
 {{ include "tidepool.lines" (default dict .azure).authority }}
 {{- end }}
@@ -25,11 +26,18 @@ https://kubernetes.default:6443
 {{- end }}
 {{- range .Values.extraEnv }}
 {{- $value := toString (default "" .value) }}
-{{- if and $value (has (upper .name) (list "HTTPS_PROXY" "HTTP_PROXY")) }}
-{{ contains "://" $value | ternary $value (printf "http://%s" $value) }}
+{{- if or (has (upper .name) (list "HTTPS_PROXY" "HTTP_PROXY")) (hasPrefix "TIDEPOOL_PROXY_" .name) }}
+{{ include "tidepool.proxy" $value }}
 {{- else if eq .name "TIDEPOOL_UPSTREAM" }}
 {{ regexReplaceAll "[^, ]+=" $value "" | replace "," "\n" | replace " " "\n" }}
 {{- end }}
+{{- end }}
+{{- end -}}
+
+{{- /* The URL of a proxy without its login; nothing for none. */ -}}
+{{- define "tidepool.proxy" -}}
+{{- if and . (ne (lower (toString .)) "off") }}
+{{- regexReplaceAll "://.*@" (contains "://" . | ternary . (printf "http://%s" .)) "://" }}
 {{- end }}
 {{- end -}}
 
