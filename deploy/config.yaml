@@ -187,6 +187,11 @@ uplink:
 #  price: 0.09
 #  windows: [{from: "22:00", to: "06:00", limit: off}, {from: "08:00", to: "18:00", limit: 50MB/s}]
 
+# Names for networks of clients: tidepool report shows the sum for each. A client counts in the smallest network that it is in.
+#networks:
+#  berlin: [10.1.0.0/16, "2001:db8:1::/48"]
+#  ci: 10.1.7.0/26
+
 # Images to fetch ahead of time (docs/warm-pin-purge.md).
 # - images: with a tag, a range of versions (app:~1.4, "app:>=1.2 <2", app:^2-alpine) or a pattern (app:v1.*)
 # - newest: how many of the matching tags; 0 is all

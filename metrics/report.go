@@ -88,27 +88,33 @@ func sumOf(rows []TrafficRow) (all TrafficRow) {
 }
 
 // InGroups adds the sums of groups. groupsOf returns those of a row of Users.
-func (r *Traffic) InGroups(groupsOf func(user string) []string) {
-	r.Groups = []TrafficRow{}
-	for _, row := range r.Users {
-		for _, group := range groupsOf(row.Name) {
-			i := slices.IndexFunc(r.Groups, func(g TrafficRow) bool { return g.Name == group })
+func (r *Traffic) InGroups(groupsOf func(user string) []string) { r.Groups = SumsBy(r.Users, groupsOf) }
+
+// SumsBy adds each row to the sums of the names that namesOf returns for it. The largest sums come first.
+func SumsBy(rows []TrafficRow, namesOf func(row string) []string) []TrafficRow {
+	sums := []TrafficRow{}
+	for _, row := range rows {
+		for _, name := range namesOf(row.Name) {
+			i := slices.IndexFunc(sums, func(sum TrafficRow) bool { return sum.Name == name })
 			if i < 0 {
-				i, r.Groups = len(r.Groups), append(r.Groups, TrafficRow{Name: group})
+				i, sums = len(sums), append(sums, TrafficRow{Name: name})
 			}
-			r.Groups[i].Saved, r.Groups[i].Spent = r.Groups[i].Saved.plus(row.Saved), r.Groups[i].Spent+row.Spent
+			sums[i].Saved, sums[i].Spent = sums[i].Saved.plus(row.Saved), sums[i].Spent+row.Spent
 		}
 	}
-	r.sort()
+	slices.SortFunc(sums, mostSavedFirst)
+	return sums
 }
 
 func (r *Traffic) sort() {
 	for _, rows := range r.tables() {
-		slices.SortFunc(*rows, func(a, b TrafficRow) int {
-			return cmp.Or(cmp.Compare(b.Saved.Bytes, a.Saved.Bytes), cmp.Compare(b.Saved.Pulls, a.Saved.Pulls),
-				cmp.Compare(b.Spent, a.Spent), cmp.Compare(a.Name, b.Name))
-		})
+		slices.SortFunc(*rows, mostSavedFirst)
 	}
+}
+
+func mostSavedFirst(a, b TrafficRow) int {
+	return cmp.Or(cmp.Compare(b.Saved.Bytes, a.Saved.Bytes), cmp.Compare(b.Saved.Pulls, a.Saved.Pulls),
+		cmp.Compare(b.Spent, a.Spent), cmp.Compare(a.Name, b.Name))
 }
 
 // Add adds what another server saved.

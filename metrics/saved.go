@@ -165,11 +165,16 @@ func Network(client string) string {
 	if err != nil {
 		return "unknown"
 	}
-	bits := 24
-	if ip = ip.Unmap().WithZone(""); ip.Is6() {
-		bits = 64
+	ip = ip.Unmap().WithZone("")
+	return netip.PrefixFrom(ip, NetworkBits(ip)).Masked().String()
+}
+
+// NetworkBits returns the length of the prefix of the network that an address is counted in.
+func NetworkBits(ip netip.Addr) int {
+	if ip.Is6() {
+		return 64
 	}
-	return netip.PrefixFrom(ip, bits).Masked().String()
+	return 24
 }
 
 // Day is what was sent to clients on a day, and what was saved at upstreams.

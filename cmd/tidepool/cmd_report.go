@@ -22,6 +22,8 @@ func reportCmd() *cobra.Command {
 		Long: `Show how many pulls and bytes were saved at registries in the last days, and how much longer clients would have waited: by registry,
 repository, group, user and network. A pull is saved if its manifest came from the cache.
 
+Networks get names under networks in the server's configuration. With a price, each row shows what its saved bytes are worth.
+
 The waiting time is an estimate by the speed of downloads that came from registries.
 
 --missing lists clients that do not use the cache any more: those that pulled on three days and then not for a week, and those that were
@@ -75,22 +77,27 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	if first := time.Now().AddDate(0, 0, -r.Days); r.Since.After(first) {
 		fmt.Fprintf(out, "Counting began on %s.\n", r.Since.UTC().Format(time.DateOnly))
 	}
-	table := newTable(out)
+	table, columns := newTable(out), 4
+	if price > 0 {
+		columns++
+	}
 	for _, part := range []struct {
 		title string
 		rows  []metrics.TrafficRow
-	}{{"REGISTRY", r.Upstreams}, {"REPOSITORY", r.Repositories}, {"GROUP", r.Groups}, {"USER", r.Users}, {"NETWORK", r.Clients}} {
+	}{{"REGISTRY", r.Upstreams}, {"REPOSITORY", r.Repositories}, {"GROUP", r.Groups}, {"USER", r.Users},
+		{"NAMED NETWORK", r.Networks}, {"NETWORK", r.Clients}} {
 		if len(part.rows) == 0 {
 			continue
 		}
 		table.row()
-		table.row(part.title, "SAVED", "PULLS SAVED", "PULLS SPENT")
+		table.row([]any{part.title, "SAVED", "PULLS SAVED", "PULLS SPENT", "WORTH"}[:columns]...)
 		for i, row := range part.rows {
 			if most > 0 && i == most {
 				fmt.Fprintf(table, "and %d more\t\t\t\n", len(part.rows)-most)
 				break
 			}
-			table.row(row.Name, humanize.Bytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent))
+			worth := fmt.Sprintf("%.2f", price*float64(row.Saved.Bytes)/1e9)
+			table.row([]any{row.Name, humanize.Bytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth}[:columns]...)
 		}
 	}
 	return table.Flush()

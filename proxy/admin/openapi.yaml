@@ -549,6 +549,7 @@ components:
         upstreams: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
         repositories: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
         clients: {type: array, description: By their networks., items: {$ref: "#/components/schemas/TrafficRow"}}
+        networks: {type: array, description: By the names under networks in the configuration., items: {$ref: "#/components/schemas/TrafficRow"}}
         users: {type: array, nullable: true, description: "By logins; null: not shown to this client.", items: {$ref: "#/components/schemas/TrafficRow"}}
         groups: {type: array, nullable: true, description: A user counts in each group., items: {$ref: "#/components/schemas/TrafficRow"}}
     TrafficRow:

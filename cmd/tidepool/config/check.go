@@ -36,6 +36,7 @@ func (l *loader) check() {
 	l.checkTags()
 	l.checkWarm()
 	l.checkUplink()
+	l.checkNetworks()
 	l.checkPush()
 	l.checkAdmit()
 	l.checkBucket()

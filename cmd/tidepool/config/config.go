@@ -41,6 +41,7 @@ type Config struct {
 	Door            ClientAccess         `yaml:"access"`
 	Upstreams       map[string]*Upstream `yaml:"upstreams" doc:"registries to pull from, by the names that clients use"`
 	Uplink          Uplink               `yaml:"uplink"`
+	Networks        Networks             `yaml:"networks" doc:"names for networks of clients: tidepool report shows the sum for each"`
 	Hosts           map[string]string    `yaml:"hosts" doc:"host names of this server, and the upstream that each means"`
 	Aliases         []Alias              `yaml:"aliases" doc:"other names of repositories; the first match applies"`
 	Tags            []TagRule            `yaml:"tags" doc:"how tags age; the first match applies"`

@@ -22,6 +22,7 @@ func TestForms(t *testing.T) {
 			[]string{"61 2 * * *", "0 24 * * *", "0 0 32 * *", "0 0 * 13 *", "0 0 * * 8", "30 2 * *", "daily"}},
 		{new(access.Who), []string{"anyone", "user:ann", "network:10.0.0.0/8"}, []string{"anybody", "ann", "user:", "users:ann"}},
 		{new(Rate), []string{"off", "Off", "8MiB/s", "8 MiB/s", "100Mbit/s", "100Mbps", "1.5GB/s", "8M/s"}, []string{"20Mb/s", "20MB", "fast", "8MiB/m"}},
+		{new(Network), []string{"10.1.0.0/16", "10.1.2.3", "2001:db8::/48"}, []string{"office", "10.1.*", "10.0.0.0/"}},
 		{new(Pace), []string{"100/m", "10/s", "5000/h", "off"}, []string{"100", "100/d", "m"}},
 		{new(Share), []string{"10%", "0%", "90 %"}, []string{"10", "100%"}},
 		{new(Price), []string{"0.09", ".09", "0", "12", " 1.5 "}, []string{"", "$0.09", "0,09", "-1", "1e3", "NaN", "free"}},

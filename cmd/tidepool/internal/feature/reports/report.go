@@ -15,13 +15,16 @@ type Report struct {
 	metrics.Traffic
 	Price  float64  `json:"price,omitempty"`  // of a gigabyte from a registry, by the configuration; 0: none is set
 	Silent []string `json:"silent,omitempty"` // members that did not answer
+
+	Networks []metrics.TrafficRow `json:"networks,omitempty"` // by their names in the configuration; nil: it has none
 }
 
-func mergeReport(doc *Report, others map[string]Report, silent []string) {
+func (s *service) mergeReport(doc *Report, others map[string]Report, silent []string) {
 	doc.Silent = silent
 	for _, other := range others {
 		doc.Add(other.Traffic)
 	}
+	doc.Networks = byName(s.Live().Config.Networks, doc.Clients)
 }
 
 // maxReportDays is for how many days the sums are kept.
@@ -40,6 +43,7 @@ func (s *service) report(req *http.Request) (Report, error) {
 		days = n
 	}
 	doc := Report{Traffic: s.saved.Traffic(days), Price: float64(l.Config.Uplink.Price)}
+	doc.Networks = byName(l.Config.Networks, doc.Clients)
 	if !l.ShowsClients(req) {
 		doc.Users = nil
 		return doc, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -46,15 +47,15 @@ func (s *service) Start() (err error) {
 	return nil
 }
 
-func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
-	r.Observe(s.count)
+func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
+	r.Observe(func(x proxy.Exchange) { s.count(l.Config.Networks, x) })
 	r.Observe(s.clients.add)
 	r.Observe(s.failures.add)
 	r.Admin.Chart = s.chart
 	r.Handle("GET /api/v1/saved", feature.Merged(s.Host, feature.ThisMember, s.savedTraffic, mergeSaved))
 	r.Handle("GET "+daysPath, feature.Merged(s.Host, feature.ThisMember, s.days, mergeDays))
 	r.Handle("GET /api/v1/failures", feature.Merged(s.Host, feature.ThisMember, s.failures.report, mergeFailures))
-	r.Handle("GET /api/v1/report", feature.Merged(s.Host, feature.AllMembers, s.report, mergeReport))
+	r.Handle("GET /api/v1/report", feature.Merged(s.Host, feature.AllMembers, s.report, s.mergeReport))
 	r.Handle("GET /api/v1/clients", admin.Answered(http.StatusForbidden, s.missingClients))
 	r.Members.Handle("GET "+memberClientsPath, admin.Answered(0, func(*http.Request) (memberClients, error) { return s.clients.report(), nil }))
 	return nil

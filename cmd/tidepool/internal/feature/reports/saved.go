@@ -8,13 +8,14 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
 // count counts what a request saved: all of it, unless its content was fetched from the upstream. The bucket of a hosted
 // registry is no upstream.
-func (s *service) count(x proxy.Exchange) {
+func (s *service) count(named config.Networks, x proxy.Exchange) {
 	if x.Ref.Registry == "" || x.Tier == "" || x.Method != http.MethodGet || x.Status != http.StatusOK && x.Status != http.StatusPartialContent {
 		return
 	}
@@ -28,7 +29,7 @@ func (s *service) count(x proxy.Exchange) {
 	} else {
 		c.Saved = metrics.Sum{Pulls: pulls, Bytes: c.Sent}
 	}
-	s.saved.Count(x.Ref.Registry, x.Ref.Repo, x.Client, c)
+	s.saved.Count(x.Ref.Registry, x.Ref.Repo, countedAs(named, x.Client), c)
 }
 
 // userOf returns who the client of a request is, for reports; empty: it has not logged in to this server.

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/metrics"
+)
+
+func TestReportShowsWorthOfNetworks(t *testing.T) {
+	r := server.Report{Networks: []metrics.TrafficRow{{Name: "berlin", Saved: metrics.Sum{Pulls: 1200, Bytes: 50e9}, Spent: 3}}}
+	for price, want := range map[float64]string{
+		0.09: `NAMED NETWORK +SAVED +PULLS SAVED +PULLS SPENT +WORTH\nberlin +50 GB +1,200 +3 +4.50\n`,
+		0:    `PULLS SPENT\nberlin +50 GB +1,200 +3\n`,
+	} {
+		var out strings.Builder
+		if err := showReport(&out, r, price, 0); err != nil || !regexp.MustCompile(want).MatchString(out.String()) {
+			t.Errorf("at %g: %v\n%s", price, err, &out)
+		}
+	}
+}
