@@ -210,7 +210,13 @@ func (h *Handler) read(a *response) (err error) {
 	if a.ask, err = h.Names.read(a.r); err != nil {
 		return err
 	}
+	if a.ask.ns.given && !a.ask.root { // it has chosen the registry (distribution-spec, "Registry Proxying")
+		a.set("Oci-Namespace", a.ask.ns.text)
+	}
 	if err = h.resolveCandidates(a); err != nil || a.ask.root {
+		return err
+	}
+	if err = a.applyAgent(); err != nil {
 		return err
 	}
 	return h.authorize(a, access.Pull)

@@ -157,6 +157,9 @@ func (a *parsedRequest) repository(n *Names, name string) (err error) {
 	if err != nil {
 		return err
 	}
+	if content.IsHuggingFace(a.ref.Registry) { // its names have capitals, and it ignores their case
+		a.ref.Repo = strings.ToLower(a.ref.Repo)
+	}
 	return checkRepo(a.ref.Repo, name)
 }
 

@@ -28,6 +28,12 @@ var notRun = map[string]string{
 	"sh": "e2e runs the installer of an export", "go": "TestManualTests checks the tests",
 }
 
+// runElsewhere are the pages whose commands another test runs.
+var runElsewhere = map[string]string{
+	"docs/guide-company.md": "e2e.TestGuideCompany", "docs/guide-site.md": "e2e.TestGuideSite", "docs/guide-data-centre.md": "e2e.TestGuideDataCentre",
+	"docs/other-clients.md": "server.TestOtherClients",
+}
+
 // alsoRun are the programs beside tidepool that the test does run.
 var alsoRun = []string{"cat", "cp", "find", "grep", "install", "openssl", "sed", "tar", "xargs"}
 
@@ -57,7 +63,7 @@ func TestManualCommands(t *testing.T) {
 	}
 	found := 0
 	for page, blocks := range pages {
-		if !slices.ContainsFunc(blocks, example.hasCommands) {
+		if !slices.ContainsFunc(blocks, example.hasCommands) || runElsewhere[page] != "" {
 			continue
 		}
 		t.Run(page, func(t *testing.T) {

@@ -53,6 +53,8 @@ var otherYAML = map[string]string{
 	"deploy/chart/tidepool/README.md": "values of the chart",
 	"scrape_configs:":                 "Prometheus",
 	"mirrors:":                        "k3s",
+	"apiVersion: v1alpha1":            "Talos",
+	"provision:":                      "Lima",
 }
 
 // TestManualConfigurations checks every configuration in the manual without a warning, and starts a server with it.

@@ -11,10 +11,10 @@ type knownRegistry struct {
 // sites are the public registries, by host. They are listed for their realms, to which logins may be sent, or for their
 // storage hosts, which may be reached through a proxy. No entry allows private addresses.
 var sites = map[string]knownRegistry{
-	"registry-1.docker.io": {
-		realms: []string{"auth.docker.io"},
-		stores: []string{"production.cloudflare.docker.com", "production.cloudfront.docker.com", "*.r2.cloudflarestorage.com"},
-	},
+	"registry-1.docker.io": {realms: []string{"auth.docker.io"}, stores: dockerStores},
+	"dhi.io":               {stores: dockerStores},
+	"hf.co":                {stores: []string{"huggingface.co", "*.hf.co"}},
+	"huggingface.co":       {stores: []string{"*.hf.co"}},
 	"registry.gitlab.com": {
 		realms: []string{"gitlab.com"},
 		stores: []string{"cdn.registry.gitlab-static.net", "storage.googleapis.com"},
@@ -29,6 +29,8 @@ var sites = map[string]knownRegistry{
 	"public.ecr.aws":            {stores: []string{"*.cloudfront.net"}},
 	"ecr-public.aws.com":        {stores: []string{"*.cloudfront.net"}},
 }
+
+var dockerStores = []string{"production.cloudflare.docker.com", "production.cloudfront.docker.com", "*.r2.cloudflarestorage.com"}
 
 // The clouds' own registries, with a host for each account, region or customer. A cloud's login opens more than one registry, so it is sent
 // nowhere else unless the configuration says so. Where they store blobs is another host, which gets no login.

@@ -18,6 +18,9 @@ import (
 // does, and its body is returned.
 func (c *registryClient) statManifest(ctx context.Context, e *endpoint, ref content.Ref, want content.Want) (content.Answer, error) {
 	q := manifestQuery(ref)
+	if q.agent != "" { // a digest that a HEAD names would be requested without it
+		return c.openManifest(ctx, e, ref, want)
+	}
 	q.method = http.MethodHead
 	a, err := c.headManifest(ctx, e, ref, q)
 	if err == nil {
@@ -44,7 +47,8 @@ func (e *endpoint) refusesHeads(err error) bool {
 }
 
 func manifestQuery(ref content.Ref) query {
-	q := query{method: http.MethodGet, repo: ref.Repo, tail: "manifests/" + ref.Tag, accept: manifestTypes}
+	tag, agent := content.AsAsked(ref)
+	q := query{method: http.MethodGet, repo: ref.Repo, tail: "manifests/" + tag, accept: manifestTypes, agent: agent}
 	if !ref.Digest.IsZero() {
 		q.tail = "manifests/" + ref.Digest.String()
 	}

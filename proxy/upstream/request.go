@@ -26,6 +26,7 @@ type query struct {
 	tail     string // "manifests/latest", "blobs/sha256:…"; empty: the base of the API
 	params   string // of the URL, encoded
 	accept   string
+	agent    string         // the User-Agent; empty: tidepool's own
 	span     string         // the Range asked for; empty: everything
 	off      int64          // where that begins
 	known    content.Digest // If-None-Match
@@ -62,7 +63,7 @@ func (c *registryClient) request(ctx context.Context, q query, u *url.URL, pass 
 	if c.shared.Import {
 		header.Set(content.ImportHeader, "1")
 	}
-	for name, value := range map[string]string{"Accept": q.accept, "Range": q.span, "Authorization": string(pass)} {
+	for name, value := range map[string]string{"Accept": q.accept, "User-Agent": q.agent, "Range": q.span, "Authorization": string(pass)} {
 		if value != "" {
 			header.Set(name, value)
 		}

@@ -44,7 +44,7 @@ func variableName(upstream string) string {
 func (l *loader) readLogins() {
 	names := slices.Collect(maps.Keys(l.Upstreams))
 	if l.WellKnown {
-		names = append(names, wellKnown...)
+		names = append(append(names, wellKnown...), hardened)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {

@@ -104,6 +104,7 @@ func Load(in Inputs) (Loaded, error) {
 		l.warnRules()
 		l.warnAdmit()
 		l.warnBucket()
+		l.completeHardened()
 	}
 	if len(l.faults) == 0 {
 		return l.Loaded, nil

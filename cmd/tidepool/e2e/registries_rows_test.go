@@ -44,6 +44,16 @@ func (l *registriesTest) public() []*registryRow {
 	return append([]*registryRow{anonymous}, rows...)
 }
 
+// hardened is Docker's registry of hardened images. Its configuration is empty: it takes the login of Docker Hub's row.
+func (l *registriesTest) hardened(hub *registryRow) *registryRow {
+	r := l.row("Docker Hardened Images", "Docker Hub's", "", "dhi.io")
+	_, file, _ := strings.Cut(strings.TrimSuffix(hub.config, "}]\n"), "password_file: ")
+	r.gate.Account("acme", strings.TrimSpace(read(l.t, file)))
+	r.front.Guard = r.gate.Bearer("https://dhi.io/token", "registry.docker.io")
+	l.at(r, "dhi.io", "https://dhi.io/token", "production.cloudflare.docker.com", r.gate.Tokens(false))
+	return r
+}
+
 // amazon are its private registries, of two accounts and in three partitions' regions, and the public one.
 func (l *registriesTest) amazon() []*registryRow {
 	var keys strings.Builder

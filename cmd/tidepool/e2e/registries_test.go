@@ -42,7 +42,9 @@ func TestRegistries(t *testing.T) {
 	needs(t, "docker-registry", "skopeo")
 	all := newRegistriesTest(t)
 	rows := all.rows()
-	if !testenv.Long {
+	if testenv.Long {
+		rows = append(rows, all.hardened(rows[1]))
+	} else {
 		var few []*registryRow
 		for i := 0; i < len(rows); i += 4 {
 			few = append(few, rows[i])
