@@ -68,7 +68,8 @@ func TestProxyOfAnUpstream(t *testing.T) {
 	configure := func(scheme, proxy string) config.Config {
 		t.Helper()
 		write(t, file, fmt.Sprintf("{listen: %q, admin: %q, data: %s/data, disk: 1GiB, well_known: false, upstreams: {docker.io: "+
-			"{endpoints: '%s://%s', realm: %q, redirect_hosts: %q, ca_file: %s, proxy: '%s'}}}", listen, admin, dir, scheme, endpoint, realm, store, ca, proxy))
+			"{endpoints: '%s://%s', realm: %q, redirect_hosts: %q, ca_file: %s, proxy: '%s'}}}",
+			listen, admin, dir, scheme, endpoint, realm, store, ca, proxy))
 		loaded, err := config.Load(config.Inputs{File: file})
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ func TestDeadRegistriesAreNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	g := newGuard("reg.test", &shared{Options: Options{}.withDefaults(), closing: t.Context()}, func() error { return nil })
+	g := newGuard(Config{Name: "reg.test"}, &shared{Options: Options{}.withDefaults(), closing: t.Context()}, func() error { return nil })
 	if err := g.written.add("127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ type Upstream struct {
 	CleartextLogin     bool         `yaml:"cleartext_login" doc:"send the login to an http:// endpoint too"`
 	Realm              []string     `yaml:"realm" doc:"hosts of other token servers that the login may be sent to: auth.corp, auth.corp:8443"`
 	RedirectHosts      []string     `yaml:"redirect_hosts" doc:"private or http:// hosts that it may redirect to: minio.corp:9000, 10.1.0.0/16"`
-	Proxy              Proxy        `yaml:"proxy" doc:"proxy for all its requests: http://proxy.corp:3128, or off (default: by HTTPS_PROXY and NO_PROXY)"`
+	Proxy              Proxy        `yaml:"proxy" doc:"proxy for all its requests: http://proxy.corp:3128, or off (default: HTTPS_PROXY)"`
 	CAFile             string       `yaml:"ca_file" doc:"PEM file of more authorities to trust for this upstream"`
 	CertFile           string       `yaml:"cert_file" doc:"PEM file of tidepool's client certificate"`
 	KeyFile            string       `yaml:"key_file" doc:"PEM file of the key of cert_file"`

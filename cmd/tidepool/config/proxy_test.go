@@ -75,7 +75,8 @@ func TestProxyRefused(t *testing.T) {
 func TestProxyOff(t *testing.T) {
 	o := origintest.New()
 	o.PutImage("app", "1", origintest.Spec{})
-	l, err := load(t, fmt.Sprintf("upstreams: {a.test: {endpoints: %q, proxy: off}, b.test: {endpoints: %[1]q}}", origintest.Serve(t, o).URL), config.Inputs{})
+	text := fmt.Sprintf("upstreams: {a.test: {endpoints: %q, proxy: off}, b.test: {endpoints: %[1]q}}", origintest.Serve(t, o).URL)
+	l, err := load(t, text, config.Inputs{})
 	if err != nil {
 		t.Fatal(err)
 	}
