@@ -140,9 +140,11 @@ upstreams:
 #    cleartext_login: false
 # Token servers on other hosts that the login may go to.
 #    realm: auth.corp
-# Hosts that the registry may redirect to although they have private addresses or no TLS. With an HTTPS_PROXY: all hosts that it
+# Hosts that the registry may redirect to although they have private addresses or no TLS. With a proxy: all hosts that it
 # redirects to.
 #    redirect_hosts: [minio.corp:9000, "*.cdn.corp", 10.1.0.0/16]
+# The proxy for all its requests, or off. By default HTTPS_PROXY and NO_PROXY decide. TIDEPOOL_PROXY_REGISTRY_CORP sets it too.
+#    proxy: http://proxy.corp:3128
 # More certificate authorities; tidepool's own certificate and its key (PEM).
 #    ca_file: /etc/ssl/corp.pem
 #    cert_file: /etc/ssl/tidepool.pem
@@ -184,6 +186,11 @@ uplink:
   limit: off
 #  price: 0.09
 #  windows: [{from: "22:00", to: "06:00", limit: off}, {from: "08:00", to: "18:00", limit: 50MB/s}]
+
+# Names for networks of clients: tidepool report shows the sum for each. A client counts in the smallest network that it is in.
+#networks:
+#  berlin: [10.1.0.0/16, "2001:db8:1::/48"]
+#  ci: 10.1.7.0/26
 
 # Images to fetch ahead of time (docs/warm-pin-purge.md).
 # - images: with a tag, a range of versions (app:~1.4, "app:>=1.2 <2", app:^2-alpine) or a pattern (app:v1.*)

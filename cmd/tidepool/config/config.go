@@ -41,6 +41,7 @@ type Config struct {
 	Door            ClientAccess         `yaml:"access"`
 	Upstreams       map[string]*Upstream `yaml:"upstreams" doc:"registries to pull from, by the names that clients use"`
 	Uplink          Uplink               `yaml:"uplink"`
+	Networks        Networks             `yaml:"networks" doc:"names for networks of clients: tidepool report shows the sum for each"`
 	Hosts           map[string]string    `yaml:"hosts" doc:"host names of this server, and the upstream that each means"`
 	Aliases         []Alias              `yaml:"aliases" doc:"other names of repositories; the first match applies"`
 	Tags            []TagRule            `yaml:"tags" doc:"how tags age; the first match applies"`
@@ -88,6 +89,7 @@ type Upstream struct {
 	CleartextLogin     bool         `yaml:"cleartext_login" doc:"send the login to an http:// endpoint too"`
 	Realm              []string     `yaml:"realm" doc:"hosts of other token servers that the login may be sent to: auth.corp, auth.corp:8443"`
 	RedirectHosts      []string     `yaml:"redirect_hosts" doc:"private or http:// hosts that it may redirect to: minio.corp:9000, 10.1.0.0/16"`
+	Proxy              Proxy        `yaml:"proxy" doc:"proxy for all its requests: http://proxy.corp:3128, or off (default: HTTPS_PROXY)"`
 	CAFile             string       `yaml:"ca_file" doc:"PEM file of more authorities to trust for this upstream"`
 	CertFile           string       `yaml:"cert_file" doc:"PEM file of tidepool's client certificate"`
 	KeyFile            string       `yaml:"key_file" doc:"PEM file of the key of cert_file"`
@@ -270,12 +272,13 @@ func (c Config) RegistryConfigs() []upstream.Config {
 			CAFile: u.CAFile, CertFile: u.CertFile, KeyFile: u.KeyFile, InsecureSkipVerify: u.InsecureSkipVerify,
 			Offline: u.Offline, Fetches: u.Fetches, Connections: u.Connections, Limit: int64(u.Limit),
 			Reserve: int(u.Reserve), Requests: upstream.Pace(u.Requests), CredentialsTogether: u.Together,
+			Proxy: u.Proxy.forUpstream(),
 		}
 		for _, e := range u.Endpoints {
 			conf.Endpoints = append(conf.Endpoints, e.String())
 		}
 		for _, l := range u.Credentials {
-			conf.Credentials = append(conf.Credentials, l.forUpstream(name))
+			conf.Credentials = append(conf.Credentials, l.forUpstream(name, u.Proxy))
 		}
 		all = append(all, conf)
 	}
