@@ -79,6 +79,12 @@ func (c *Cache) isInRepository(req Request) bool {
 	return ok && c.stillValid(req.Ref.Registry, l.at) && !c.mayBeDeleted(req.Ref, l.at)
 }
 
+// wasInRepository reports whether the registry has had the digest in the repository, however long ago.
+func (c *Cache) wasInRepository(req Request) bool {
+	_, was := c.lastAccess(req)
+	return was
+}
+
 // lastAccess returns what was recorded when the registry last had the digest in the repository.
 func (c *Cache) lastAccess(req Request) (accessRecord, bool) {
 	return decodeAccess(c.metadata.Get(accessRecordKey(c.accessKey(req))))
@@ -161,13 +167,16 @@ func (c *Cache) authorize(ctx context.Context, req Request, size int64) error {
 	if !c.provenBy(req.Ref.Registry, req.Ref.Digest) {
 		return c.provePossession(ctx, req, size)
 	}
+	if c.isAllowedIfDown(req) && c.wasInRepository(req) {
+		return c.recheckIfUp(ctx, req, size)
+	}
 	if c.byCaller(req.Ref.Registry) && c.isInRepository(req) {
 		return c.recheckAccess(ctx, req)
 	}
 	if c.hasAccess(req) { // recorded in the meantime
 		return nil
 	}
-	if _, was := c.lastAccess(req); was && c.inBucket(req.Ref.Registry) {
+	if c.wasInRepository(req) && c.inBucket(req.Ref.Registry) {
 		return c.askBucketAgain(ctx, req, size)
 	}
 	_, err := c.headUpstream(ctx, req)

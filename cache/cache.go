@@ -61,6 +61,9 @@ type Options struct {
 	// Callers returns how long a registry's permission for a caller's own login is valid for a repository. With 0 or
 	// without this function, requests use tidepool's own credentials.
 	Callers func(registry string) time.Duration
+	// CallersIfDown returns how much longer such a permission is valid while the registry cannot be asked, also after a restart. It
+	// belongs to the request's Login, so callers with the same one share it. Default: no longer.
+	CallersIfDown func(registry string) time.Duration
 	// Offline reports whether a registry is not asked now. Then its lists have only tags that can be served. Default:
 	// all registries are asked.
 	Offline func(registry string) bool
@@ -123,6 +126,7 @@ type Cache struct {
 	o             Options
 	source        Source
 	callers       *callerAnswers
+	saved         *savedPermissions
 	log           *zap.Logger
 	disk          *disk.Store
 	memory        *memory
@@ -178,7 +182,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 		return nil, errors.Join(err, d.Close())
 	}
 	c := &Cache{
-		o: o, source: src, callers: newCallerAnswers(), log: o.Log, disk: d, memory: m,
+		o: o, source: src, callers: newCallerAnswers(), saved: newSavedPermissions(), log: o.Log, disk: d, memory: m,
 		invalidations: newInvalidations(), recentSeed: maphash.MakeSeed(),
 		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(), unused: newPauses(), unsigned: newPauses(),
 		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),

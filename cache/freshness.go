@@ -69,6 +69,9 @@ func (c *Cache) freshnessOf(req Request, at time.Time) freshness {
 	case !invalid.purged.IsZero() && !at.After(invalid.purged) && !pinned:
 		return unusable
 	case !c.stillValid(req.Ref.Registry, at) && !pinned, !c.isCallerAllowed(req):
+		if staleFor < rule.Stale && c.isAllowedIfDown(req) {
+			return staleIfError
+		}
 		return unusable
 	case at.Before(invalid.changed) && age >= 0 && staleFor < rule.Stale:
 		return staleIfError

@@ -147,8 +147,11 @@ const recordTTL = 90 * 24 * time.Hour
 // of manifests that are not stored.
 func (c *Cache) prune(ctx context.Context) {
 	c.metadata.Prune(ctx, func(key string, value []byte) bool {
+		if repo, hash, ok := loginOfKey(key); ok {
+			return c.isPermitted(repo, hash)
+		}
 		about, at, ok := subject(key, value)
-		return ok && (c.o.Now().Sub(at) < recordTTL || !about.IsZero() && c.disk.Holds(about))
+		return key == saltKey || ok && (c.o.Now().Sub(at) < recordTTL || !about.IsZero() && c.disk.Holds(about))
 	})
 }
 

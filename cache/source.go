@@ -39,6 +39,7 @@ func (c *Cache) ask(ctx context.Context, req Request, want Want,
 	answer, err := ask(req.Context(ctx), req.Ref, want)
 	if c.byCaller(req.Ref.Registry) {
 		c.callers.record(req, began, err)
+		c.saveAnswer(req, err)
 	}
 	switch {
 	case errors.Is(err, ErrNotFound) && req.Ref.Kind != KindBlob && !c.inBucket(req.Ref.Registry):

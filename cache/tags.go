@@ -184,7 +184,10 @@ func (c *Cache) revalidate(ctx context.Context, req Request, known answer, last 
 
 // lookupTag returns what is known of a tag or a list; the zero answer if nothing is. A list is known only if its content is stored.
 func (c *Cache) lookupTag(req Request) (a answer) {
-	n, _ := decodeTag(c.metadata.Get(tagKey(req)))
+	n, ok := decodeTag(c.metadata.Get(tagKey(req)))
+	if !ok {
+		n, _ = decodeTag(c.savedTag(req))
+	}
 	if pinned, ok := c.pinnedName(req); ok && (n.Digest.IsZero() || pinned.asOf.After(n.asOf)) {
 		n = pinned
 	}
@@ -394,7 +397,7 @@ func (c *Cache) notifyTagChanged(req Request, was, d Digest, asOf time.Time) {
 }
 
 // setTag records what a tag or a list stands for. With nil it deletes the record. For a registry that is asked with its
-// callers' own logins, the record is kept in memory only. On disk there is a record for all callers then. It only says
+// callers' own logins, the record is kept in memory only, but see saveTag. On disk there is a record for all callers then. It only says
 // that the tag is known, and is never used to answer a request.
 func (c *Cache) setTag(req Request, value []byte) {
 	if !c.byCaller(req.Ref.Registry) {
@@ -404,6 +407,7 @@ func (c *Cache) setTag(req Request, value []byte) {
 	c.metadata.PutMemory(tagKey(req), value)
 	if req.Ref.Kind == KindManifest {
 		c.metadata.Put(tagKey(Request{Ref: req.Ref, Caller: anyCaller}), value)
+		c.saveTag(req, value)
 	}
 }
 

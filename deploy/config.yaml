@@ -150,11 +150,13 @@ upstreams:
 # Accept any certificate. Blobs are still verified by their digests; tags cannot be.
 #    insecure_skip_verify: false
 
-# An upstream that decides by each client's own login (docs/private-images.md). access_for: how long its permission is valid. callers:
-# logins for clients that send none, by certificate name or service account (NAMESPACE:NAME); the first match applies.
+# An upstream that decides by each client's own login (docs/private-images.md). access_for: how long its permission is valid.
+# access_if_down: how much longer it is valid while the registry cannot be asked (default: 0s).
+# callers: logins for clients that send none, by certificate name or service account (NAMESPACE:NAME); the first match applies.
 #  private.corp:
 #    access: caller
 #    access_for: 5m
+#    access_if_down: 1d
 #    callers:
 #      - {certificate: "node-*.corp", username: nodes, password_file: /run/secrets/registry}
 #      - {service_account: "prod:*", issuer: prod, username: prod, password_file: /run/secrets/registry2}

@@ -31,7 +31,7 @@ const (
 	mapped                              // a login that a certificate or token maps to
 )
 
-// callerKey is the key of the callers' hashes. It is random for each process, so permissions do not survive a restart.
+// callerKey is the key of the callers' hashes. It is random for each process, so nothing on the disk may name a caller by its hash.
 var callerKey = sync.OnceValue(func() (key [32]byte) {
 	rand.Read(key[:]) // never fails
 	return key

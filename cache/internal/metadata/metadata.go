@@ -35,8 +35,9 @@ type DB struct {
 	openError   string     // the error of the last attempt to open it
 	compactSize int64      // see the constant compactSize
 
-	changes atomic.Uint64
-	flush   *time.Timer // runs while records wait
+	changes  atomic.Uint64
+	flush    *time.Timer // runs while records wait
+	flushing sync.Mutex  // so that an older value is not written after a newer one
 
 	mu      sync.Mutex // guards the fields below; locked only briefly
 	recent  *simplelru.LRU[string, []byte]
@@ -156,6 +157,8 @@ func (t *DB) Run(ctx context.Context) {
 
 // Flush writes all waiting records. If that fails, they wait for the next time.
 func (t *DB) Flush() bool {
+	t.flushing.Lock()
+	defer t.flushing.Unlock()
 	t.mu.Lock()
 	batch := maps.Clone(t.waiting)
 	t.mu.Unlock()

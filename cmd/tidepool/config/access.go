@@ -44,14 +44,23 @@ func (c Config) Callers(registry string) time.Duration {
 	return 0
 }
 
+// CallersIfDown returns how much longer such a permission counts while the registry cannot be asked.
+func (c Config) CallersIfDown(registry string) time.Duration {
+	if c.Callers(registry) == 0 {
+		return 0
+	}
+	return time.Duration(c.Upstreams[registry].AccessIfDown)
+}
+
 func (l *loader) checkAccess(key string, u *Upstream) {
-	_, said := l.origins[key+".access_for"]
-	switch {
-	case u.Access == Caller && u.hasOwnLogin():
+	if u.Access == Caller && u.hasOwnLogin() {
 		l.wrong(key+".access", "with access: caller each client's own login is sent to the upstream, and never tidepool's: "+
 			"take its credentials, docker_config or TIDEPOOL_PASSWORD_ variable out, or say access: shared")
-	case u.Access != Caller && said:
-		l.wrong(key+".access_for", "this has an effect only with access: caller: set that too, or leave this out")
+	}
+	for _, term := range []string{key + ".access_for", key + ".access_if_down"} {
+		if _, said := l.origins[term]; said && u.Access != Caller {
+			l.wrong(term, "this has an effect only with access: caller: set that too, or leave this out")
+		}
 	}
 }
 

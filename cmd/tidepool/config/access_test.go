@@ -12,7 +12,7 @@ import (
 func TestAccess(t *testing.T) {
 	l, err := load(t, `upstreams:
   a.corp: {access: caller}
-  b.corp: {access: caller, access_for: 30s}
+  b.corp: {access: caller, access_for: 30s, access_if_down: 7d}
   c.corp: {access: shared}
 `, config.Inputs{})
 	if err != nil {
@@ -21,6 +21,11 @@ func TestAccess(t *testing.T) {
 	for registry, want := range map[string]time.Duration{"a.corp": 5 * time.Minute, "b.corp": 30 * time.Second, "c.corp": 0, "docker.io": 0, "z.corp": 0} {
 		if got := l.Callers(registry); got != want || l.Private(registry) != (want > 0) {
 			t.Errorf("%s: %v, private: %v", registry, got, l.Private(registry))
+		}
+	}
+	for registry, want := range map[string]time.Duration{"a.corp": 0, "b.corp": 7 * 24 * time.Hour, "c.corp": 0, "z.corp": 0} {
+		if got := l.CallersIfDown(registry); got != want {
+			t.Errorf("%s, while it is down: %v", registry, got)
 		}
 	}
 	for key, want := range map[string]string{"upstreams.a.corp.access_for": "5m", "upstreams.c.corp.access": "shared", "upstreams.docker.io.access": "shared"} {
@@ -37,6 +42,8 @@ func TestAccessFaults(t *testing.T) {
 		"{access: shared, access_for: 1m}":                                 "this has an effect only with access: caller",
 		"{access: caller, access_for: 30d}":                                "want 1s to 1d",
 		"{access: caller, access_for: 0s}":                                 "want 1s to 1d",
+		"{access_if_down: 1d}":                                             "this has an effect only with access: caller",
+		"{access: caller, access_if_down: true}":                           "is not a duration",
 		"{access: callers}":                                                `"callers" is not one of shared, caller`,
 		"{access: caller, credentials: [{username: a, password_file: x}]}": "take its credentials",
 	} {

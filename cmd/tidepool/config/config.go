@@ -84,6 +84,7 @@ type Upstream struct {
 	DockerConfig       string       `yaml:"docker_config" doc:"a docker config.json with its credential helpers, or a mounted pull secret of Kubernetes"`
 	Access             Access       `yaml:"access" doc:"whose login is used: shared (tidepool's) or caller (each client's own)"`
 	AccessFor          Term         `yaml:"access_for" doc:"with access: caller, how long a client's permission for a repository is remembered"`
+	AccessIfDown       Duration     `yaml:"access_if_down" doc:"with access: caller, how much longer a permission is valid while the registry cannot be asked"`
 	Callers            []LoginFor   `yaml:"callers" doc:"with access: caller, logins for clients that send none; the first match applies"`
 	CleartextLogin     bool         `yaml:"cleartext_login" doc:"send the login to an http:// endpoint too"`
 	Realm              []string     `yaml:"realm" doc:"hosts of other token servers that the login may be sent to: auth.corp, auth.corp:8443"`

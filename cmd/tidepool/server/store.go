@@ -64,6 +64,8 @@ func (r *Server) storeOptions() cache.Options {
 		ProvenRanges: cfg.Ranges == "proven",
 		Fill:         map[config.Fill]cache.Fill{"auto": cache.FillAuto, "whole": cache.FillWhole, "asked": cache.FillAsked}[cfg.Fill],
 		ScrubRate:    cmp.Or(int64(cfg.Scrub), -1), FS: r.environment.FS, Now: h.Now, Log: h.Log.Named("cache"),
+
+		CallersIfDown: func(registry string) time.Duration { return h.Live().Upstream(registry).CallersIfDown },
 	}
 }
 

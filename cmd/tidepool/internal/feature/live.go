@@ -27,6 +27,7 @@ type Live struct {
 type Upstream struct {
 	Private, Hosted bool
 	Callers         time.Duration
+	CallersIfDown   time.Duration
 }
 
 // NewLive returns what follows from a configuration alone.
@@ -36,7 +37,7 @@ func NewLive(cfg config.Config) *Live {
 		all[name] = Upstream{}
 	}
 	for name := range cfg.Upstreams {
-		all[name] = Upstream{cfg.Private(name), cfg.Hosted(name), cfg.Callers(name)}
+		all[name] = Upstream{cfg.Private(name), cfg.Hosted(name), cfg.Callers(name), cfg.CallersIfDown(name)}
 	}
 	return &Live{Config: cfg, upstreams: all}
 }

@@ -1,0 +1,146 @@
+package cache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
+)
+
+// savingCache is a cache that saves permissions for a day. alice and carol have pulled its tag an hour ago.
+type savingCache struct {
+	*Cache
+	t      *testing.T
+	tag    Ref
+	who    allowedCallers
+	longer atomic.Int64 // Options.CallersIfDown
+}
+
+func newSavingCache(t *testing.T) *savingCache {
+	h, s := newFakeRegistry(), &savingCache{t: t}
+	s.who.set("alice", "carol")
+	s.who.restrict(h)
+	s.tag = h.addTag("reg.test", "team/a", "1", manifestOf(1))
+	s.longer.Store(int64(24 * time.Hour))
+	o := withCallers()
+	o.CallersIfDown = func(string) time.Duration { return time.Duration(s.longer.Load()) }
+	s.Cache = open(t, h, o)
+	for _, user := range []string{"alice", "carol"} {
+		if _, err := s.Open(s.as(user), s.tag, Whole); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(time.Hour)
+	return s
+}
+
+func (s *savingCache) as(user string) context.Context {
+	return content.WithLogin(WithCaller(s.t.Context(), Caller(user)), content.Login{Username: user, Password: "password of " + user})
+}
+
+func (s *savingCache) allowsIfDown(user string) bool {
+	return s.isAllowedIfDown(content.RequestOf(s.as(user), s.tag))
+}
+
+func (s *savingCache) refuseAlice() {
+	s.t.Helper()
+	s.who.set("carol")
+	if _, err := s.Open(s.as("alice"), s.tag, Whole); !errors.Is(err, ErrDenied) {
+		s.t.Fatal(err)
+	}
+}
+
+// onDisk returns the metadata's file, and how many records for logins a process would find in it if this one were killed now.
+func (s *savingCache) onDisk() (file []byte, permissions, tags int) {
+	s.t.Helper()
+	file, err := os.ReadFile(s.disk.In("facts.db"))
+	name := filepath.Join(s.t.TempDir(), "facts.db")
+	if err := errors.Join(err, os.WriteFile(name, file, 0o600)); err != nil {
+		s.t.Fatal(err)
+	}
+	db := metadata.Open(name, zap.NewNop())
+	defer db.Close()
+	db.Each("", func(key string, _ []byte) {
+		switch _, _, ok := loginOfKey(key); {
+		case ok && key[:1] == permissionPrefix:
+			permissions++
+		case ok:
+			tags++
+		}
+	})
+	return file, permissions, tags
+}
+
+func TestRefusalIsOnDiskAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSavingCache(t)
+		file, permissions, tags := s.onDisk()
+		if permissions != 2 || tags != 2 || bytes.Contains(file, []byte("alice")) {
+			t.Fatalf("%d permissions, %d tags; the login is in the file: %v", permissions, tags, bytes.Contains(file, []byte("alice")))
+		}
+		s.refuseAlice()
+		if _, permissions, _ := s.onDisk(); permissions != 1 || !s.allowsIfDown("carol") {
+			t.Errorf("%d permissions are on the disk", permissions)
+		}
+	})
+}
+
+func TestRefusalWhilePermissionsAreNotSaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSavingCache(t)
+		was := s.longer.Swap(0)
+		if s.allowsIfDown("carol") {
+			t.Error("a saved permission counts although that is turned off")
+		}
+		s.refuseAlice()
+		s.longer.Store(was)
+		if s.allowsIfDown("alice") || !s.allowsIfDown("carol") {
+			t.Errorf("alice: %v, carol: %v", s.allowsIfDown("alice"), s.allowsIfDown("carol"))
+		}
+	})
+}
+
+// A client must not be able to keep its permission by keeping the hashing busy.
+func TestRefusalOfLoginThatCannotBeHashed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSavingCache(t)
+		s.saved.hashes.Purge()
+		s.saved.hashing <- struct{}{}
+		s.refuseAlice()
+		<-s.saved.hashing
+		if s.allowsIfDown("alice") {
+			t.Error("the permission has outlasted its refusal")
+		}
+	})
+}
+
+func TestSavedPermissionsArePruned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSavingCache(t)
+		for _, want := range []int{2, 0} {
+			s.prune(t.Context())
+			s.metadata.Flush()
+			if _, permissions, tags := s.onDisk(); permissions != want || tags != want || s.allowsIfDown("alice") != (want > 0) {
+				t.Errorf("%d permissions and %d tags, want %d", permissions, tags, want)
+			}
+			time.Sleep(24 * time.Hour)
+		}
+	})
+}
+
+func TestHashesDifferBetweenDataDirectories(t *testing.T) {
+	req := Request{Ref: Ref{Registry: "reg.test"}, Login: content.Login{Username: "alice", Password: "password"}}
+	if one := open(t, newFakeRegistry(), withCallers()).hashLogin(req); one == open(t, newFakeRegistry(), withCallers()).hashLogin(req) {
+		t.Errorf("both are %s", one)
+	}
+}
