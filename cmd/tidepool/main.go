@@ -96,7 +96,7 @@ if the registry is slow, limits pulls or is down.`,
 		serveCmd(), configCmd(), setupCmd(), statusCmd(), lsCmd(), warmCmd(), pinCmd(), unpinCmd(), purgeCmd(), deleteCmd(),
 		showCmd(), recallCmd(), admitCmd(), inventoryCmd(), exportCmd(), importCmd(), bucketCmd(), verifyCmd(), diffCmd(),
 		historyCmd(), reportCmd(), tagCmd(), ringCmd(), certCmd(), passwdCmd(), tokenCmd(), accessCmd(), doctorCmd(), debugCmd(),
-		healthCmd(), versionCmd(), manCmd(), demoCmd(),
+		credentialProviderCmd(), healthCmd(), versionCmd(), manCmd(), demoCmd(),
 	)
 	return root
 }

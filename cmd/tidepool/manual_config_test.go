@@ -53,6 +53,9 @@ var otherYAML = map[string]string{
 	"deploy/chart/tidepool/README.md": "values of the chart",
 	"scrape_configs:":                 "Prometheus",
 	"mirrors:":                        "k3s",
+
+	"apiVersion: kubelet.config.k8s.io/v1":     "the kubelet's, which deploy/charttest runs",
+	"apiVersion: rbac.authorization.k8s.io/v1": "objects of Kubernetes, which deploy/charttest applies",
 }
 
 // TestManualConfigurations checks every configuration in the manual without a warning, and starts a server with it.

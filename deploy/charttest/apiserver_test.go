@@ -32,11 +32,7 @@ type apiServer struct {
 // startAPIServer starts one on loopback that knows no controllers: objects are checked, completed and stored, and nothing runs.
 func startAPIServer(t *testing.T) *apiServer {
 	t.Helper()
-	for _, p := range []string{"etcd", "kube-apiserver", "helm"} {
-		if _, err := exec.LookPath(p); err != nil {
-			lacks(t, "%v: the step kubernetes of .ci/run has it", err)
-		}
-	}
+	needs(t, "etcd", "kube-apiserver")
 	dir := t.TempDir()
 	store, peer, secure := address(t), address(t), address(t)
 	start(t, "etcd", "--data-dir", filepath.Join(dir, "etcd"), "--listen-client-urls", "http://"+store, "--advertise-client-urls", "http://"+store,
@@ -44,13 +40,13 @@ func startAPIServer(t *testing.T) *apiServer {
 	certificate, key := pair(t)
 	must(t, os.WriteFile(filepath.Join(dir, "sa.key"), []byte(key), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, "sa.crt"), []byte(certificate), 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "tokens"), []byte("token,admin,1,system:masters\n"), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "tokens"), []byte("token,admin,1,system:masters\nnode,system:node:node-1,2,system:nodes\n"), 0o600))
 	host, port, err := net.SplitHostPort(secure)
 	must(t, err)
 	start(t, "kube-apiserver", "--etcd-servers=http://"+store, "--bind-address="+host, "--secure-port="+port, "--advertise-address="+host, "--cert-dir="+dir,
 		"--token-auth-file="+filepath.Join(dir, "tokens"), "--service-account-issuer=https://kubernetes", "--service-account-signing-key-file="+filepath.Join(dir, "sa.key"),
-		"--service-account-key-file="+filepath.Join(dir, "sa.crt"), "--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/16,fd00:10:96::/112",
-		"--allow-privileged=false", "--endpoint-reconciler-type=none")
+		"--service-account-key-file="+filepath.Join(dir, "sa.crt"), "--authorization-mode=Node,RBAC", "--service-cluster-ip-range=10.96.0.0/16,fd00:10:96::/112",
+		"--allow-privileged=false", "--endpoint-reconciler-type=none", "--enable-admission-plugins=NodeRestriction")
 	s := &apiServer{t: t, config: filepath.Join(dir, "config")}
 	must(t, os.WriteFile(s.config, fmt.Appendf(nil, `{apiVersion: v1, kind: Config, current-context: a, contexts: [{name: a, context: {cluster: a, user: a}}],
 clusters: [{name: a, cluster: {server: "https://%s", insecure-skip-tls-verify: true}}], users: [{name: a, user: {token: token}}]}`, secure), 0o600))
@@ -66,6 +62,15 @@ clusters: [{name: a, cluster: {server: "https://%s", insecure-skip-tls-verify: t
 		}
 		if time.Now().After(end) {
 			t.Fatalf("no API server: %v", err)
+		}
+	}
+}
+
+func needs(t *testing.T, programs ...string) {
+	t.Helper()
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			lacks(t, "%v: the step kubernetes of .ci/run has it", err)
 		}
 	}
 }
@@ -126,6 +131,7 @@ func TestAPIServer(t *testing.T) {
 	if os.Getenv("TIDEPOOL_LONG") == "" {
 		t.Skip("it takes minutes to build the server: TIDEPOOL_LONG=1")
 	}
+	needs(t, "helm")
 	s := startAPIServer(t)
 	s.know("monitoring.coreos.com", "v1", "servicemonitors", "ServiceMonitor")
 	s.know("gateway.networking.k8s.io", "v1", "httproutes", "HTTPRoute")

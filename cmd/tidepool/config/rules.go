@@ -55,7 +55,9 @@ func (l *loader) checkLogins() {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Upstreams)) {
-		if u := l.Upstreams[name]; u.Access == Caller && !d.ForwardProxy && !slices.Contains(slices.Collect(maps.Values(l.Hosts)), name) {
+		u := l.Upstreams[name]
+		byToken := slices.ContainsFunc(u.Callers, func(one LoginFor) bool { return one.ServiceAccount != "" }) // a login here selects one there
+		if u.Access == Caller && !byToken && !d.ForwardProxy && !slices.Contains(slices.Collect(maps.Values(l.Hosts)), name) {
 			l.wrong("upstreams."+name+".access", "clients send one login to an address, and here it is the one for tidepool itself (access.htpasswd, "+
 				"tokens or issuers): "+
 				"give this upstream a name of its own, as in hosts: {%s.mirror.corp: %s}", strings.ReplaceAll(name, ":", "-"), name)

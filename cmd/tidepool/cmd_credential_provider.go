@@ -1,0 +1,144 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
+)
+
+// providerAPI is the version of the kubelet's exchange with credential providers that has tokens of service accounts (KEP-4412).
+const providerAPI = "credentialprovider.kubelet.k8s.io/v1"
+
+type providerRequest struct {
+	APIVersion          string `json:"apiVersion"`
+	Kind                string `json:"kind"`
+	Image               string `json:"image"`
+	ServiceAccountToken string `json:"serviceAccountToken"`
+}
+
+type providerResponse struct {
+	APIVersion    string                   `json:"apiVersion"`
+	Kind          string                   `json:"kind"`
+	CacheKeyType  string                   `json:"cacheKeyType"`
+	CacheDuration string                   `json:"cacheDuration"`
+	Auth          map[string]providerLogin `json:"auth,omitempty"` // by registry
+}
+
+type providerLogin struct {
+	Username string `json:"username"`
+	Password string `json:"password"`
+}
+
+func credentialProviderCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "credential-provider --address HOST:PORT",
+		Short: "Let a kubelet pull with the service account of each pod",
+		Long: `Answer a kubelet that asks for the login for an image: it is the token of the pod's service account. The kubelet runs this command
+by its CredentialProviderConfig, with the request on stdin.
+
+containerd sends a login to every server that it asks for the image. So the token is handed over only if that is tidepool alone: the
+image's name begins with an --address, or the registry's hosts.toml has no other server, as after tidepool setup containerd without
+--fallback. Otherwise the command fails and says why, and the kubelet pulls without the token.`,
+		Example: "  tidepool credential-provider --address tidepool.corp:5000 < request.json",
+		Args:    noArguments,
+	}
+	addresses := cmd.Flags().StringSlice("address", nil, "tidepool's `HOST:PORT` as this node reaches it; several with commas")
+	root := cmd.Flags().String("root", "/", "read containerd's files below this `directory`")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		servers, err := tokenServers(*addresses)
+		if err != nil {
+			return usageError{err}
+		}
+		req, err := readProviderRequest(cmd.InOrStdin())
+		if err != nil {
+			return usageError{err}
+		}
+		// The kubelet keeps and renews tokens itself. An answer that it kept might outlive its token, or the hosts.toml.
+		res := providerResponse{APIVersion: providerAPI, Kind: "CredentialProviderResponse", CacheKeyType: "Registry", CacheDuration: "0s"}
+		if req.ServiceAccountToken != "" { // static pods have none
+			registry := registryOfImage(req.Image)
+			if err := checkOnlyTidepool(registry, servers, setup.MirrorsOf(*root, "containerd")); err != nil {
+				return fmt.Errorf("the pod's token is not handed over for %s: %w", printable(req.Image), err)
+			}
+			res.Auth = map[string]providerLogin{registry: {Username: "token", Password: req.ServiceAccountToken}}
+		}
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(res)
+	}
+	return cmd
+}
+
+// tokenServers returns the hosts and ports in the values of --address. These may have a scheme, as those of tidepool setup.
+func tokenServers(addresses []string) (servers []string, err error) {
+	for _, address := range addresses {
+		server := serverOfURL(address)
+		if u, err := url.Parse("//" + server); err != nil || u.Host != server || u.Hostname() == "" {
+			return nil, fmt.Errorf("--address %q: write HOST:PORT", address)
+		}
+		servers = append(servers, server)
+	}
+	if len(servers) == 0 {
+		return nil, errors.New("say which server may get the tokens: --address HOST:PORT")
+	}
+	return servers, nil
+}
+
+func serverOfURL(text string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(text), "https://"), "http://"), "/")
+}
+
+// readProviderRequest does not repeat the request in its errors: the kubelet logs them, and it has a token.
+func readProviderRequest(in io.Reader) (req providerRequest, err error) {
+	switch err := json.NewDecoder(io.LimitReader(in, 1<<20)).Decode(&req); {
+	case err != nil || req.Kind != "CredentialProviderRequest" || req.Image == "":
+		return req, errors.New("stdin has no CredentialProviderRequest for an image: this command is run by a kubelet")
+	case req.APIVersion != providerAPI:
+		return req, fmt.Errorf("the kubelet asks by another version: write apiVersion: %s for this provider in its CredentialProviderConfig", providerAPI)
+	}
+	return req, nil
+}
+
+// registryOfImage returns the registry that a container runtime reads from an image's name.
+func registryOfImage(image string) string {
+	host, _, ok := strings.Cut(image, "/")
+	if !ok || host == "index.docker.io" || !strings.ContainsAny(host, ".:") && host != "localhost" && host == strings.ToLower(host) {
+		return "docker.io"
+	}
+	return host
+}
+
+// checkOnlyTidepool returns an error if containerd may ask anybody but these servers for the images of a registry.
+func checkOnlyTidepool(registry string, servers []string, all []setup.Mirror) error {
+	of := func(registry string) []setup.Mirror {
+		return slices.DeleteFunc(slices.Clone(all), func(m setup.Mirror) bool { return m.Registry != registry })
+	}
+	isTidepool := slices.Contains(servers, strings.ToLower(registry))
+	mirrors := of(registry)
+	if len(mirrors) == 0 && !isTidepool {
+		return fmt.Errorf("containerd asks %s itself, as no hosts.toml that it can read leads elsewhere: "+
+			"add it to the registries of tidepool setup containerd --write, or take it out of matchImages", printable(registry))
+	}
+	if len(mirrors) == 0 {
+		mirrors = slices.DeleteFunc(of(""), func(m setup.Mirror) bool { return m.Err != nil }) // those for all registries
+	}
+	for _, m := range mirrors {
+		switch server := serverOfURL(m.URL); {
+		case !slices.Contains(servers, server):
+			return fmt.Errorf("%s leads to %s too: if that is a tidepool, add it to --address", m.File, printable(server))
+		case isTidepool:
+		case !m.Alone:
+			return fmt.Errorf("containerd asks %s itself after an error of tidepool, and would send it the token: "+
+				"run tidepool setup containerd --write without --fallback, or set containerd.fallback: false in the chart", printable(registry))
+		case m.Fault != nil:
+			return m.Fault
+		}
+	}
+	return nil
+}
