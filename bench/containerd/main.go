@@ -59,7 +59,8 @@ func measure(ctx context.Context, o netns.Options, reps int) error {
 	}
 	origin := origintest.New()
 	repo, tag, _ := strings.Cut(image, ":")
-	img := origin.PutImage(repo, tag, origintest.Spec{Layers: []origintest.Layer{{Size: 16 << 20}, {Size: 64 << 20}, {Size: 16 << 20}, {Size: 16 << 20}}})
+	layers := []origintest.Layer{{Size: 16 << 20}, {Size: 64 << 20}, {Size: 16 << 20}, {Size: 16 << 20}}
+	img := origin.PutImage(repo, tag, origintest.Spec{Layers: layers})
 	registry, err := origintest.Listen(origin, nil)
 	if err != nil {
 		return err
@@ -88,7 +89,8 @@ func measure(ctx context.Context, o netns.Options, reps int) error {
 			}
 		}
 	}
-	fmt.Printf("An image of %.0f MB; %s; %d cores of %s.\n\n", float64(img.Size())/1e6, strings.TrimSpace(string(version)), runtime.NumCPU(), netns.CPU())
+	fmt.Printf("An image of %.0f MB; %s; %d cores of %s.\n\n",
+		float64(img.Size())/1e6, strings.TrimSpace(string(version)), runtime.NumCPU(), netns.CPU())
 	netns.Row(os.Stdout, "settings", "tidepool on the same machine", "80 ms away, 20 MB/s for a connection")
 	netns.Row(os.Stdout, "---", "---", "---")
 	for i, s := range settings {

@@ -134,7 +134,8 @@ func (r *idleRuntime) RunPodSandbox(_ context.Context, req *cri.RunPodSandboxReq
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := fmt.Sprint(req.Config.Metadata.Uid, "-", len(r.sandboxes))
-	r.sandboxes = append(r.sandboxes, &cri.PodSandbox{Id: id, Metadata: req.Config.Metadata, Labels: req.Config.Labels, CreatedAt: time.Now().UnixNano()})
+	r.sandboxes = append(r.sandboxes, &cri.PodSandbox{Id: id, Metadata: req.Config.Metadata, Labels: req.Config.Labels,
+		CreatedAt: time.Now().UnixNano()})
 	return &cri.RunPodSandboxResponse{PodSandboxId: id}, nil
 }
 

@@ -99,7 +99,8 @@ func startPool(t *testing.T, api *apiServer, registry string) *programtest.Serve
 
 func setUpContainerd(t *testing.T, pool string, flags ...string) {
 	t.Helper()
-	if out, err := tell(t, append([]string{"setup", "containerd", "--write", "--address", pool, "--registry", "registry.corp"}, flags...), nil); err != nil {
+	args := append([]string{"setup", "containerd", "--write", "--address", pool, "--registry", "registry.corp"}, flags...)
+	if out, err := tell(t, args, nil); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
@@ -135,7 +136,8 @@ func (n *node) allowAudience() {
 	t := n.t
 	role, binding, _ := strings.Cut(inManual(t, "ClusterRole"), "---\n")
 	for kind, text := range map[string]string{"clusterroles": role, "clusterrolebindings": binding} {
-		must(t, n.client.RbacV1().RESTClient().Post().Resource(kind).SetHeader("Content-Type", "application/yaml").Body([]byte(text)).Do(t.Context()).Error())
+		create := n.client.RbacV1().RESTClient().Post().Resource(kind).SetHeader("Content-Type", "application/yaml")
+		must(t, create.Body([]byte(text)).Do(t.Context()).Error())
 	}
 	question := &authorization.SubjectAccessReview{Spec: authorization.SubjectAccessReviewSpec{Groups: []string{"system:nodes"},
 		ResourceAttributes: &authorization.ResourceAttributes{Verb: "request-serviceaccounts-token-audience", Resource: "tidepool"}}}

@@ -105,6 +105,28 @@ func TestPermissionWhileDown(t *testing.T) {
 			h.pullsAs("carol")
 		})
 	}
+	for _, by := range []string{"tag", "digest"} {
+		bubble(t, "a slow refusal of a "+by, func(t *testing.T) {
+			h := callersIfDown(t, false)
+			path := secretAPI + map[string]string{"tag": "manifests/latest", "digest": "blobs/" + h.img.Blobs[0].Digest.String()}[by]
+			h.registry.Account("alice", "pass of alice", publicRepo)
+			h.registry.When().Delay(3 * time.Second)
+			time.Sleep(time.Hour)
+			h.get(path, as("alice")...).is(t, http.StatusOK)
+			time.Sleep(time.Minute) // the refusal has arrived, though no client waited for it
+			h.get(path, as("alice")...).refuses(t, http.StatusForbidden, "DENIED")
+		})
+	}
+	bubble(t, "offline", func(t *testing.T) {
+		h := callersIfDown(t, false)
+		h.plan.file = strings.Replace(h.plan.file, "access: caller", "access: caller, offline: true", 1)
+		time.Sleep(time.Hour)
+		h.restart()
+		h.pullsAs("alice")
+		if a := h.get(secretAPI+"manifests/latest", as("bob")...); a.status == http.StatusOK {
+			t.Errorf("bob gets it: %v", a)
+		}
+	})
 	bubble(t, "the registry decides while it answers", func(t *testing.T) {
 		h := callersIfDown(t, false)
 		newer := h.registry.PutImage(secretRepo, "latest", origintest.Spec{Seed: 9})
