@@ -42,7 +42,7 @@ func pullsAsNamespace(t *testing.T) {
 	n := &node{api, startKubelet(t, api, pool.Listen, images)}
 
 	n.pulls("team-a", "before-rbac", "registry.corp/team-a/app:1", "authorization failed")
-	n.logs("audience")
+	n.logs("not authorized to request tokens for this audience")
 	n.allowAudience()
 	n.pulls("team-a", "own", "registry.corp/team-a/app:1", "Successfully pulled")
 	n.pulls("team-b", "own", "registry.corp/team-b/app:1", "Successfully pulled")
@@ -147,7 +147,8 @@ func (n *node) allowAudience() {
 	}))
 }
 
-// pulls starts a pod, and checks the event with which its first pull ends.
+// pulls starts a pod, and checks the event with which its pull ends. A first try may fail in another way: the API server learns only after
+// a moment that the node may ask for the pod's token.
 func (n *node) pulls(namespace, name, image, want string) {
 	t, ctx, api := n.t, n.t.Context(), n.client.CoreV1()
 	t.Helper()
@@ -163,7 +164,7 @@ func (n *node) pulls(namespace, name, image, want string) {
 		events, err := api.Events(namespace).List(ctx, meta.ListOptions{FieldSelector: "involvedObject.name=" + name})
 		must(t, err)
 		for _, e := range events.Items {
-			if e.Reason == "Pulled" || strings.HasPrefix(e.Message, "Failed to pull") {
+			if e.Reason == "Pulled" || strings.Contains(e.Message, want) {
 				said = e.Message
 				return true
 			}
@@ -176,14 +177,11 @@ func (n *node) pulls(namespace, name, image, want string) {
 	}
 }
 
-// logs checks that the kubelet has logged why the provider gave no login.
+// logs waits until the kubelet has logged why the provider gave no login.
 func (n *node) logs(reason string) {
 	n.t.Helper()
-	log, err := os.ReadFile(n.kubelet.Log)
-	must(n.t, err)
-	line := regexp.MustCompile(`(?m)^E.*` + reason + `.*$`).Find(log)
-	if line == nil {
-		n.t.Errorf("the kubelet's log does not have %q", reason)
-	}
-	n.t.Logf("%s", line)
+	must(n.t, n.kubelet.Await(n.t.Context(), "the kubelet logs: "+reason, func() bool {
+		log, err := os.ReadFile(n.kubelet.Log)
+		return err == nil && strings.Contains(string(log), reason)
+	}))
 }
