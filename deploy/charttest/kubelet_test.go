@@ -42,7 +42,7 @@ func pullsAsNamespace(t *testing.T) {
 	n := &node{api, startKubelet(t, api, pool.Listen, images)}
 
 	n.pulls("team-a", "before-rbac", "registry.corp/team-a/app:1", "authorization failed")
-	n.logs("not authorized to request tokens for this audience")
+	n.logs("is not authorized to request tokens")
 	n.allowAudience()
 	n.pulls("team-a", "own", "registry.corp/team-a/app:1", "Successfully pulled")
 	n.pulls("team-b", "own", "registry.corp/team-b/app:1", "Successfully pulled")
