@@ -55,6 +55,9 @@ var otherYAML = map[string]string{
 	"mirrors:":                        "k3s",
 	"apiVersion: v1alpha1":            "Talos",
 	"provision:":                      "Lima",
+
+	"apiVersion: kubelet.config.k8s.io/v1":     "the kubelet's, which deploy/charttest runs",
+	"apiVersion: rbac.authorization.k8s.io/v1": "objects of Kubernetes, which deploy/charttest applies",
 }
 
 // TestManualConfigurations checks every configuration in the manual without a warning, and starts a server with it.
