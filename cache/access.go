@@ -52,7 +52,15 @@ func (c *Cache) stillValid(registry string, at time.Time) bool {
 
 // hasAccess reports whether the registry has allowed req recently enough.
 func (c *Cache) hasAccess(req Request) bool {
-	return c.isPinned(req) || !c.isHosted(req.Ref.Registry) && c.isCallerAllowed(req) && c.isInRepository(req)
+	return c.isPinned(req) || !c.isHosted(req.Ref.Registry) && c.isCallerAllowed(req) && c.isInRepository(req) || c.isPartOfKept(req)
+}
+
+// isPartOfKept reports whether content belongs to a vanished tag that a rule keeps. The refusal of its registry may have ended the
+// permission to read it.
+func (c *Cache) isPartOfKept(req Request) bool {
+	ref := req.Ref
+	isKept := func(tag Ref) bool { return tag.Registry == ref.Registry && tag.Repo == ref.Repo && c.aging(tag).Keep }
+	return slices.ContainsFunc(c.vanished.view.Load().tagsOf[ref.Digest], isKept) && !c.private(ref.Registry) && c.provenBy(ref.Registry, ref.Digest)
 }
 
 // byCaller reports whether a registry is asked with its callers' own logins.

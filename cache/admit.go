@@ -27,6 +27,8 @@ type AdmitRule struct {
 	SignedBy []signature.Signer // one of them must have signed the image; none: nobody must
 
 	SignaturesIn Ref // a repository that may have the signatures too; zero: none
+
+	HasExceptions bool // some clients get what it holds back: see content.WithExempt
 }
 
 // HeldTag is a tag that gives an earlier digest than its registry, or none.
@@ -48,6 +50,9 @@ func (c *Cache) admitted(ctx context.Context, req Request, a answer) (answer, er
 	if _, attached := content.AttachedTo(req.Ref.Tag); attached { // it belongs to an image, and follows it by minutes
 		c.clearAttached(ctx, req.At(a.Digest), rule)
 		return a, nil
+	}
+	if req.Exempt {
+		return c.newest(ctx, req, a)
 	}
 	var err error
 	if rule.Age > 0 {
@@ -85,7 +90,7 @@ func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a a
 	if !isOwner && slices.Index(choice.Digests, a.Digest) <= 0 { // the owner may know more, unless this one knows a better digest
 		if v, _ := h.Judge(req.Ref.At(a.Digest), rule.Rule, c.o.Now()); v == admission.Allowed {
 			c.endWithholding(req.Ref)
-			return a, nil
+			return c.withChoice(req.Ref, a, rule, choice), nil
 		}
 	}
 	withheld := HeldTag{Ref: req.Ref, Newest: cmp.Or(choice.Newest, a.Digest), From: choice.From, Rule: rule.Name, DryRun: rule.DryRun}
@@ -110,9 +115,20 @@ func (c *Cache) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a a
 	case rule.DryRun, !given.exists() && !isForClient(req):
 		return a, nil
 	case given.exists():
-		return given, nil
+		if given.Digest != a.Digest {
+			given.Reason = nil // that was about another image
+		}
+		return c.withChoice(req.Ref, given, rule, choice), nil
 	}
 	return a, c.unlessDryRun(rule, withheldError(req.Ref, choice.From))
+}
+
+// withChoice returns a with a reason, if its rule has chosen it in place of a newer image.
+func (c *Cache) withChoice(tag Ref, a answer, rule *AdmitRule, choice admission.Choice) answer {
+	if a.Reason == nil && !rule.DryRun && a.Digest != choice.Newest && slices.Contains(choice.Digests, a.Digest) {
+		a.Reason = c.whyEarlier(tag, choice.Newest, choice.From)
+	}
+	return a
 }
 
 // firstServable returns a with the first of some digests of its tag that is neither recalled nor deleted at its registry; zero: none.
@@ -155,7 +171,7 @@ type clearance struct {
 
 // checkAdmitted returns an error if clients do not get the content of a digest, or not yet.
 func (c *Cache) checkAdmitted(ctx context.Context, req Request, rule *AdmitRule) error {
-	if by, _ := c.cleared.Peek(req.Ref); by.rule == rule {
+	if by, _ := c.cleared.Peek(req.Ref); by.rule == rule || req.Exempt {
 		return nil
 	}
 	verdict, from := admission.Allowed, time.Time{}
@@ -166,15 +182,24 @@ func (c *Cache) checkAdmitted(ctx context.Context, req Request, rule *AdmitRule)
 		}
 		verdict, from = c.judgeNew(req.Ref, rule)
 	}
+	isStray := verdict == admission.Unknown && c.mayBeScanned(ctx, req.Ref, rule)
+	if isStray && c.isWithheldAnywhere(ctx, req.Ref) {
+		verdict = admission.Refused
+	}
 	if verdict == admission.Refused && !c.isAdmittedElsewhere(ctx, req.Ref) {
 		err = withheldError(req.Ref, from)
 	} else {
 		err = c.checkSigned(ctx, req, rule)
 	}
 	if err != nil && (!errors.Is(err, content.ErrNew) && !errors.Is(err, content.ErrUnsigned) || !c.isAttachment(ctx, req)) {
+		if errors.Is(err, content.ErrNew) {
+			c.reportWithheldDigest(req.Ref, rule, from)
+		}
 		return c.unlessDryRun(rule, err)
 	}
-	c.cleared.Add(req.Ref, clearance{rule: rule, firm: verdict == admission.Allowed})
+	if !isStray { // otherwise its image may be known in a moment
+		c.cleared.Add(req.Ref, clearance{rule: rule, firm: verdict == admission.Allowed})
+	}
 	return nil
 }
 
@@ -203,11 +228,11 @@ func (c *Cache) judgeNew(ref Ref, rule *AdmitRule) (v admission.Verdict, from ti
 	}
 	h := c.admissions.history
 	if ref.Kind == KindManifest && h.Knows(ref) {
-		return h.Judge(ref, rule.Rule, c.o.Now())
+		return c.judgeKnown(ref, rule)
 	}
 	parents := c.knownParents(h, ref)
 	for _, parent := range parents {
-		one, at := h.Judge(parent, rule.Rule, c.o.Now())
+		one, at := c.judgeKnown(parent, rule)
 		v = max(v, one)
 		if from.IsZero() || at.Before(from) {
 			from = at
@@ -220,6 +245,21 @@ func (c *Cache) judgeNew(ref Ref, rule *AdmitRule) (v admission.Verdict, from ti
 		return admission.Unknown, from
 	}
 	return h.Judge(ref, rule.Rule, c.o.Now())
+}
+
+// judgeKnown returns the verdict on a manifest that the history has. That may be a platform which somebody asked for before its index was
+// known: clients get it with the index.
+func (c *Cache) judgeKnown(ref Ref, rule *AdmitRule) (admission.Verdict, time.Time) {
+	h := c.admissions.history
+	isAllowed := func(index Ref) bool {
+		v, _ := h.Judge(index, rule.Rule, c.o.Now())
+		return v == admission.Allowed
+	}
+	v, from := h.Judge(ref, rule.Rule, c.o.Now())
+	if v == admission.Refused && slices.ContainsFunc(c.knownParents(h, ref), isAllowed) {
+		return admission.Allowed, from
+	}
+	return v, from
 }
 
 // recordAsked records that a client asks for a manifest by a digest that no tag has given. The error says that its registry has no such

@@ -81,7 +81,7 @@ func (c *Cache) waiting(tag Ref, recalled *recall.Set) HeldTag {
 func (c *Cache) WaitingTags() (all []HeldTag) {
 	now := c.o.Now()
 	for tag, last := range c.admissions.history.Names() {
-		if tag.Tag == "" || now.Sub(last) > inUse {
+		if _, isGone := c.vanished.view.Load().tags[tag]; isGone || tag.Tag == "" || now.Sub(last) > inUse {
 			continue
 		}
 		x := c.HeldTag(tag)

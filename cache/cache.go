@@ -96,8 +96,14 @@ type Options struct {
 	Admit func(repo Ref) *AdmitRule
 	// AdmittedElsewhere reports whether another member serves a digest, see Admits. Optional.
 	AdmittedElsewhere func(ctx context.Context, content Ref) bool
-	// Held is called when a tag does not give what its registry names any more. It must not block. Optional.
+	// WithheldElsewhere reports whether another member holds a blob back, see Withholds. Optional.
+	WithheldElsewhere func(ctx context.Context, blob Ref) bool
+	// Held is called when a tag does not give what its registry names any more, and when a new image is refused that a client names by its
+	// digest alone. It must not block. Optional.
 	Held func(HeldTag)
+	// KeepVanished returns how long after its last pull a tag is checked with its registry, and its image is kept if that has deleted it.
+	// Default: neither is done.
+	KeepVanished func() time.Duration
 	// ScrubRate is how many bytes per second are read to find damaged files. 0 means 8 MiB/s. A negative value turns
 	// this off.
 	ScrubRate int64
@@ -133,6 +139,10 @@ type Cache struct {
 	admissions    *admissions                // since when images are known
 	unsigned      pauses                     // images without a signature
 	cleared       *lru.Cache[Ref, clearance] // digests that clients get by a rule
+	announced     pauses                     // digests without a tag of which Options.Held was told
+	told          *lru.Cache[Ref, Found]     // answers of other members for tags, if they have a reason
+	vanished      *vanishedTags              // tags that their registries have deleted
+	pulls         *lastPulls
 	downloads     *download.Downloads
 	invalidations *invalidations
 	stats         counters
@@ -186,11 +196,18 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	}
 	c.recalls = c.openRecalls()
 	c.admissions, c.cleared = c.openAdmissions(), newLRU[Ref, clearance](maxCleared)
+	c.announced, c.told = newPauses(), newLRU[Ref, Found](maxTold)
+	c.vanished, c.pulls = c.openVanished(), newLastPulls()
 	c.downloads = download.New(cacheForDownloads{c}, download.Options{
 		Source: cacheForDownloads{c}, Disk: d, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges,
 	})
 	c.hosted = c.openHosted()
 	ctx, c.stop = context.WithCancel(ctx)
+	if o.KeepVanished != nil {
+		c.pinVanished() // before anything is evicted
+		c.background.Go(func() { c.followVanished(ctx) })
+		c.background.Go(func() { c.checkTagsDaily(ctx) })
+	}
 	c.background.Go(func() { c.disk.Commit(ctx) })
 	c.background.Go(func() { c.maintain(ctx) })
 	c.background.Go(func() { c.metadata.Run(ctx) })

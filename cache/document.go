@@ -222,13 +222,14 @@ const (
 
 // changes returns a number that is greater after each change of a tag, a permission, a pin or an invalidation.
 func (c *Cache) changes() uint64 {
-	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.recalls.Change() + c.admissions.history.Change()
+	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.recalls.Change() + c.admissions.history.Change() +
+		c.vanished.changes.Load()
 }
 
 // openManifest opens a manifest by its tag or digest.
 func (c *Cache) openManifest(ctx context.Context, req Request) (answer, error) {
 	key, now, changes, forClient := req.Key(), c.o.Now(), c.changes(), isForClient(req)
-	usual := !req.HeldOnly && !req.Asking && !c.private(req.Ref.Registry)
+	usual := !req.HeldOnly && !req.Asking && !req.Exempt && !c.private(req.Ref.Registry)
 	recent := &c.recent[maphash.Comparable(c.recentSeed, key)%uint64(len(c.recent))]
 	if r := recent.Load(); usual && r != nil && r.changes == changes && r.forClient == forClient && r.RequestKey == key {
 		if age := now.Sub(r.at); age >= 0 && age < recentFor {

@@ -147,6 +147,13 @@ func (c *Cache) DeletePushed(ctx context.Context, ref Ref) error {
 // Mount makes a stored blob of another repository a part of the repository to. The caller must be allowed to read it there.
 // The error is ErrNotHeld if it is not stored.
 func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
+	if rule := c.admitRule(from); rule != nil && rule.HasExceptions { // what a scanner has pulled is stored, and still held back
+		req := content.RequestOf(ctx, from)
+		req.Exempt = false
+		if err := c.checkAdmitted(ctx, req, rule); err != nil {
+			return err
+		}
+	}
 	if c.inBucket(to.Registry) {
 		return c.mountInBucket(ctx, from, to)
 	}
@@ -166,6 +173,9 @@ func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
 
 // KeepForPush makes sure that a stored blob stays long enough for a push that relies on it.
 func (c *Cache) KeepForPush(ctx context.Context, blob Ref) error {
+	if content.RequestOf(ctx, blob).Exempt {
+		return nil // it would count as pushed here, and all clients would get it
+	}
 	if c.inBucket(blob.Registry) {
 		c.o.Bucket.Keep(blob, cacheForBucket{c})
 		return nil

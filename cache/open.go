@@ -266,6 +266,8 @@ type Found struct {
 	AsOf time.Time     // for a tag or a list: when the registry last confirmed it; zero for a digest
 	Aged Aged          // for a tag or a list that was stale: how it was handled
 	Over time.Duration // how long it has been stale, if it is served nevertheless
+
+	Reason *content.Reason // for a tag: why it does not give what its registry names; nil: it does
 }
 
 // Aged says how a stale tag or list was handled.

@@ -62,6 +62,7 @@ func (c *Cache) Purge(ctx context.Context, scope Ref, upTo time.Time, dry bool) 
 	c.findTags(p)
 	c.findContent(p)
 	c.addDeleted(p, deleted, dry)
+	c.addVanished(p, dry)
 	return c.execute(ctx, p, dry)
 }
 

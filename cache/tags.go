@@ -77,12 +77,17 @@ func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 	if err != nil || req.Ref.Kind != KindManifest {
 		return a, err
 	}
-	if a, err = c.admitted(ctx, req, a); err != nil {
+	if a, err = c.admitted(ctx, req, c.withToldReason(req.Ref, a)); err != nil {
 		return a, err
 	}
+	return c.withVanishedReason(req.Ref, c.notRecalled(ctx, req, a)), nil
+}
+
+// notRecalled returns a, or what its tag gives in place of it if it is recalled.
+func (c *Cache) notRecalled(ctx context.Context, req Request, a answer) answer {
 	set := c.recalls.Current.Load()
 	if set == nil {
-		return a, nil
+		return a
 	}
 	if a.doc == nil && isForClient(req) { // only its content says whether something in it is recalled
 		if doc, err := c.document(ctx, req.At(a.Digest)); err == nil {
@@ -94,19 +99,20 @@ func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 		isRecalled = c.judge(set, a.doc) != nil
 	}
 	if !isRecalled {
-		return a, nil
+		return a
 	}
 	if good := c.lastGood(ctx, set, req); good.doc != nil {
-		return a.with(good), nil
+		a.Reason = c.whyEarlier(req.Ref, a.Digest, time.Time{})
+		return a.with(good)
 	}
 	if req.HeldOnly || req.Asking || !a.AsOf.Before(set.Since) && c.o.Now().Sub(a.AsOf) < askAgain {
-		return a, nil // whoever sends it to a client refuses it
+		return a // whoever sends it to a client refuses it
 	}
 	req.Asking = true
 	if again, err := c.latest(ctx, req); err == nil {
-		return again, nil
+		return again
 	}
-	return a, nil
+	return a
 }
 
 // latest finds what a tag or a list stands for. It uses the known record while that is fresh. Otherwise it asks the source. If
@@ -117,10 +123,13 @@ func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 	if req.Caller == "" {
 		if tag, ok := c.hosted.Tag(req.Ref); ok {
-			return answer{Found: Found{Desc: tag.Desc, From: FromDisk, AsOf: tag.AsOf}}, nil
+			return answer{Found: Found{Desc: tag.Desc, From: FromDisk, AsOf: tag.AsOf, Reason: setHere}}, nil
 		}
 	}
 	known := c.lookupTag(req)
+	if !known.exists() {
+		known = c.keptVanished(req)
+	}
 	state := unusable
 	if known.exists() {
 		state = c.freshnessOf(req, known.AsOf)
@@ -241,6 +250,7 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		req.Spare = true
 	}
 	a, err := c.fetchTag(ctx, req, known)
+	c.recordIfVanished(req, known, err)
 	switch {
 	case errors.Is(err, ErrCorrupt) && a.via != "" && req.Doubts == 0:
 		req.Doubts = 1
@@ -250,9 +260,11 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		c.retryAfter.end(wholeRegistry(req))
 		c.storeTag(req, tagRecord{a.Desc, a.AsOf})
 		if a.via != "" {
+			c.rememberReason(req.Ref, a)
 			return a, nil
 		}
 		if a.Aged != Unconfirmed {
+			c.recordReturned(req.Ref)
 			c.recordNamed(req.Ref, a.Digest)
 		}
 		if c.o.Named != nil && req.Caller == "" && req.Ref.Kind == KindManifest {
@@ -265,8 +277,10 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	case known.exists() && c.outlives(req, known, err):
 		c.retryAfter.begin(req, errorBackoff)
 		c.log.Info("tag is deleted upstream and kept here", zap.Stringer("ref", req.Ref), zap.Time("as_of", known.AsOf))
+		known.Reason = whyVanished(errors.Is(err, ErrDenied), time.Time{})
 		return known.unconfirmed(), nil
 	case content.IsAbsent(err) && known.exists() && c.isPushed(req):
+		known.Reason = setHere
 		return known.unconfirmed(), nil
 	case errors.Is(err, ErrNotFound):
 		c.setTag(req, nil) // the tag is deleted; its content stays available by digest
@@ -289,10 +303,8 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 }
 
 // outlives reports whether a known tag is served although its registry says that it is gone: somebody has pinned it, or a rule keeps it.
-// Docker Hub refuses requests for a deleted repository. Where logins are used, a refusal may also take a permission away.
 func (c *Cache) outlives(req Request, known answer, err error) bool {
-	isRefused := errors.Is(err, ErrDenied) && !c.private(req.Ref.Registry) && !errors.Is(err, content.ErrRecalled)
-	if !isRefused && !errors.Is(err, ErrNotFound) {
+	if !c.saysGone(req.Ref.Registry, err) {
 		return false
 	}
 	_, pinned := c.pinnedName(req)
@@ -314,7 +326,7 @@ func (c *Cache) fetchTag(ctx context.Context, req Request, known answer) (answer
 			return answer{via: got.Via}, err
 		}
 	}
-	a.AsOf, a.From, a.via = c.confirmedAt(got), tierOf(download.OriginOf(got)), got.Via
+	a.AsOf, a.From, a.via, a.Reason = c.confirmedAt(got), tierOf(download.OriginOf(got)), got.Via, got.Reason
 	if known.exists() && a.Digest != known.Digest && a.doc == nil && c.disk.Holds(known.Digest) {
 		doc, err := c.documentOfTag(ctx, req.At(a.Digest))
 		if err != nil {

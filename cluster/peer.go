@@ -146,7 +146,7 @@ func (q peerRequest) knows(d content.Digest) bool {
 }
 
 func answerOf(f cache.Found) content.Answer {
-	return content.Answer{Desc: f.Desc, AsOf: f.AsOf, Stale: f.Stale(), Fetched: f.From == cache.FromUpstream}
+	return content.Answer{Desc: f.Desc, AsOf: f.AsOf, Stale: f.Stale(), Fetched: f.From == cache.FromUpstream, Reason: f.Reason}
 }
 
 // open opens stored content. If there is none, it fetches it, unless the request is for stored content only.

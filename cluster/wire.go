@@ -29,6 +29,7 @@ const (
 	headOff     = "Tidepool-Off"
 	headAsOf    = "Tidepool-As-Of" // nanoseconds since 1970
 	headStale   = "Tidepool-Stale"
+	headReason  = "Tidepool-Reason"  // a content.Reason in JSON
 	headFetched = "Tidepool-Fetched" // the registry had to be asked
 	headDelta   = "Tidepool-Delta"   // it sent a delta
 	headWork    = "Tidepool-Work"    // also in requests: recent requests served by the sender
@@ -39,6 +40,8 @@ const (
 	maxQuerySize = 2 << 10
 	// maxErrorSize is the maximum size of an error document. Messages of upstream registries are cut much shorter.
 	maxErrorSize = 16 << 10
+	// maxReasonDetail is how much of an operator's text a header has.
+	maxReasonDetail = 512
 )
 
 // peerRequest is a request to another member.
@@ -157,6 +160,12 @@ func writeHeader(h http.Header, a content.Answer) {
 	if a.Stale {
 		h.Set(headStale, "1")
 	}
+	if a.Reason != nil {
+		reason := *a.Reason
+		reason.Detail = content.OneLine(reason.Detail[:min(len(reason.Detail), maxReasonDetail)])
+		text, _ := json.Marshal(reason) // without it, the client only gets no warning
+		h.Set(headReason, string(text))
+	}
 	if a.Fetched {
 		h.Set(headFetched, "1")
 	}
@@ -169,6 +178,9 @@ func writeHeader(h http.Header, a content.Answer) {
 func parseHeader(h http.Header) (a content.Answer, err error) {
 	a.MediaType, a.Stale, a.Fetched = h.Get(headType), h.Get(headStale) == "1", h.Get(headFetched) == "1"
 	a.Delta = h.Get(headDelta) == "1"
+	if s := h.Get(headReason); s != "" && json.Unmarshal([]byte(s), &a.Reason) != nil {
+		a.Reason = nil // the content can be served without it
+	}
 	if a.Digest, err = digest(h.Get(headDigest)); err != nil {
 		return a, err
 	}

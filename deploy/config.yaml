@@ -243,11 +243,13 @@ push:
 # - signatures_in: the repository that has the signatures, if it is not that of the image
 # - sigstore_root_file: whom to trust for issuers, as for cosign verify --trusted-root
 # - dry_run: only tell what would be different
+# - except: logins that get what the rule holds back, such as a scanner's
 admit:
 #  sigstore_root_file: /etc/tidepool/trusted_root.json
 #  rules:
 #    - {on: ghcr.io/acme/**}
 #    - {on: [docker.io/**, ghcr.io/**], age: 3d, if_none: serve, dry_run: true}
+#    - {on: registry.k8s.io/**, age: forever, if_none: refuse, except: ["user:scanner"]}
 #    - {on: gcr.io/distroless/*, signed_by: [{key_file: /etc/tidepool/distroless.pub}]}
 #    - {on: quay.io/cilium/*, signed_by: [{issuer: https://token.actions.githubusercontent.com, subject: https://github.com/cilium/*}]}
 #    - {on: quay.io/acme/*, signatures_in: quay.io/acme/signatures, signed_by: [{issuer: https://gitlab.com, owner: https://gitlab.com/acme}]}
@@ -321,6 +323,10 @@ tags:
 
 # How long an upstream's 404 is remembered; 0s: not at all.
 missing: 30s
+
+# Tags that were pulled within this time are checked with their registries once a day. If one was deleted, its image is kept for so long,
+# and tidepool status names it (docs/upstreams.md); 0s: none of this.
+keep_vanished: 30d
 
 # How long a request waits for a rate limit to end before it is refused; 20s at most.
 hold: 10s

@@ -31,6 +31,8 @@ type Sources struct {
 	Deltas    func() Deltas   // optional
 	Logins    func() Logins   // optional
 	Refused   func() bool     // whether the last changed configuration was refused; optional
+	// Vanished returns the number of images that their registries have deleted, by their state. Optional.
+	Vanished func() map[string]int
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.
 	BucketDown func() bool
 	// BucketCached returns how many objects of upstream registries were found, missing, uploaded and dropped. Optional.

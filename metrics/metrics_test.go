@@ -29,6 +29,7 @@ func example() *metrics.Metrics {
 			return &metrics.Cluster{Members: map[string]int{"ready": 3}, Ring: 4, Share: 0.3, Told: 5, Events: map[string]uint64{"sent": 2}}
 		},
 		Deltas:       func() metrics.Deltas { return metrics.Deltas{Applied: 1, Saved: 2} },
+		Vanished:     func() map[string]int { return map[string]int{"kept": 2} },
 		BucketCached: func() map[string]uint64 { return map[string]uint64{"found": 1} },
 		Logins: func() metrics.Logins {
 			return metrics.Logins{Faults: map[string]int{"htpasswd": 2}, Faulty: map[string][]string{"htpasswd": {"bob"}}, Ends: []metrics.LoginEnd{{Kind: "token", Name: "ci", Until: time.Unix(2e9, 0)}}}

@@ -37,6 +37,7 @@ func (h *Handler) resolveCandidates(a *response) error {
 	case len(refs) == 0 || len(refs) == 1 && refs[0] == a.ask.ref:
 		return nil
 	}
+	a.ask.isVirtual = h.Names.Upstreams[a.ask.ref.Registry].Virtual
 	a.ask.called, a.ask.ref = repository(a.ask.ref), refs[0]
 	if len(refs) > 1 {
 		a.ask.candidates = refs
@@ -55,6 +56,10 @@ func (a *parsedRequest) allRefs() []content.Ref {
 // withTarget makes ref the current reference of a. The returned context has the client's login for ref's registry.
 func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) (context.Context, error) {
 	a.ask.ref = ref
+	if h.Exempt != nil && a.identity != nil && h.Exempt(a.identity, ref) {
+		ctx = content.WithExempt(ctx)
+		a.w.Header()["Cache-Control"] = noStore // a cache on the way must not give it to others
+	}
 	return h.identify(ctx, a)
 }
 

@@ -48,6 +48,9 @@ type Handler struct {
 	// Frozen reports whether a tag keeps its first digest. Clients cannot have such a tag revalidated. Optional.
 	Frozen func(tag content.Ref) bool
 
+	// Exempt reports whether a client gets what the rule for new images of a repository holds back. Optional.
+	Exempt func(client *access.Identity, repo content.Ref) bool
+
 	// Guard decides who may do what. nil: everybody may pull.
 	Guard *access.Guard
 
@@ -139,6 +142,9 @@ func (h *Handler) serve(a *response) error {
 	}
 	if h.isTokenRequest(a) {
 		return h.token(a)
+	}
+	if isWhyRequest(a.r) {
+		return h.why(a)
 	}
 	if h.isPush(a.r) {
 		return h.push(a)

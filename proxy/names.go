@@ -17,6 +17,7 @@ type Upstream struct {
 	Library bool // names of one component are under library/, as on Docker Hub
 	Prefix  bool // a path may begin with its name, although that does not look like a host
 	Callers bool // the client's own login is sent to it
+	Virtual bool // it stands for other upstreams
 }
 
 // place has the parts of a request that may name an upstream registry or a repository, as the client sent them.

@@ -23,6 +23,7 @@ type parsedRequest struct {
 	digest     string        // ref.Digest as text
 	path       string        // as the client sent it, for the Link header of lists
 	called     string        // registry and repository as the client named them, before aliases; "": as in ref
+	isVirtual  bool          // that registry is a virtual one
 	candidates []content.Ref // where to look for the object, in order; nil: at ref only
 	behind     []content.Ref // of a push: the candidates after the one that takes it
 	refusal    error         // the answer if no candidate has the object, because the client may not know of further ones

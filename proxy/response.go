@@ -43,6 +43,7 @@ type response struct {
 	login    bool             // this is a login to tidepool itself
 	goesOn   bool             // err is reported as 404, so that a push goes on (push_missing.go)
 	digest   string           // of the served content
+	reason   *content.Reason  // why its tag gives that
 	tier     string
 	err      error
 	refused  *Refused
@@ -67,6 +68,7 @@ var (
 	jsonType    = []string{"application/json"}
 	bytesUnit   = []string{"bytes"}
 	apiVersion  = []string{"registry/2.0"}
+	noStore     = []string{"no-store"}
 	statusLocal = []string{"tidepool; detail=local"}
 
 	statusDirect = []string{"tidepool; fwd=uri-miss; detail=bucket"}
@@ -127,8 +129,9 @@ func (a *response) setOrigin(f cache.Found) {
 	if !f.AsOf.IsZero() {
 		a.set("Age", strconv.FormatInt(int64(max(0, a.began.Sub(f.AsOf)/time.Second)), 10))
 	}
-	if f.Stale() {
-		a.set("Warning", stale(a.ask.ref))
+	a.reason = f.Reason
+	if f.Reason != nil || f.Stale() || a.ask.called != "" {
+		a.warn(f)
 	}
 	// The manifest's author chooses the media type, so text/html must not be passed on as a page of this host.
 	h["Content-Type"] = octets
@@ -153,11 +156,6 @@ func (a *response) textOf(d content.Digest) string {
 		return a.ask.digest
 	}
 	return d.String()
-}
-
-// stale returns the warning for stale content, which some clients show to the user (distribution-spec, "Warnings").
-func stale(ref content.Ref) string {
-	return `299 - "` + ref.String() + ` may have changed: ` + ref.Registry + ` cannot be asked at present"`
 }
 
 // length sets Content-Length in bytes; negative: not known.
@@ -236,19 +234,23 @@ func (a *response) finish() {
 	case errors.Is(a.err, context.Canceled) && a.r.Context().Err() != nil:
 		a.status, a.aborted = statusGone, true
 	default:
-		r := errorResponse(a.err, a.ask.ref.Kind)
-		if a.caller != sharedCredentials {
-			r = a.callerError(r, a.err)
-		}
-		if r.code == tooMany {
-			r = a.limited(r)
-		}
-		shared := *r // r may be a variable
-		shared.message = reasonFirst(r.message, a.ask.ref)
-		r = &shared
-		a.sendError(r)
+		a.sendError(a.failure())
 		a.sendHeader()
 	}
+}
+
+// failure returns what the client is told of a.err.
+func (a *response) failure() *httpError {
+	r := errorResponse(a.err, a.ask.ref.Kind)
+	if a.caller != sharedCredentials {
+		r = a.callerError(r, a.err)
+	}
+	if r.code == tooMany {
+		r = a.limited(r)
+	}
+	shared := *r // r may be a variable
+	shared.message = reasonFirst(r.message, a.ask.ref)
+	return &shared
 }
 
 // Headers that describe content and are removed from error responses.

@@ -19,6 +19,7 @@ type Request struct {
 	Spare  bool   // the caller can use a stale copy: see WithSpare
 	Asking bool   // the current digest of a tag is needed: see WithAsking
 	Keep   bool   // the content is to be stored here: see WithKeep
+	Exempt bool   // the rule for new images does not apply to this client: see WithExempt
 	Reads  bool   // what a tag stands for is read too, so one request to the source can fetch both
 
 	HeldOnly bool // only stored content is wanted: see Want
@@ -248,6 +249,12 @@ func WithAsking(ctx context.Context) context.Context {
 
 // AskingOf reports whether WithAsking was used.
 func AskingOf(ctx context.Context) bool { return inContext(ctx).Asking }
+
+// WithExempt returns ctx for a client that gets what the rule for new images holds back, such as a scanner. It does not get recalled
+// images. Other members are not told: each decides for its own clients.
+func WithExempt(ctx context.Context) context.Context {
+	return with(ctx, func(r *Request) { r.Exempt = true })
+}
 
 // WithDoubts returns ctx with the number of recent corrupt answers for this content. A source with several endpoints
 // should start with another one each time.

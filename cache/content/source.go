@@ -37,6 +37,7 @@ type Answer struct {
 	Fetched bool          // that member did not have the content and requested it from the registry
 	Checked bool          // members have checked what they sent each other: if the digest is wrong, the registry is the cause
 	Delta   bool          // Body is put together from a delta and older layers
+	Reason  *Reason       // why that member does not give what the registry names for a tag; nil: it does
 
 	// More requests further ranges of the same blob. It is nil if the source does not offer that; then Open is used.
 	More Ranges

@@ -20,6 +20,7 @@ type image struct {
 	finder
 	asOf        time.Time // when the registry last confirmed the tag
 	unconfirmed bool      // the registry could not be asked whether the tag has changed
+	vanished    bool      // the registry has deleted the tag, so there is only what is stored
 	changed     bool      // a manifest was fetched
 	pinned      bool
 	index       []byte // the top-level manifest
@@ -35,7 +36,7 @@ type image struct {
 func newImage(r *run, name content.Ref) *image {
 	i := &image{run: r}
 	i.finder = finder{name: name, platforms: r.o.Platforms, most: maxReferrers, seen: map[content.Ref]bool{},
-		open: i.document, stat: i.w.Store.Stat, needsList: i.needsList}
+		open: i.document, stat: i.describe, needsList: i.needsList}
 	return i
 }
 
@@ -43,13 +44,26 @@ func newImage(r *run, name content.Ref) *image {
 func (i *image) document(ctx context.Context, ref content.Ref) (document, error) {
 	b, err := i.w.Store.Open(ctx, ref, content.Whole)
 	if err != nil {
-		return document{}, err
+		return document{}, i.goneIfRefused(err)
 	}
 	defer func() { _ = b.Close() }()
 	if ref.Kind == content.KindManifest {
 		i.countManifest(b)
 	}
 	return document{b.Desc, b.AsOf, b.Bytes()}, nil
+}
+
+func (i *image) describe(ctx context.Context, ref content.Ref) (cache.Found, error) {
+	found, err := i.w.Store.Stat(ctx, ref)
+	return found, i.goneIfRefused(err)
+}
+
+// goneIfRefused returns ErrNotFound in place of a refusal if the tag has vanished: Docker Hub refuses all of a deleted repository.
+func (i *image) goneIfRefused(err error) error {
+	if i.vanished && errors.Is(err, content.ErrDenied) {
+		return fmt.Errorf("%w, taken for %w", err, content.ErrNotFound)
+	}
+	return err
 }
 
 func (i *image) fetch(ctx context.Context) error {
@@ -98,7 +112,8 @@ func (i *image) resolve(ctx context.Context) error {
 	}
 	defer func() { _ = b.Close() }()
 	i.digest, i.asOf, i.index = b.Digest, b.AsOf, b.Bytes()
-	i.unconfirmed = b.Stale() && !i.offline()
+	i.vanished = b.Reason.IsVanished()
+	i.unconfirmed = b.Stale() && !i.offline() && !i.vanished
 	i.countManifest(b)
 	if i.name.Mutable() {
 		i.parts = append(i.parts, cache.Part{Ref: i.name, Desc: b.Desc, AsOf: b.AsOf})
@@ -120,7 +135,7 @@ func (i *image) alreadyPinned() bool {
 		return false
 	}
 	list := i.name.Referrers(i.digest)
-	whole, listed := false, i.o.Referrers == ReferrersNever || i.unconfirmed || i.offline()
+	whole, listed := false, i.o.Referrers == ReferrersNever || i.unconfirmed || i.vanished || i.offline()
 	for _, x := range p.Parts {
 		if !i.w.Store.Holds(x.Digest) {
 			return false
@@ -194,6 +209,7 @@ func (i *image) blob(ctx context.Context, x wantedBlob) error {
 	}
 	defer i.w.downloadSlots.Release(1)
 	b, err := i.w.Store.Open(ctx, x.Ref, content.Whole)
+	err = i.goneIfRefused(err)
 	switch {
 	case errors.Is(err, content.ErrNotFound) && x.isForeign():
 		return nil

@@ -75,6 +75,7 @@ var importRules = []importRule{
 	{"cache/internal/keyed", []string{"cache/content", "cache/system"}, nil, "it merges and saves entries, and does not know what they say"},
 	{"cache/internal/recall", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it has a list, and does not know what is stored"},
+	{"cache/internal/vanished", []string{"cache/content"}, nil, "it says what members know of a deleted tag, and makes no request"},
 	{"cache/internal/admission", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it decides by what it is told, and has no clock"},
 	{"cache/signature", []string{"cache/content"}, []string{"github.com/sigstore/"},
@@ -83,7 +84,7 @@ var importRules = []importRule{
 		"cache/signature", "cache/internal/admission", "cache/internal/recall", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
 		"cache/internal/keyed", "cache/internal/delta", "cache/internal/delta/earlier", "cache/internal/delta/sender",
-		"cache/internal/delta/receiver",
+		"cache/internal/delta/receiver", "cache/internal/vanished",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},

@@ -65,6 +65,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.limits(s)
 	p.logins(s.Logins, s.Now)
 	p.waiting(s.Waiting)
+	p.vanished(s.Vanished)
 	p.cluster(s.Cluster, s.Now)
 	return p.Flush()
 }

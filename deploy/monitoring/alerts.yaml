@@ -84,6 +84,16 @@ groups:
         annotations:
           summary: "{{ $value }} tags of {{ $labels.instance }} do not give their newest image"
           description: "A rule under admit holds it back. tidepool status lists them, and from when they give it; tidepool admit serves an urgent one at once."
+      - alert: TidepoolImagesVanished
+        # A pinned image is safe, so it is reported for one day.
+        expr: >-
+          sum by (instance) (tidepool_vanished_images{state!="pinned"}) > 0 or
+          sum by (instance) (tidepool_vanished_images{state="pinned"} > min_over_time(tidepool_vanished_images{state="pinned"}[1d]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may have the last copy of {{ $value }} images"
+          description: "Their registries have deleted them. tidepool status lists them, with who has pulled them last. Pin or purge each."
       - alert: TidepoolDiskFailed
         expr: tidepool_disk_failed > 0
         for: 5m

@@ -46,6 +46,19 @@ func (w Who) Kind() string {
 	return kind
 }
 
+// AnyOf returns a function that reports whether one of all describes a client.
+func AnyOf(all []Who) (func(*Identity) bool, error) {
+	var clients []func(*Identity) bool
+	for _, w := range all {
+		fits, err := w.compile()
+		if err != nil {
+			return nil, err
+		}
+		clients = append(clients, fits)
+	}
+	return func(id *Identity) bool { return describes(clients, id) }, nil
+}
+
 // compile returns a function that reports whether w describes a client.
 func (w Who) compile() (func(*Identity) bool, error) {
 	kind, name, _ := strings.Cut(string(w), ":")

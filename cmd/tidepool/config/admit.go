@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
 // Admit says which images of other registries clients get.
@@ -31,6 +32,8 @@ type AdmitRule struct {
 	Signed       []Signer `yaml:"signed_by" doc:"who must have signed an image; one of them is enough"`
 	SignaturesIn string   `yaml:"signatures_in" doc:"repository that has the signatures, as COSIGN_REPOSITORY names it: ghcr.io/acme/signatures"`
 	DryRun       bool     `yaml:"dry_run" doc:"only tell what would be different"`
+
+	Except []access.Who `yaml:"except" doc:"logins that get what the rule holds back, as in access.rules: token:scanner"`
 }
 
 // Signer is one who signs images.
@@ -135,12 +138,12 @@ func (c Config) AdmitRules() (func(repo content.Ref) *cache.AdmitRule, error) {
 		if !r.checks() {
 			continue
 		}
-		name := fmt.Sprintf("admit.rules[%d]", i)
+		name := admitRuleName(i)
 		signers, err := r.signers(roots)
 		if err != nil {
 			return nil, fmt.Errorf("%s.%w", name, err)
 		}
-		all[i].rule = &cache.AdmitRule{SignedBy: signers}
+		all[i].rule = &cache.AdmitRule{SignedBy: signers, HasExceptions: len(r.Except) > 0}
 		if registry, repo, ok := strings.Cut(r.SignaturesIn, "/"); ok {
 			all[i].rule.SignaturesIn = content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}
 		}
@@ -185,7 +188,7 @@ func (c Config) AdmitNames() string {
 func (l *loader) checkAdmit() {
 	roots := l.Admit.roots()
 	for i, r := range l.Admit.Rules {
-		key := fmt.Sprintf("admit.rules[%d]", i)
+		key := admitRuleName(i)
 		switch {
 		case len(r.On) == 0:
 			l.wrong(key, "say which repositories it is about, as on: docker.io/**")
@@ -193,9 +196,10 @@ func (l *loader) checkAdmit() {
 			l.wrong(key+".age", "no image gets so old, so each would be served: add if_none: refuse")
 		case r.Age > longestAge && r.Age != Forever:
 			l.wrong(key+".age", "write %s or less: earlier images are not remembered", longestAge)
-		case r.Age == 0 && r.IfNone != "" || !r.checks() && r.DryRun:
+		case r.Age == 0 && r.IfNone != "" || !r.checks() && (r.DryRun || len(r.Except) > 0):
 			l.wrong(key, "say what is checked, as age: 3d")
 		}
+		l.checkExceptions(key, r)
 		if _, err := r.signers(roots); err != nil {
 			l.wrong(key, "%w", err)
 		}
@@ -246,13 +250,14 @@ func (l *loader) warnAdmit() {
 	for i, r := range l.Admit.Rules {
 		for _, name := range slices.Sorted(maps.Keys(l.Upstreams)) {
 			u, why := l.Upstreams[name], "it takes pushes"
-			if !u.Push {
+			takesImages := u.Push && len(r.Except) == 0 // otherwise the pushes are a scanner's reports
+			if !takesImages {
 				why = "there is a login for it"
 			}
-			isOwn := !u.isHosted() && !u.isVirtual() && (u.Push || u.hasLogin() && name != "docker.io") // where logins are for the limit
+			isOwn := !u.isHosted() && !u.isVirtual() && (takesImages || u.hasLogin() && name != "docker.io") // where logins are for the limit
 			applies := r.Age > 0 && slices.ContainsFunc(r.On, func(g Glob) bool { return g.meets(Glob(name + "/**")) })
 			if isOwn && applies && !exempt(l.Admit.Rules[:i], name) {
-				l.warn(fmt.Sprintf("admit.rules[%d]", i), fmt.Errorf("%s may have images of your own, because %s. They wait too, and a deploy gets "+
+				l.warn(admitRuleName(i), fmt.Errorf("%s may have images of your own, because %s. They wait too, and a deploy gets "+
 					"the image before: write a rule without age before this one, as {on: %[1]s/my-team/**}", name, why))
 			}
 		}

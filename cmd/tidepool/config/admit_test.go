@@ -20,6 +20,12 @@ func TestAdmitRules(t *testing.T) {
 		"{on: '**', signed_by: [{}]}":                                   "say whose signature",
 		"{on: '**', signed_by: {key_file: /none}}":                      "no such file",
 		"{on: '**', signed_by: {key_file: /none, issuer: 'https://a'}}": "as two signers",
+		"{on: '**', except: 'user:a'}":                                  "say what is checked",
+		"{on: '**', age: 3d, except: anyone}":                           "is no login",
+		"{on: '**', age: 3d, except: 'network:10.0.0.0/8'}":             "is no login",
+		"{on: '**', age: 3d, except: scanner}":                          "describes nobody",
+		"{on: '**', age: 3d, except: 'token:scanner'}":                  "name the file of tokens",
+		"{on: '**', age: 3d, except: 'certificate:scanner'}":            "no access.rules",
 		"{on: '**', age: 3d}, {on: 'docker.io/**'}":                     "never used",
 	} {
 		if _, err := load(t, "admit: {rules: ["+rule+"]}\n", config.Inputs{}); err == nil || !strings.Contains(err.Error(), want) {

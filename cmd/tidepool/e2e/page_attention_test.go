@@ -29,6 +29,8 @@ func TestPageBeginsWithWhatIsWrong(t *testing.T) {
 		{"lost", memberLost, "problem", []string{"Member ", "Since ", "Start it again", "tidepool ring --lost "}, "//h1"},
 		{"waiting", imageWaits, "works, 1 notice", []string{"docker.io/library/app:1 waits", "Since ", "served from", "tidepool admit docker.io/library/app:1"},
 			`//table[@id="images"]//span[text()="new image waits"]`},
+		{"vanished", imageVanished, "1 problem", []string{"last copy of docker.io/library/app:1", "Since ", "by 127.0.0.1", "tidepool pin docker.io/library/app:1"},
+			`//table[@id="copies"]//td[contains(., "kept until")]`},
 		{"recalled", imageRecalled, "works, 1 notice", []string{"is recalled", "Since ", "<b>GHSA-1</b>", "tidepool recall"},
 			`//table[@id="images"]//span[text()="recalled"]`},
 	} {
@@ -90,6 +92,17 @@ func imageWaits(t *testing.T, registry *origintest.Origin, at *origintest.Server
 	pool.says(t, "admit app:1 --because tested", func(string) bool { return true })
 	registry.PutImage("library/app", "1", origintest.Spec{Seed: 1})
 	pool.pullsApp()
+	return pool
+}
+
+func imageVanished(t *testing.T, registry *origintest.Origin, at *origintest.Server) *tidepool {
+	conf := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), "tags: [{match: '**', fresh: never}]\n")
+	pool := serve(t, "--upstream", "docker.io="+at.URL, "--config", conf)
+	pool.says(t, "warm app:1", func(string) bool { return pool.pullsApp() })
+	registry.Untag("library/app", "1")
+	pool.says(t, "status", func(out string) bool {
+		return !pool.pullsApp() && strings.Contains(out, "last copy") && strings.Contains(out, "127.0.0.1  an error     kept until")
+	})
 	return pool
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/vanished"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
 )
 
@@ -27,6 +28,9 @@ type (
 
 	Admitted     = newimages.Admitted
 	WaitingImage = newimages.WaitingImage
+
+	VanishedImages = vanished.Images
+	VanishedImage  = vanished.Image
 
 	Pins          = pins.Pins
 	PinnedImage   = pins.PinnedImage

@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/traces"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/vanished"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/webhooks"
 )
 
@@ -29,6 +30,7 @@ var features = []feature.New{
 	upstreams.New,
 	recalls.New,
 	newimages.New,
+	vanished.New,
 	pins.New,
 	images.New,
 	reports.New,

@@ -10,7 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
-// Status is the document GET /api/v1/status. It has no secrets, and nothing about single clients.
+// Status is the document GET /api/v1/status. It has no secrets. It names clients only in Vanished.
 type Status struct {
 	Schema int `json:"schema"`
 	admin.Build
@@ -26,7 +26,8 @@ type Status struct {
 	Upstreams []UpstreamStatus `json:"upstreams"`
 	Logins    *LoginStatus     `json:"logins,omitempty"` // what has to be done about them
 	Cluster   *ClusterStatus   `json:"cluster,omitempty"`
-	Waiting   []WaitingImage   `json:"waiting,omitempty"` // tags that do not give what their registries name, see admit.rules
+	Waiting   []WaitingImage   `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
+	Vanished  *VanishedImages  `json:"vanished,omitempty"` // images that their registries have deleted
 }
 
 // Hits are the answers since the start, by where their content came from.
@@ -86,6 +87,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Cluster = part
 		case []WaitingImage:
 			s.Waiting = part
+		case *VanishedImages:
+			s.Vanished = part
 		}
 	}
 	return s

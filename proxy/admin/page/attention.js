@@ -88,6 +88,20 @@ function waiting(s, waitsSince, now) {
     advice: "To serve it now:", command: `tidepool admit ${word(x.image)} --because REASON`}));
 }
 
+// lastPull says when a vanished image was last pulled, and by whom.
+export function lastPull(x) {
+  const who = [x.login, x.client].filter(Boolean).join(" at ");
+  return x.last_pull ? time(x.last_pull) + (who ? " by " + who : "") : "not known";
+}
+
+function vanished(s, now) {
+  return (s.vanished?.images ?? []).map(x => ({title: `You may have the last copy of ${x.image}`, notice: x.served, when: since(x.since, now),
+    why: `Its registry has deleted it${x.refused ? ", or made it private" : ""}. Clients get ${x.served ? "this copy" : "an error"}. Last pull: ${lastPull(x)}`,
+    ...x.state === "pinned" ? {advice: "It is pinned, so it stays."}
+      : {advice: x.served ? "To keep it for good:" : "To serve it again, set on_delete: keep for it under tags. Then, to keep it for good:",
+        command: "tidepool pin " + word(x.image)}}));
+}
+
 function recalled(recalls, now) {
   return recalls.filter(r => now - new Date(r.recalled) < recentRecall).map(r => ({title: `${short(r.image)} is recalled`, notice: true,
     when: since(r.recalled, now), why: "Reason: " + r.because + (r.by ? ` (by ${r.by})` : ""),
@@ -121,6 +135,7 @@ export function showAttention({status: s, health, recalls, failures: failed, wai
   const hasCard = f => f.status === 403 && (f.reason.includes("recalled") || s.waiting?.some(x => x.image === f.image));
   const causes = [...disk(s, now), ...first(members(s, now), "members"), ...upstreams(s, now)];
   const all = [...causes, ...rest(health, causes), ...first(waiting(s, waitsSince, now), "images wait"),
+    ...first(vanished(s, now), "images have vanished"),
     ...first(failures(failed, now, hasCard), "images failed"), ...first(recalled(recalls, now), "images are recalled")];
   const problems = all.filter(c => !c.notice), notices = all.filter(c => c.notice);
   const sum = cards => cards.reduce((n, c) => n + (c.counts ?? 1), 0);

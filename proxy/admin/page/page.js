@@ -1,7 +1,7 @@
 // The page shows what the admin API says.
 
 import {at, count, element, share, size, time} from "/page/text.js";
-import {showAttention, shownOfAKind} from "/page/attention.js";
+import {lastPull, showAttention, shownOfAKind} from "/page/attention.js";
 
 // table fills a table. Columns whose title ends in # have numbers.
 function table(id, columns, rows, empty) {
@@ -73,6 +73,15 @@ async function readWaitsSince(waiting) {
   }
 }
 
+function showVanished(vanished) {
+  const images = vanished?.images ?? [];
+  const copy = x => x.state === "evictable" ? element("span", {class: "bad"}, "may be evicted") : x.until ? "kept until " + time(x.until) : "pinned";
+  at("vanished").hidden = !vanished;
+  table("copies", ["Image", "Since", "Last pull", "Clients get", "Copy"],
+    images.map(x => [x.image, time(x.since), lastPull(x), x.served ? "this copy" : "an error", copy(x)]), "");
+  at("more-copies").textContent = vanished?.count > images.length ? `And ${count(vanished.count - images.length)} more.` : "";
+}
+
 async function showStatus() {
   const [s, running, health, recalls] = await Promise.all(
     [read("/api/v1/status"), read("/api/v1/downloads?here=false"), ask("/healthz?verbose"), read("/api/v1/recalls")]);
@@ -109,6 +118,7 @@ async function showStatus() {
   at("waiting").hidden = !s.waiting;
   table("waits", ["Image", "Served from", "Clients get"], (s.waiting ?? []).map(x =>
     [x.image, x.from ? time(x.from) : "after tidepool admit", x.dry_run ? "the new one (dry run)" : x.served ? "the last one before it" : element("span", {class: "bad"}, "a refusal")]), "");
+  showVanished(s.vanished);
   at("recalled").hidden = known.recalls.length === 0;
   table("recalls", ["Image", "Recalled", "Because"], known.recalls.map(r => [r.image, time(r.recalled) + (r.by ? " by " + r.by : ""), r.because]), "");
   at("cluster").hidden = !s.cluster;

@@ -29,7 +29,8 @@ func Names(cfg config.Config) *proxy.Names {
 	n := &proxy.Names{Upstreams: map[string]proxy.Upstream{}, Default: cfg.DefaultUpstream, Hosts: cfg.Hosts,
 		Forward: cfg.Forward(), Any: cfg.AnyUpstream}
 	for name, u := range cfg.Upstreams {
-		n.Upstreams[name] = proxy.Upstream{Library: config.Library(name), Prefix: u.Prefix || u.Type != config.Registry, Callers: cfg.AsksCallers(name)}
+		n.Upstreams[name] = proxy.Upstream{Library: config.Library(name), Prefix: u.Prefix || u.Type != config.Registry, Callers: cfg.AsksCallers(name),
+			Virtual: u.Type == config.Virtual}
 	}
 	for _, name := range cfg.Aliased() {
 		n.Upstreams[name] = proxy.Upstream{Library: config.Library(name), Callers: cfg.AsksCallers(name)}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -28,6 +29,7 @@ type rules = func(repo content.Ref) *cache.AdmitRule
 const (
 	listPath   = "/admissions"        // shared.Question → shared.Reply
 	admitsPath = "/admissions/admits" // content.Ref → whether the member serves it
+	holdsPath  = "/admissions/holds"  // content.Ref → whether the member holds that blob back
 	admitPath  = "/api/v1/admit"      // Order → Admitted
 )
 
@@ -43,6 +45,9 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	if h.Config.Cluster.On() {
 		w.Cache.AdmittedElsewhere = func(ctx context.Context, ref content.Ref) bool {
 			return shared.AskAny[bool](ctx, h.Cluster, admitsPath, ref)
+		}
+		w.Cache.WithheldElsewhere = func(ctx context.Context, blob content.Ref) bool {
+			return shared.AskAny[bool](ctx, h.Cluster, holdsPath, blob)
 		}
 	}
 	return s, nil
@@ -99,6 +104,16 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	if err != nil {
 		return config.Unusable(err)
 	}
+	exceptions, err := l.Config.AdmitExceptions()
+	if err != nil {
+		return config.Unusable(err)
+	}
+	if len(exceptions) > 0 {
+		r.Proxy.Exempt = func(client *access.Identity, repo content.Ref) bool {
+			rule := next(repo)
+			return rule != nil && rule.HasExceptions && exceptions[rule.Name](client)
+		}
+	}
 	r.Begin(func() {
 		if next != nil {
 			s.Store.BeginRules(l.Config.AdmitNames(), next)
@@ -110,5 +125,8 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Handle("POST "+admitPath, admin.Ordered(func(ctx context.Context, o Order) (Admitted, error) { return s.order(ctx, o, find) }))
 	r.Members.Handle("POST "+listPath, shared.Answer(s.list.Answer))
 	r.Members.Handle("POST "+admitsPath, shared.Answer(func(_ context.Context, ref content.Ref) (bool, error) { return s.Store.Admits(ref), nil }))
+	r.Members.Handle("POST "+holdsPath, shared.Answer(func(ctx context.Context, blob content.Ref) (bool, error) {
+		return s.Store.Withholds(ctx, blob), nil
+	}))
 	return nil
 }

@@ -1,0 +1,29 @@
+package content
+
+import "time"
+
+// Reason says why a tag does not simply give what its registry names. It is not changed once it is shared.
+type Reason struct {
+	Cause  Cause     `json:"cause"`
+	Newest Digest    `json:"newest,omitzero"`  // which the registry names, if the tag gives an earlier one
+	Time   time.Time `json:"time,omitzero"`    // see the causes
+	Detail string    `json:"detail,omitempty"` // an operator's text
+}
+
+// Cause is the kind of a Reason.
+type Cause string
+
+// The causes.
+const (
+	NewerWaits    Cause = "waits"    // until Time; zero: until it is admitted
+	NewerRecalled Cause = "recalled" // because of Detail
+	TagDeleted    Cause = "deleted"  // at its registry, as is known since Time; zero: since now
+	TagRefused    Cause = "refused"  // the same, but the registry says it by a refusal, as Docker Hub does
+	TagSetHere    Cause = "set"      // by a push or by an operator
+)
+
+// IsVanished reports whether r says that the registry does not have the tag any more.
+func (r *Reason) IsVanished() bool { return r.Is(TagDeleted) || r.Is(TagRefused) }
+
+// Is reports whether r has a cause. A nil Reason has none.
+func (r *Reason) Is(c Cause) bool { return r != nil && r.Cause == c }

@@ -1,0 +1,81 @@
+package cache
+
+import (
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/vanished"
+)
+
+// Pull says who has pulled a tag, and when.
+type Pull = vanished.Pull
+
+const (
+	// pullHint is the prefix of the hints that have the last pull of a tag.
+	pullHint = "pull\x00"
+	// pullsSaved is how long pulls are collected: thousands of clients may pull one tag at once.
+	pullsSaved = 10 * time.Second
+)
+
+// lastPulls has the pulls that are not in the metadata yet.
+type lastPulls struct {
+	waiting chan struct{} // says that there are some
+	mu      sync.Mutex
+	byTag   map[Ref]Pull
+}
+
+func newLastPulls() *lastPulls {
+	return &lastPulls{waiting: make(chan struct{}, 1), byTag: map[Ref]Pull{}}
+}
+
+// RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
+func (c *Cache) RecordPull(ref Ref, p Pull) {
+	if ref.Tag != "" {
+		c.pulls.add(ref, p)
+		return
+	}
+	for _, tag := range c.vanished.view.Load().tagsOf[ref.Digest] {
+		if tag.Repository() == ref.Repository() {
+			c.pulls.add(tag, p)
+		}
+	}
+}
+
+func (l *lastPulls) add(tag Ref, p Pull) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.byTag) == 0 {
+		select {
+		case l.waiting <- struct{}{}:
+		default:
+		}
+	}
+	if _, known := l.byTag[tag]; known || len(l.byTag) < maxPauses {
+		l.byTag[tag] = p
+	}
+}
+
+// savePulls moves the pulls to the metadata.
+func (c *Cache) savePulls() {
+	c.pulls.mu.Lock()
+	defer c.pulls.mu.Unlock()
+	for tag, p := range c.pulls.byTag {
+		if text, err := json.Marshal(p); err == nil && c.canVanish(Request{Ref: tag}) {
+			c.LeaveHint(pullHint+tag.String(), string(text))
+		}
+	}
+	clear(c.pulls.byTag)
+}
+
+// lastPull returns the last pull of a tag at this member; zero: none is known.
+func (c *Cache) lastPull(tag Ref) Pull {
+	c.pulls.mu.Lock()
+	p, ok := c.pulls.byTag[tag]
+	c.pulls.mu.Unlock()
+	if !ok && json.Unmarshal([]byte(c.Hint(pullHint+tag.String())), &p) != nil {
+		p = Pull{At: c.Pulled(tag)} // earlier versions have recorded only that
+	}
+	p.At = p.At.UTC()
+	return p
+}

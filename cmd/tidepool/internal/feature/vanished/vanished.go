@@ -1,0 +1,115 @@
+// Package vanished names the images that their registries have deleted, with who has pulled them last, and keeps that list the same at all
+// members. Package cache finds and keeps them.
+package vanished
+
+import (
+	"context"
+	_ "embed"
+	"net/http"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy"
+)
+
+type service struct {
+	feature.Base
+	*feature.Host
+}
+
+// New makes the feature.
+func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
+	w.Cache.KeepVanished = func() time.Duration { return time.Duration(h.Live().Config.KeepVanished) }
+	return &service{Host: h}, nil
+}
+
+// Start shares the list of vanished tags.
+func (s *service) Start() error {
+	shared.Share(s.Lists, s.Store.VanishedList(), shared.Options[cache.VanishedRecord]{Name: "vanished"})
+	s.Metrics.Vanished = s.count
+	return nil
+}
+
+//go:embed openapi.yaml
+var description string
+
+// showsClients is in the context of requests whose answers may have the addresses of clients.
+type showsClients struct{}
+
+func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
+	r.Describe(description)
+	r.Observe(s.recordPull)
+	next := r.Operators
+	r.Operators = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		next.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), showsClients{}, l.ShowsClients(req))))
+	})
+	return nil
+}
+
+// recordPull records who has got a manifest. A command may only look at a tag.
+func (s *service) recordPull(x proxy.Exchange) {
+	if x.Ref.Kind != content.KindManifest || x.Status != http.StatusOK || len(x.Request.Header[content.RevalidateHeader]) > 0 {
+		return
+	}
+	p := cache.Pull{At: s.Now(), Address: x.Client}
+	if x.Identity != nil {
+		_, p.Login = x.Identity.Name()
+	}
+	s.Store.RecordPull(x.Ref, p)
+}
+
+// Images is the part of the status about images that their registries have deleted.
+type Images struct {
+	Count  int     `json:"count"`
+	Images []Image `json:"images"` // those that were pulled last
+}
+
+// Image is a tag that its registry has deleted, and of which this cache has a copy.
+type Image struct {
+	Image   string    `json:"image"`
+	Digest  string    `json:"digest"`
+	Since   time.Time `json:"since"`
+	Refused bool      `json:"refused,omitempty"` // the registry refuses the repository
+	State   string    `json:"state"`             // pinned, kept or evictable
+	Until   time.Time `json:"until,omitzero"`    // when it is forgotten; none: not while it is pinned
+	Served  bool      `json:"served"`            // clients get it by its tag
+	Pulled  time.Time `json:"last_pull,omitzero"`
+	Login   string    `json:"login,omitempty"`  // of that pull
+	Client  string    `json:"client,omitempty"` // its address, or only its network
+}
+
+// maxImages is how many such tags the status shows.
+const maxImages = 100
+
+// Status returns the vanished images, the same at all members.
+func (s *service) Status(ctx context.Context) any {
+	all := s.Store.Vanished()
+	if len(all) == 0 {
+		return nil
+	}
+	doc := &Images{Count: len(all)}
+	for _, x := range all[:min(len(all), maxImages)] {
+		one := Image{Image: x.Key(), Digest: x.Digest.String(), Since: x.Since, Refused: x.Refused, State: string(x.State), Until: x.Until,
+			Served: x.Served, Pulled: x.Pull.At, Login: content.OneLine(x.Pull.Login), Client: x.Pull.Address}
+		if shows, _ := ctx.Value(showsClients{}).(bool); !shows && one.Client != "" {
+			one.Client = metrics.Network(one.Client)
+		}
+		doc.Images = append(doc.Images, one)
+	}
+	return doc
+}
+
+// count returns the number of vanished images by their state. Each is counted by one member.
+func (s *service) count() map[string]int {
+	n := map[string]int{string(cache.VanishedPinned): 0, string(cache.VanishedKept): 0, string(cache.VanishedEvictable): 0}
+	for _, x := range s.Store.Vanished() {
+		if s.Cluster == nil || s.Cluster.Router.Owns(x.Ref()) {
+			n[string(x.State)]++
+		}
+	}
+	return n
+}

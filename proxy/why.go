@@ -1,0 +1,161 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// The page at whyPath tells a developer which digest a pull gets, and why. It makes the first request of that pull with the reader's own
+// login, and shows the answer. So it tells nothing of an image that its reader may not pull.
+
+const whyPath = "/why"
+
+func isWhyRequest(r *http.Request) bool { return r.URL.Path == whyPath && r.Method == http.MethodGet }
+
+// why sends the page. Its status is that of the pull.
+func (h *Handler) why(a *response) error {
+	if err := admit(a.r); err != nil {
+		return err
+	}
+	image := strings.TrimSpace(a.r.URL.Query().Get("image"))
+	image = image[:min(len(image), maxPath)]
+	status, lines := http.StatusOK, []string(nil)
+	if image != "" {
+		status, lines = h.explainPull(a, image)
+	}
+	header := a.w.Header()
+	if status == http.StatusUnauthorized {
+		header.Set("Www-Authenticate", `Basic realm="tidepool"`) // browsers know no other way
+	}
+	header["Cache-Status"], header["Cache-Control"] = statusLocal, noStore
+	header.Set("Content-Type", "text/html; charset=utf-8")
+	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	header.Set("X-Content-Type-Options", "nosniff")
+	var text strings.Builder
+	for _, line := range lines {
+		text.WriteString("<p>" + html.EscapeString(line) + "</p>\n")
+	}
+	return a.send(status, fmt.Appendf(nil, whyPage, html.EscapeString(image), text.String()))
+}
+
+const whyPage = `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>Why this image?</title>
+<style>body{font:1rem/1.5 system-ui;max-width:52rem;margin:2rem auto;padding:0 1rem;overflow-wrap:anywhere} input{width:min(30rem,90vw)}</style>
+<h1>Why this image?</h1>
+<form><label>Image, as you pull it <input name="image" value="%s" placeholder="alpine:3, or alpine:3@sha256:…" required></label>
+<button>Explain</button></form>
+%s</html>
+`
+
+// explainPull returns the status of a pull by the client of a, and sentences about it.
+func (h *Handler) explainPull(a *response, image string) (status int, lines []string) {
+	name, tag, had, err := splitImage(strings.TrimPrefix(image, a.r.Host+"/"))
+	if err != nil {
+		return http.StatusBadRequest, []string{"This is not the name of an image: " + err.Error()}
+	}
+	r := a.r.Clone(a.r.Context())
+	r.Method, r.URL = http.MethodHead, &url.URL{Path: "/v2/" + name + "/manifests/" + cmp.Or(tag, had.String())}
+	for _, condition := range []string{"If-None-Match", "If-Range", "Range"} { // they are about the page
+		r.Header.Del(condition)
+	}
+	answer := headerOnly{}
+	pull := newResponse(answer, r)
+	pull.err = h.serve(pull)
+	a.identity = pull.identity
+	switch {
+	case pull.err != nil:
+		failure := pull.failure()
+		pull.status = failure.status
+		if failure.status == http.StatusUnauthorized || failure.status == http.StatusForbidden {
+			h.record(pull) // for the audit log
+		}
+		return failure.status, []string{"A pull fails: " + failure.message}
+	case pull.status != http.StatusOK: // another member has answered
+		return cmp.Or(pull.status, http.StatusBadGateway), []string{"A pull fails: " + http.StatusText(pull.status)}
+	}
+	lines = h.explainAnswer(pull)
+	if tag != "" && !had.IsZero() && had.String() != answer.Header().Get("Docker-Content-Digest") {
+		lines = append(lines, h.explainEarlier(pull.ask.ref, had))
+	}
+	return http.StatusOK, lines
+}
+
+// splitImage reads NAME[:TAG][@DIGEST]. The request for it checks the name and the tag.
+func splitImage(image string) (name, tag string, d content.Digest, err error) {
+	name, digest, hasDigest := strings.Cut(image, "@")
+	if hasDigest {
+		if d, err = content.ParseDigest(digest); err != nil {
+			return "", "", d, fmt.Errorf("%q is %w", digest, err)
+		}
+	}
+	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
+		name, tag = name[:colon], name[colon+1:]
+	}
+	if tag == "" && !hasDigest {
+		tag = "latest"
+	}
+	return name, tag, d, nil
+}
+
+// explainAnswer returns the digest of a pull that has succeeded, its warnings, and who has chosen it.
+func (h *Handler) explainAnswer(pull *response) []string {
+	header, ref := pull.w.Header(), pull.ask.ref
+	lines := []string{"A pull gets " + header.Get("Docker-Content-Digest") + "."}
+	for _, warning := range header["Warning"] {
+		lines = append(lines, strings.TrimSuffix(strings.TrimPrefix(warning, warningBegin), warningEnd)+".")
+	}
+	seconds, _ := strconv.Atoi(header.Get("Age")) // without it, the registry was asked just now
+	asked := "It was last asked at " + time.Now().Add(-time.Duration(seconds)*time.Second).UTC().Format(minuteUTC) + "."
+	switch {
+	case ref.Tag == "":
+		return append(lines, "A digest always names the same image.")
+	case pull.reason.Is(content.TagSetHere), h.Pushes != nil && h.isHosted(ref.Registry):
+		return append(lines, ref.String()+" was pushed or imported here, or set by tidepool tag.")
+	case pull.reason == nil:
+		return append(lines, "That is what "+ref.Registry+" names for "+ref.String()+". "+asked)
+	case !pull.reason.Newest.IsZero():
+		return append(lines, ref.Registry+" names "+pull.reason.Newest.String()+". "+asked)
+	}
+	return lines
+}
+
+// explainEarlier says what is known of another digest that the reader has got for a tag.
+func (h *Handler) explainEarlier(tag content.Ref, had content.Digest) string {
+	var history []cache.TagVersion // the newest first
+	if store, ok := h.Store.(interface {
+		History(content.Ref) []cache.TagVersion
+	}); ok {
+		history = store.History(tag)
+	}
+	i := slices.IndexFunc(history, func(v cache.TagVersion) bool { return v.Digest == had })
+	if i < 0 {
+		return "This server does not remember that the tag had " + had.String() + ". Your client may have asked another one, or shows the " +
+			"digest of one platform."
+	}
+	text := "The tag had " + had.String() + " from " + history[i].Since.UTC().Format(minuteUTC)
+	if i > 0 {
+		text += " until " + history[i-1].Since.UTC().Format(minuteUTC)
+	}
+	return text + ", as far as this server has seen."
+}
+
+// headerOnly takes a response to HEAD.
+type headerOnly http.Header
+
+func (w headerOnly) Header() http.Header       { return http.Header(w) }
+func (headerOnly) Write(b []byte) (int, error) { return len(b), nil }
+func (headerOnly) WriteHeader(int)             {}
