@@ -115,7 +115,7 @@ func exampleFiles(t *testing.T) fileTexts {
 		t.Fatal(err)
 	}
 	tokens := filepath.Join(dir, "tokens")
-	for _, name := range []string{"build", "ops"} {
+	for _, name := range []string{"build", "ops", "scanner"} {
 		if code, _, errs := says(t.Context(), "token", "create", "--name", name, "--tokens", tokens); code != 0 {
 			t.Fatal(errs)
 		}
