@@ -53,7 +53,7 @@ type Config struct {
 	Traces          Traces               `yaml:"traces"`
 	Cluster         Cluster              `yaml:"cluster"`
 	Missing         Duration             `yaml:"missing" doc:"how long an upstream's 404 is remembered"`
-	KeepVanished    Duration             `yaml:"keep_vanished" doc:"how long after its last pull an image is kept that its registry deletes; 0s: not at all"`
+	KeepVanished    Duration             `yaml:"keep_vanished" doc:"how long an image in use is kept after its registry has deleted it"`
 	Hold            Duration             `yaml:"hold" doc:"how long a request waits for a rate limit to end before it is refused"`
 	Ranges          Ranges               `yaml:"ranges" doc:"when a range of a running download is sent: at once (arrived) or once verified (proven)"`
 	Fill            Fill                 `yaml:"fill" doc:"when ranges fetch the whole blob: once half is stored (auto), at once (whole), never (asked)"`
