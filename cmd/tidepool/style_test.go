@@ -55,6 +55,7 @@ var waits = map[string]string{
 	"cluster.lead":         "between reports to the owner",
 	"download.writeWindow": "for readers to make room",
 	"node.Close":           "for connections to end",
+	"receiver.find":        "for a delta to be made, while the layer is downloaded",
 	"warm.waitOpen":        "for the hours in which it may fetch"}
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.
