@@ -25,6 +25,11 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	if err != nil {
 		return Pushed{}, err
 	}
+	watches := map[Ref]tagWatch{}
+	for _, name := range p.Names(doc.Digest) {
+		watches[name] = c.tagWatches.begin(name)
+		defer watches[name].end()
+	}
 	err = c.o.Bucket.Push(ctx, p, &doc, cacheForBucket{c})
 	if errors.Is(err, content.ErrChanged) || errors.Is(err, ErrRemoved) { // the tag may be another one than is known here
 		for _, name := range p.Names(doc.Digest) {
@@ -48,7 +53,7 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	for _, name := range p.Names(doc.Digest) {
 		if name.Tag != "" {
 			_ = cacheForHosted{c}.SetTag(name, doc.Desc, at, func() error {
-				c.storeTag(Request{Ref: name}, tagRecord{doc.Desc, at})
+				c.recordChange(watches[name], name, &tagRecord{doc.Desc, at})
 				return nil
 			})
 		}
@@ -88,7 +93,7 @@ func (c *Cache) deleteInBucket(ctx context.Context, ref Ref) error {
 // forgetDeleted makes the next request for what was deleted ask the bucket. It returns the known tags that went with a digest.
 func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 	if ref.Tag != "" {
-		c.setTag(Request{Ref: ref}, nil)
+		c.forgetTag(ref)
 		return nil
 	}
 	c.o.Bucket.Forget(ref)
@@ -99,7 +104,7 @@ func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 		}
 	})
 	for _, tag := range tags {
-		c.setTag(Request{Ref: tag}, nil)
+		c.forgetTag(tag)
 	}
 	return tags
 }

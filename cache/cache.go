@@ -151,6 +151,7 @@ type Cache struct {
 	invalidations *invalidations
 	stats         counters
 
+	tagWatches     tagWatches
 	tagLookups     Group[requestKey, answer]
 	documents      Group[requestKey, answer]
 	headRequests   Group[requestKey, Found]

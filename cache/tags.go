@@ -252,7 +252,7 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	if usable {
 		req.Spare = true
 	}
-	a, err := c.fetchTag(ctx, req, known)
+	a, err := c.updateTag(ctx, req, known)
 	c.recordIfVanished(req, known, err)
 	switch {
 	case errors.Is(err, ErrCorrupt) && a.via != "" && req.Doubts == 0:
@@ -261,7 +261,6 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	case err == nil:
 		c.retryAfter.end(req)
 		c.retryAfter.end(wholeRegistry(req))
-		c.storeTag(req, tagRecord{a.Desc, a.AsOf})
 		if a.via != "" {
 			c.rememberReason(req.Ref, a)
 			return a, nil
@@ -312,6 +311,18 @@ func (c *Cache) outlives(req Request, known answer, err error) bool {
 	}
 	_, pinned := c.pinnedName(req)
 	return pinned && !c.isPushed(req) || c.aging(req.Ref).Keep && c.stillValid(req.Ref.Registry, known.AsOf)
+}
+
+// updateTag fetches a tag, and records it.
+func (c *Cache) updateTag(ctx context.Context, req Request, known answer) (answer, error) {
+	if c.inBucket(req.Ref.Registry) {
+		return c.updateBucketTag(ctx, req, known)
+	}
+	a, err := c.fetchTag(ctx, req, known)
+	if err == nil {
+		c.storeTag(req, tagRecord{a.Desc, a.AsOf})
+	}
+	return a, err
 }
 
 // fetchTag returns what the source says about a tag. If the known manifest is stored, the tag changes only together
