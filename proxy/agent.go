@@ -10,7 +10,7 @@ var varyByAgent = []string{"User-Agent"}
 
 // applyAgent replaces tags whose manifest depends on the client's User-Agent. It comes after aliases, so it holds for any name.
 func (a *response) applyAgent() error {
-	if !content.DependsOnAgent(a.ask.ref) && !slices.ContainsFunc(a.ask.candidates, content.DependsOnAgent) {
+	if a.ask.ref.Tag == "" || !content.DependsOnAgent(a.ask.ref) && !slices.ContainsFunc(a.ask.candidates, content.DependsOnAgent) {
 		return nil
 	}
 	a.w.Header()["Vary"] = varyByAgent

@@ -158,8 +158,8 @@ func (a *parsedRequest) repository(n *Names, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	if content.IsHuggingFace(a.ref.Registry) { // its names have capitals, and it ignores their case
-		a.ref.Repo = strings.ToLower(a.ref.Repo)
+	if lower := strings.ToLower(a.ref.Repo); lower != a.ref.Repo && content.IsHuggingFace(a.ref.Registry) { // it ignores the case of names
+		a.ref.Repo = lower
 	}
 	return checkRepo(a.ref.Repo, name)
 }
