@@ -45,7 +45,8 @@ func startAPIServer(t *testing.T) *apiServer {
 	must(t, err)
 	start(t, "kube-apiserver", "--etcd-servers=http://"+store, "--bind-address="+host, "--secure-port="+port, "--advertise-address="+host, "--cert-dir="+dir,
 		"--token-auth-file="+filepath.Join(dir, "tokens"), "--service-account-issuer=https://kubernetes", "--service-account-signing-key-file="+filepath.Join(dir, "sa.key"),
-		"--service-account-key-file="+filepath.Join(dir, "sa.crt"), "--authorization-mode=Node,RBAC", "--service-cluster-ip-range=10.96.0.0/16,fd00:10:96::/112",
+		"--service-account-key-file="+filepath.Join(dir, "sa.crt"), "--authorization-mode=Node,RBAC",
+		"--service-cluster-ip-range=10.96.0.0/16,fd00:10:96::/112",
 		"--allow-privileged=false", "--endpoint-reconciler-type=none", "--enable-admission-plugins=NodeRestriction")
 	s := &apiServer{t: t, config: filepath.Join(dir, "config")}
 	must(t, os.WriteFile(s.config, fmt.Appendf(nil, `{apiVersion: v1, kind: Config, current-context: a, contexts: [{name: a, context: {cluster: a, user: a}}],

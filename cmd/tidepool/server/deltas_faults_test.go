@@ -274,7 +274,8 @@ func TestDeltasOfPrivateImages(t *testing.T) {
 		centre := centreWith(t, o, "access: caller")
 		centre.get("/v2/team/secret/blobs/"+layerOf(hidden).Digest.String(), as("alice")...).brings(t, layerOf(hidden).Content)
 		a, b := centre.get(deltaPath(img, hidden)+"&wait=1", as("alice")...), centre.get(deltaPath(img, unknown)+"&wait=1", as("alice")...)
-		if a.status != http.StatusNotFound || b.status != a.status || !bytes.Equal(a.body, b.body) || a.header.Get("Cache-Status") != b.header.Get("Cache-Status") {
+		alike := b.status == a.status && bytes.Equal(a.body, b.body) && a.header.Get("Cache-Status") == b.header.Get("Cache-Status")
+		if a.status != http.StatusNotFound || !alike {
 			t.Errorf("stored for another repository: %v %s; not known: %v %s", a, a.body, b, b.body)
 		}
 	})
