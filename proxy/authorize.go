@@ -131,7 +131,7 @@ func (h *Handler) token(a *response) error {
 		return err
 	}
 	header := a.w.Header()
-	header["Cache-Status"], header["Content-Type"], header["Cache-Control"] = statusLocal, jsonType, []string{"no-store"}
+	header["Cache-Status"], header["Content-Type"] = statusLocal, jsonType
 	return a.send(http.StatusOK, body)
 }
 

@@ -213,7 +213,7 @@ func (a *response) ownLogin() string {
 		return "give the pod a pull secret for " + registry + ", or ctr --user, or containerd the account as a header, " +
 			`[host."` + scheme + `://` + host + `".header] Authorization = "Basic ..." in hosts.toml`
 	case "containers":
-		return "podman login " + host + ", or --creds, with the account at " + registry
+		return "podman login " + host + " with the account at " + registry + "; --creds works only if the image's name begins with " + host
 	}
 	return "log in to " + host + " with the account at " + registry
 }

@@ -58,7 +58,7 @@ func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) 
 	a.ask.ref = ref
 	if h.Exempt != nil && a.identity != nil && h.Exempt(a.identity, ref) {
 		ctx = content.WithExempt(ctx)
-		a.w.Header()["Cache-Control"] = noStore // a cache on the way must not give it to others
+		a.reuse = neverStored
 	}
 	return h.identify(ctx, a)
 }

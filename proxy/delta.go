@@ -57,7 +57,7 @@ func (h *Handler) delta(ctx context.Context, a *response) error {
 		return err
 	}
 	header := a.w.Header()
-	header["Cache-Status"], header["Cache-Control"], header["Retry-After"] = statusPending, []string{"no-store"}, []string{"1"}
+	header["Cache-Status"], header["Retry-After"] = statusPending, []string{"1"}
 	return a.send(http.StatusAccepted, nil)
 }
 

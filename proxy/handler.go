@@ -2,8 +2,8 @@
 // clients push.
 //
 // A request reaches an upstream registry only as a content.Ref that the parser in this package made. Besides it, only the
-// client's login and its Via header can be sent upstream. Nothing else of the request selects other bytes or names a host
-// to dial.
+// client's login, its Via header and its position in a long list of tags can be sent upstream. Nothing else of the request
+// selects other bytes or names a host to dial.
 package proxy
 
 import (
@@ -225,7 +225,10 @@ func (h *Handler) read(a *response) (err error) {
 	if err = a.applyAgent(); err != nil {
 		return err
 	}
-	return h.authorize(a, access.Pull)
+	if err = h.authorize(a, access.Pull); err == nil {
+		a.reuse = h.reuseOf(a)
+	}
+	return err
 }
 
 // admit refuses requests that are not pulls.

@@ -57,7 +57,8 @@ func (h *Handler) isPush(r *http.Request) bool {
 	case http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete:
 		return true
 	case http.MethodGet, http.MethodHead:
-		return strings.Contains(r.URL.Path, uploadsPath) || strings.HasSuffix(r.URL.Path, catalogPath) && (len(h.Pushes.Hosted) > 0 || fromMember(r))
+		_, _, isUpload := cutUpload(r.URL.Path)
+		return isUpload || strings.HasSuffix(r.URL.Path, catalogPath) && (len(h.Pushes.Hosted) > 0 || fromMember(r))
 	}
 	return false
 }

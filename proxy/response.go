@@ -41,6 +41,7 @@ type response struct {
 	mapper   LoginMapper      // maps this client to a login; optional
 	identity *access.Identity // who the client is; nil: the Guard was not asked
 	login    bool             // this is a login to tidepool itself
+	reuse    reuse            // what caches in front of tidepool may do with a successful response
 	goesOn   bool             // err is reported as 404, so that a push goes on (push_missing.go)
 	digest   string           // of the served content
 	reason   *content.Reason  // why its tag gives that
@@ -61,14 +62,12 @@ const (
 	drainTimeout = time.Second
 )
 
-// Header values that many responses share. They must not be changed in place. A response from the cache has eight
-// headers, which Go's maps hold without growing.
+// Header values that many responses share. They must not be changed in place.
 var (
 	octets      = []string{"application/octet-stream"}
 	jsonType    = []string{"application/json"}
 	bytesUnit   = []string{"bytes"}
 	apiVersion  = []string{"registry/2.0"}
-	noStore     = []string{"no-store"}
 	statusLocal = []string{"tidepool; detail=local"}
 
 	statusDirect = []string{"tidepool; fwd=uri-miss; detail=bucket"}
@@ -175,6 +174,7 @@ func (a *response) sendHeader() {
 	if !a.hasDeadline { // content sets its own deadlines
 		_ = a.SetWriteDeadline(a.headerTime.Add(grace + time.Duration(a.size/minRate)*time.Second)) // may fail in tests
 	}
+	a.setCacheControl()
 	a.w.WriteHeader(a.status)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 )
 
 // The page at whyPath tells a developer which digest a pull gets, and why. It makes the first request of that pull with the reader's own
@@ -37,7 +38,7 @@ func (h *Handler) why(a *response) error {
 	if status == http.StatusUnauthorized {
 		header.Set("Www-Authenticate", `Basic realm="tidepool"`) // browsers know no other way
 	}
-	header["Cache-Status"], header["Cache-Control"] = statusLocal, noStore
+	header["Cache-Status"] = statusLocal
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	header.Set("X-Content-Type-Options", "nosniff")
@@ -63,7 +64,7 @@ const whyPage = `<!doctype html>
 
 // explainPull returns the status of a pull by the client of a, and sentences about it.
 func (h *Handler) explainPull(a *response, image string) (status int, lines []string) {
-	name, tag, had, err := splitImage(strings.TrimPrefix(image, a.r.Host+"/"))
+	name, tag, had, err := parseImage(image, a.r.Host)
 	if err != nil {
 		return http.StatusBadRequest, []string{"This is not the name of an image: " + err.Error()}
 	}
@@ -94,21 +95,13 @@ func (h *Handler) explainPull(a *response, image string) (status int, lines []st
 	return http.StatusOK, lines
 }
 
-// splitImage reads NAME[:TAG][@DIGEST]. The request for it checks the name and the tag.
-func splitImage(image string) (name, tag string, d content.Digest, err error) {
-	name, digest, hasDigest := strings.Cut(image, "@")
-	if hasDigest {
-		if d, err = content.ParseDigest(digest); err != nil {
-			return "", "", d, fmt.Errorf("%q is %w", digest, err)
-		}
+// parseImage reads the one image that the reader has typed or pasted. The name may begin with this server's own host.
+func parseImage(text, host string) (name, tag string, d content.Digest, err error) {
+	item, err := warm.Parse(text)
+	if err == nil && !item.One() {
+		err = fmt.Errorf("%q matches several tags: name one", text)
 	}
-	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
-		name, tag = name[:colon], name[colon+1:]
-	}
-	if tag == "" && !hasDigest {
-		tag = "latest"
-	}
-	return name, tag, d, nil
+	return strings.TrimPrefix(item.Name, host+"/"), cmp.Or(item.Tag, item.DigestTag), item.Digest, err
 }
 
 // explainAnswer returns the digest of a pull that has succeeded, its warnings, and who has chosen it.

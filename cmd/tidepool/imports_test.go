@@ -99,7 +99,7 @@ var importRules = []importRule{
 		"go.uber.org/zap", "github.com/Masterminds/semver/v3", "github.com/bmatcuk/doublestar/v4", "golang.org/x/",
 	},
 		"it uses the cache as a client does"},
-	{"proxy", []string{"cache", "cache/content", "cache/retry", "cache/system", "proxy/access"}, []string{
+	{"proxy", []string{"cache", "cache/content", "cache/retry", "cache/system", "cache/warm", "proxy/access"}, []string{
 		"go.uber.org/zap", "github.com/hashicorp/golang-lru/v2", "github.com/google/go-containerregistry/pkg/name",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
 	},

@@ -63,6 +63,14 @@ func Forwarded(trusted []Network, next http.Handler) http.Handler {
 // forwardingHeaders name the client of a proxy.
 var forwardingHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}
 
+// isProxyHeader reports whether a header, in canonical form, shows that a proxy or a CDN has relayed the request. Vendors invent their own
+// (CF-Connecting-IP, True-Client-IP, Fastly-Client-IP, X-Envoy-External-Address), so it goes by the form of the name. No registry client
+// sends such a header itself.
+func isProxyHeader(name string) bool {
+	return strings.Contains(name, "Forwarded") || strings.HasSuffix(name, "-Ip") || strings.HasSuffix(name, "-Ipv6") ||
+		strings.HasSuffix(name, "-Clientip") || strings.HasSuffix(name, "-Address") || name == "Cdn-Loop"
+}
+
 // namedByProxy is in the context of a request whose client a trusted proxy has named.
 type namedByProxy struct{}
 
@@ -76,7 +84,7 @@ func AddressOf(r *http.Request) netip.Addr {
 		return netip.Addr{}
 	}
 	for name := range r.Header {
-		if (strings.HasPrefix(name, "X-Forwarded-") || slices.Contains(forwardingHeaders, name)) && !isNamedByProxy(r) {
+		if isProxyHeader(name) && !isNamedByProxy(r) {
 			return netip.Addr{}
 		}
 	}

@@ -111,7 +111,15 @@ func (h Handler) Routes() http.Handler {
 		mux.HandleFunc(pattern, h.guarded(serve))
 	}
 	page.Routes(mux, h.Chart)
-	return mux
+	return uncached(mux)
+}
+
+// uncached keeps a cache in front of the listener from serving old state, or an operator's response to somebody else.
+func uncached(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		next.ServeHTTP(w, r)
+	})
 }
 
 // monitoring are the patterns of paths that monitoring systems and load balancers need.
@@ -129,7 +137,7 @@ func (h Handler) MonitoringRoutes() http.Handler {
 	for _, pattern := range monitoring {
 		mux.HandleFunc(pattern, h.guarded(all[pattern]))
 	}
-	return mux
+	return uncached(mux)
 }
 
 // paths returns the handlers by http.ServeMux pattern. A test compares them with openapi.yaml.

@@ -180,6 +180,7 @@ func (s *service) withSetup(l *feature.Live, next http.Handler) http.Handler {
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-store")
 		if req.TLS == nil {
 			http.Error(w, "# Without TLS, this could come from anybody. On the server, tidepool setup "+printableClient(client)+
 				" prints what belongs into the client's files.", http.StatusForbidden)
