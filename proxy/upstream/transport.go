@@ -114,6 +114,7 @@ func newTransport(conf *tls.Config, g *dialPolicy, h2 bool) *http.Transport {
 		DisableCompression:     true,
 		Protocols:              new(http.Protocols),
 	}
+	SeparateProxyTLS(t)
 	t.Protocols.SetHTTP1(true)
 	if h2 {
 		t.Protocols.SetHTTP2(true)

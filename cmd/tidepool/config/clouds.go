@@ -31,7 +31,7 @@ type Azure struct {
 }
 
 // forUpstream returns the credential as package upstream takes it.
-func (c Credential) forUpstream(registry string, proxy Proxy) upstream.Credential {
+func (c Credential) forUpstream(registry string, proxy Proxy, caFile string) upstream.Credential {
 	out := upstream.Credential{Username: c.Username, Password: c.Password, PasswordFile: c.PasswordFile, Endpoint: c.Endpoint}
 	switch {
 	case c.AWS != nil:
@@ -45,6 +45,9 @@ func (c Credential) forUpstream(registry string, proxy Proxy) upstream.Credentia
 	}
 	if out.Make != nil && proxy != (Proxy{}) {
 		out.Make = cloud.Through(proxy.forUpstream(), out.Make)
+	}
+	if out.Make != nil && caFile != "" {
+		out.Make = cloud.Trusting(caFile, out.Make)
 	}
 	return out
 }

@@ -281,7 +281,7 @@ func (c Config) RegistryConfigs() []upstream.Config {
 			conf.Endpoints = append(conf.Endpoints, e.String())
 		}
 		for _, l := range u.Credentials {
-			conf.Credentials = append(conf.Credentials, l.forUpstream(name, u.Proxy))
+			conf.Credentials = append(conf.Credentials, l.forUpstream(name, u.Proxy, u.CAFile))
 		}
 		all = append(all, conf)
 	}

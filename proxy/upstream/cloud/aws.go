@@ -60,7 +60,7 @@ func (a AWS) Make(ctx context.Context, host string) (upstream.Made, error) {
 func (a AWS) load(ctx context.Context, region string) (aws.Config, error) {
 	client := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) {
 		t.DisableKeepAlives = true
-		useProxy(ctx, t)
+		configure(ctx, t)
 	})
 	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithSharedConfigProfile(a.Profile), config.WithHTTPClient(client))
 	if err != nil {

@@ -7,10 +7,14 @@ package cloud
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
 	"net/http"
 	"net/url"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -39,8 +43,26 @@ func Through(proxy func(*http.Request) (*url.URL, error), maker upstream.Maker) 
 	}
 }
 
-// useProxy gives t the proxy of Through, or else that of the environment.
-func useProxy(ctx context.Context, t *http.Transport) {
+type authoritiesKey struct{}
+
+// Trusting returns a Maker that also trusts the CA certificates in a file when it calls the cloud's API, as it must behind a proxy that
+// decrypts TLS.
+func Trusting(caFile string, maker upstream.Maker) upstream.Maker {
+	return func(ctx context.Context, host string) (upstream.Made, error) {
+		roots, err := textfile.Authorities(caFile)
+		if err != nil {
+			return upstream.Made{}, fmt.Errorf("ca_file: %w", err)
+		}
+		return maker(context.WithValue(ctx, authoritiesKey{}, roots), host)
+	}
+}
+
+// configure gives t the CA certificates of Trusting, and the proxy of Through or else that of the environment.
+func configure(ctx context.Context, t *http.Transport) {
+	roots, _ := ctx.Value(authoritiesKey{}).(*x509.CertPool)
+	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetHTTP1(true) // net/http would offer HTTP/2 to an https:// proxy too, and then not speak it
 	t.Proxy, t.OnProxyConnectResponse = http.ProxyFromEnvironment, upstream.CheckTunnel
 	if proxy, ok := ctx.Value(proxyKey{}).(proxyFunc); ok {
 		t.Proxy = proxy
@@ -50,7 +72,7 @@ func useProxy(ctx context.Context, t *http.Transport) {
 // client is for the few requests that a login takes, hours apart, so it keeps no connections.
 func client(ctx context.Context) *http.Client {
 	c := direct()
-	useProxy(ctx, c.Transport.(*http.Transport))
+	configure(ctx, c.Transport.(*http.Transport))
 	return c
 }
 

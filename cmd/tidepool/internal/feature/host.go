@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // Host is what features have of their server.
@@ -87,6 +88,7 @@ func (h *Host) Transport() *http.Transport {
 	if h.Dial != nil {
 		t.DialContext = h.Dial
 	}
+	upstream.SeparateProxyTLS(t)
 	return t
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // CopiedRepository says what was copied of a repository in the bucket.
@@ -38,6 +39,7 @@ func Copy(ctx context.Context, cfg config.Config, dir string, log *zap.Logger, d
 		return config.Unusable(fmt.Errorf("%s is the data directory of the server with the bucket: name another one", dir))
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	upstream.SeparateProxyTLS(transport)
 	defer transport.CloseIdleConnections()
 	b, err := newBucket(cfg.Bucket, transport, func() config.Bucket { return cfg.Bucket }, log)
 	if err != nil {
