@@ -80,7 +80,8 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	line := http.NewResponseController(w)
 	_ = line.SetReadDeadline(time.Time{})
-	if q.resolve && q.ref.Kind != content.KindTags && q.ref.Kind != content.KindReferrers {
+	// Lists and Hugging Face's manifests are sent along, because they cannot be fetched by their digest.
+	if q.resolve && q.ref.Kind != content.KindTags && q.ref.Kind != content.KindReferrers && !content.DependsOnAgent(q.ref) {
 		p.resolve(ctx, w, q)
 		return
 	}

@@ -100,6 +100,7 @@ func (r *response) readReason() (code, text string) {
 	var doc struct {
 		Errors           []struct{ Code, Message string }
 		Details, Message string // what some token servers say instead
+		Error            any    // a string at Hugging Face and at OAuth servers
 	}
 	if err := json.Unmarshal(b, &doc); err == nil {
 		var parts []string
@@ -109,7 +110,8 @@ func (r *response) readReason() (code, text string) {
 		if len(doc.Errors) > 0 {
 			code = doc.Errors[0].Code
 		}
-		parts = append(parts, doc.Details, doc.Message)
+		short, _ := doc.Error.(string)
+		parts = append(parts, short, doc.Details, doc.Message)
 		return code, r.clean(strings.Join(parts, " "))
 	}
 	if mediaType(r.Header) == "text/plain" {

@@ -18,7 +18,7 @@ import (
 // does, and its body is returned.
 func (c *registryClient) statManifest(ctx context.Context, e *endpoint, ref content.Ref, want content.Want) (content.Answer, error) {
 	q := manifestQuery(ref)
-	if q.agent != "" { // a digest that a HEAD names would be requested without it
+	if content.DependsOnAgent(ref) { // Hugging Face serves no manifest by digest, so the digest that a HEAD names is of no use
 		return c.openManifest(ctx, e, ref, want)
 	}
 	q.method = http.MethodHead
@@ -86,7 +86,7 @@ func (c *registryClient) openManifest(ctx context.Context, e *endpoint, ref cont
 	}
 	doc, err := c.document(ctx, e, q, content.MaxManifest)
 	if err != nil {
-		return content.Answer{}, err
+		return content.Answer{}, asHuggingFaceMeans(err, ref, want)
 	}
 	t := mediaType(doc.header)
 	if usable(t) != nil && !legacy(t) && len(doc.body) > 0 {
@@ -99,6 +99,18 @@ func (c *registryClient) openManifest(ctx context.Context, e *endpoint, ref cont
 		return content.Answer{}, broken("%s: %v", e.origin, err)
 	}
 	return doc.manifest(t, ref, want, e)
+}
+
+// asHuggingFaceMeans translates the 400 that Hugging Face sends for a manifest that it does not serve: any digest, or a quantization that the
+// repository lacks. A tag that was never there is not reported as missing, because ollama drops the explanation in a 404.
+func asHuggingFaceMeans(err error, ref content.Ref, want content.Want) error {
+	switch {
+	case !content.IsHuggingFace(ref.Registry) || faultOf(err).status != http.StatusBadRequest:
+		return err
+	case ref.Tag != "" && want.Known.IsZero():
+		return refused(content.ErrUnsupported, "%v", err)
+	}
+	return refused(content.ErrNotFound, "%v", err)
 }
 
 // manifest returns the document as the answer for ref.
