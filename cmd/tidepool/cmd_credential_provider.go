@@ -50,7 +50,7 @@ image's name begins with an --address, or the registry's hosts.toml has no other
 		Example: "  tidepool credential-provider --address tidepool.corp:5000 < request.json",
 		Args:    noArguments,
 	}
-	addresses := cmd.Flags().StringSlice("address", nil, "tidepool's `HOST:PORT` as this node reaches it; several with commas")
+	addresses := cmd.Flags().StringSlice("address", nil, "tidepool's `HOST:PORT` as this node reaches it; with https://, tokens need TLS; several with commas")
 	root := cmd.Flags().String("root", "/", "read containerd's files below this `directory`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		servers, err := tokenServers(*addresses)
@@ -75,12 +75,18 @@ image's name begins with an --address, or the registry's hosts.toml has no other
 	return cmd
 }
 
-// tokenServers returns the hosts and ports in the values of --address. These may have a scheme, as those of tidepool setup.
-func tokenServers(addresses []string) (servers []string, err error) {
+// tokenServer is a server that may get tokens.
+type tokenServer struct {
+	host    string // with its port
+	onlyTLS bool
+}
+
+// tokenServers parses the values of --address. These may have a scheme, as those of tidepool setup.
+func tokenServers(addresses []string) (servers []tokenServer, err error) {
 	for _, address := range addresses {
 		server := serverOfURL(address)
-		if u, err := url.Parse("//" + server); err != nil || u.Host != server || u.Hostname() == "" {
-			return nil, fmt.Errorf("--address %q: write HOST:PORT", address)
+		if u, err := url.Parse("//" + server.host); err != nil || u.Host != server.host || u.Hostname() == "" {
+			return nil, fmt.Errorf("--address %q: write HOST:PORT, or https://HOST:PORT", address)
 		}
 		servers = append(servers, server)
 	}
@@ -90,8 +96,16 @@ func tokenServers(addresses []string) (servers []string, err error) {
 	return servers, nil
 }
 
-func serverOfURL(text string) string {
-	return strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(text), "https://"), "http://"), "/")
+func serverOfURL(text string) tokenServer {
+	host, isTLS := strings.CutPrefix(strings.ToLower(text), "https://")
+	if !isTLS {
+		host = strings.TrimPrefix(host, "http://")
+	}
+	return tokenServer{strings.TrimSuffix(host, "/"), isTLS}
+}
+
+func hasHost(servers []tokenServer, host string) bool {
+	return slices.ContainsFunc(servers, func(s tokenServer) bool { return s.host == host })
 }
 
 // readProviderRequest does not repeat the request in its errors: the kubelet logs them, and it has a token.
@@ -115,27 +129,31 @@ func registryOfImage(image string) string {
 }
 
 // checkOnlyTidepool returns an error if containerd may ask anybody but these servers for the images of a registry.
-func checkOnlyTidepool(registry string, servers []string, all []setup.Mirror) error {
+func checkOnlyTidepool(registry string, servers []tokenServer, all []setup.Mirror) error {
 	of := func(registry string) []setup.Mirror {
 		return slices.DeleteFunc(slices.Clone(all), func(m setup.Mirror) bool { return m.Registry != registry })
 	}
-	isTidepool := slices.Contains(servers, strings.ToLower(registry))
+	isTidepool := hasHost(servers, strings.ToLower(registry))
 	mirrors := of(registry)
 	if len(mirrors) == 0 && !isTidepool {
 		return fmt.Errorf("containerd asks %s itself, as no hosts.toml that it can read leads elsewhere: "+
-			"add it to the registries of tidepool setup containerd --write, or take it out of matchImages", printable(registry))
+			"begin the image's name with %s/ (the only way on GKE), add the registry to those of tidepool setup containerd --write, "+
+			"or take it out of matchImages", printable(registry), servers[0].host)
 	}
 	if len(mirrors) == 0 {
 		mirrors = slices.DeleteFunc(of(""), func(m setup.Mirror) bool { return m.Err != nil }) // those for all registries
 	}
 	for _, m := range mirrors {
 		switch server := serverOfURL(m.URL); {
-		case !slices.Contains(servers, server):
-			return fmt.Errorf("%s leads to %s too: if that is a tidepool, add it to --address", m.File, printable(server))
+		case !hasHost(servers, server.host):
+			return fmt.Errorf("%s leads to %s too: if that is a tidepool, add it to --address", m.File, printable(server.host))
+		case !server.onlyTLS && slices.Contains(servers, tokenServer{server.host, true}):
+			return fmt.Errorf("%s leads to %s without TLS, and --address says https: correct the scheme in that file", m.File, printable(server.host))
 		case isTidepool:
 		case !m.Alone:
 			return fmt.Errorf("containerd asks %s itself after an error of tidepool, and would send it the token: "+
-				"run tidepool setup containerd --write without --fallback, or set containerd.fallback: false in the chart", printable(registry))
+				"run tidepool setup containerd --write without --fallback, or set containerd.fallback: false in the chart; "+
+				"on GKE, begin the image's name with %s/", printable(registry), server.host)
 		case m.Fault != nil:
 			return m.Fault
 		}

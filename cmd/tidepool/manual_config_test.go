@@ -56,6 +56,7 @@ var otherYAML = map[string]string{
 	"apiVersion: v1alpha1":            "Talos",
 	"provision:":                      "Lima",
 
+	"apiVersion: node.eks.aws/v1alpha1":        "the user data of EKS nodes",
 	"apiVersion: kubelet.config.k8s.io/v1":     "the kubelet's, which deploy/charttest runs",
 	"apiVersion: rbac.authorization.k8s.io/v1": "objects of Kubernetes, which deploy/charttest applies",
 }
