@@ -26,9 +26,6 @@ tidepool purge removes copies of other registries' images.`,
 		if err == nil && len(images) == 0 {
 			err = errors.New("say which images: tidepool delete apps.corp/app:1.2, or -f FILE with one on a line")
 		}
-		if err == nil && !*yes && !*dryRun && !canAnswer(cmd.InOrStdin()) {
-			err = errors.New("this is not a terminal: pass --yes to confirm, or --dry-run to see what would go")
-		}
 		if err != nil {
 			return usageError{err}
 		}
@@ -42,17 +39,25 @@ tidepool purge removes copies of other registries' images.`,
 		}
 		defer func() { _ = src.Close() }()
 		pins := registry.pins(cmd.Context(), cfg)
-		plan := deletionsOf(cmd.Context(), src, refs)
-		plan.markPinned(pins)
-		if !*yes && !*dryRun {
+		cached, refs := registry.splitCached(cmd.Context(), cfg, refs)
+		makePlan := func() *deletions {
+			plan := deletionsOf(cmd.Context(), src, refs)
+			plan.addCached(cached)
+			plan.markPinned(pins)
+			return plan
+		}
+		plan := makePlan()
+		if !*yes && !*dryRun && !plan.isEmpty() {
+			if !canAnswer(cmd.InOrStdin()) {
+				return usageError{errors.New("this is not a terminal: pass --yes to confirm, or --dry-run to see what would go")}
+			}
 			if err := plan.show(cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 			if sure, err := agrees(cmd, "Delete this?"); err != nil || !sure {
 				return err
 			}
-			plan = deletionsOf(cmd.Context(), src, refs) // the image may have got another tag, for which it stays
-			plan.markPinned(pins)
+			plan = makePlan() // the image may have got another tag, for which it stays
 		}
 		plan.DryRun = *dryRun
 		if !*dryRun {

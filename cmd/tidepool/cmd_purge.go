@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -44,14 +45,15 @@ It shows what will be removed and asks for confirmation, unless --yes is given.`
 		if err != nil {
 			return usageError{err}
 		}
+		show := func(out io.Writer, p server.Purged) error { return showPurged(out, o, p) }
 		if !*yes && !o.DryRun {
 			plan := o
 			plan.DryRun = true
-			if sure, err := confirmed(cmd, find, "/api/v1/purge", plan, showPurged, "Forget this?"); err != nil || !sure {
+			if sure, err := confirmed(cmd, find, "/api/v1/purge", plan, show, "Forget this?"); err != nil || !sure {
 				return err
 			}
 		}
-		answer, err := shown(cmd, find, "/api/v1/purge", o, *asJSON, showPurged)
+		answer, err := shown(cmd, find, "/api/v1/purge", o, *asJSON, show)
 		if err != nil {
 			return err
 		}
@@ -60,15 +62,32 @@ It shows what will be removed and asks for confirmation, unless --yes is given.`
 	return cmd
 }
 
-func showPurged(out io.Writer, p server.Purged) error {
+// nothingMatched explains an image of which nothing is stored. A name without a tag means latest, which surprises those who meant all tags.
+func nothingMatched(image, typed string) string {
+	item, err := warm.Parse(typed)
+	if err != nil || item.Tag == "" {
+		return image + ": nothing matched"
+	}
+	return fmt.Sprintf("%s: nothing matched; '%s:*' means every tag of the repository", image, item.Name)
+}
+
+func showPurged(out io.Writer, o admin.PurgeOrder, p server.Purged) error {
 	table := newTable(out, "IMAGE", "TAGS", "OBJECTS", "SIZE")
-	for _, i := range p.Images {
-		if i.Error == "" {
+	var unmatched []string
+	for n, i := range p.Images {
+		switch {
+		case i.Error != "":
+		case i.Names == 0 && i.Things == 0 && !o.Deleted && n < len(o.Images):
+			unmatched = append(unmatched, nothingMatched(i.Image, o.Images[n]))
+		default:
 			table.row(i.Image, i.Names, i.Things, size(i.Bytes))
 		}
 	}
 	if err := table.Flush(); err != nil {
 		return err
+	}
+	for _, line := range unmatched {
+		fmt.Fprintln(out, printable(line))
 	}
 	if p.Told > 0 {
 		fmt.Fprintf(out, "that is what this member had; %s told to remove theirs\n", counting(p.Told, "other member"))

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
@@ -32,16 +33,16 @@ refused and did not try again.`,
 		Args:    noArguments,
 	}
 	find, asJSON, here := adminClientFlag(cmd), output(cmd), hereFlag(cmd, "only what this member of the cluster has served")
-	since := cmd.Flags().String("since", "30d", "`DAYS` to add up, as 7d; 30d at most")
+	since := cmd.Flags().String("since", "30d", "`DAYS` to add up, as 7d or 2w; 30d at most")
 	price := cmd.Flags().Float64("price", 0, "`PRICE` of a gigabyte from a registry, to show what was saved "+
 		"(default: uplink.price of the server's configuration)")
 	missing := cmd.Flags().Bool("missing", false, "list the clients that do not use the cache any more")
 	rows := cmd.Flags().Int("rows", 10, "`N` longest rows of each table; 0: all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		days, err := strconv.Atoi(strings.TrimSuffix(*since, "d"))
+		days, err := wholeDays(*since)
 		switch {
 		case err != nil || days < 1 || days > 30:
-			return usageError{fmt.Errorf("--since: %q is not a number of days from 1d to 30d", *since)}
+			return usageError{fmt.Errorf("--since: %q is not a number of days from 1d to 30d, as 7d or 2w", *since)}
 		case !(*price >= 0) || *rows < 0:
 			return usageError{errors.New("--price and --rows are not negative")}
 		}
@@ -60,16 +61,26 @@ refused and did not try again.`,
 	return cmd
 }
 
+// wholeDays reads a duration as the configuration does, or a plain number of days. A part of a day counts as a day, because the sums are daily.
+func wholeDays(text string) (int, error) {
+	if days, err := strconv.Atoi(text); err == nil {
+		return days, nil
+	}
+	var d config.Duration
+	err := d.UnmarshalText([]byte(text))
+	return int(math.Ceil(time.Duration(d).Hours() / 24)), err
+}
+
 func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	sum := r.Sum
 	fmt.Fprintf(out, "In %s, %s and %s were not requested from registries", counting(r.Days, "day"), counting(int(sum.Saved.Pulls), "pull"),
-		humanize.Bytes(sum.Saved.Bytes))
+		humanize.IBytes(sum.Saved.Bytes))
 	if r.Seconds >= 1 {
 		fmt.Fprintf(out, ", for which clients would have waited about %s longer", time.Duration(r.Seconds*float64(time.Second)).Round(time.Second))
 	}
 	fmt.Fprintf(out, ".\n%s went to registries.\n", counting(int(sum.Spent), "pull"))
 	if r.ByDeltas > 0 {
-		fmt.Fprintf(out, "Deltas of new layers saved another %s.\n", humanize.Bytes(r.ByDeltas))
+		fmt.Fprintf(out, "Deltas of new layers saved another %s.\n", humanize.IBytes(r.ByDeltas))
 	}
 	if price > 0 {
 		fmt.Fprintf(out, "At %g a gigabyte that is %.2f saved.\n", price, price*float64(sum.Saved.Bytes+r.ByDeltas)/1e9)
@@ -97,7 +108,7 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 				break
 			}
 			worth := fmt.Sprintf("%.2f", price*float64(row.Saved.Bytes)/1e9)
-			table.row([]any{row.Name, humanize.Bytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth}[:columns]...)
+			table.row([]any{row.Name, humanize.IBytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth}[:columns]...)
 		}
 	}
 	return table.Flush()

@@ -95,7 +95,7 @@ func TestReportNamesDeltas(t *testing.T) {
 	var r server.Report
 	r.Days, r.ByDeltas, r.Sum.Saved.Bytes = 30, 2e9, 1e9
 	var out strings.Builder
-	if err := showReport(&out, r, 1, 0); err != nil || !strings.Contains(out.String(), "saved another 2.0 GB.\nAt 1 a gigabyte that is 3.00 saved") {
+	if err := showReport(&out, r, 1, 0); err != nil || !strings.Contains(out.String(), "saved another 1.9 GiB.\nAt 1 a gigabyte that is 3.00 saved") {
 		t.Errorf("%s: %v", &out, err)
 	}
 }

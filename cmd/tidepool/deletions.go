@@ -36,6 +36,8 @@ type deletion struct {
 	ref content.Ref // with the digest
 }
 
+const usePurge = "it is a copy of another registry's image: tidepool purge removes it"
+
 // deletionsOf finds out what has to be deleted, by image.
 func deletionsOf(ctx context.Context, src content.Source, refs []content.Ref) *deletions {
 	ctx = content.WithAsking(ctx) // another server with the same bucket may have moved a tag
@@ -72,6 +74,18 @@ func deletionsOf(ctx context.Context, src content.Source, refs []content.Ref) *d
 		}
 	}
 	return plan
+}
+
+// addCached adds images that cannot be deleted, because they are only cached.
+func (p *deletions) addCached(refs []content.Ref) {
+	for _, ref := range refs {
+		p.Images = append(p.Images, deletion{Image: ref.String(), Tags: []string{}, Error: usePurge})
+	}
+}
+
+// isEmpty reports whether nothing can be deleted, so that there is nothing to confirm.
+func (p *deletions) isEmpty() bool {
+	return !slices.ContainsFunc(p.Images, func(x deletion) bool { return x.Error == "" })
 }
 
 // add adds a tag of an image, or the whole image.
@@ -184,7 +198,7 @@ func (x *deletion) failed(err error) {
 	switch {
 	case err == nil:
 	case errors.Is(err, upstream.ErrOnlyPulls):
-		x.Error = "it is a copy of another registry's image: tidepool purge removes it"
+		x.Error = usePurge
 	default:
 		x.Error = err.Error()
 	}

@@ -35,7 +35,7 @@ type imageList struct {
 
 // fileFlag adds the flag for files of images.
 func fileFlag(flags *pflag.FlagSet) *[]string {
-	return flags.StringArrayP("file", "f", nil, "`FILE` of images: one on a line, where # begins a comment, or YAML or JSON; - is stdin")
+	return flags.StringArrayP("file", "f", nil, "`FILE` of images: one on a line, where # begins a comment, or YAML, JSON, CSV or a Dockerfile; - is stdin")
 }
 
 // readImageLists reads files, or stdin for "-".
@@ -55,7 +55,7 @@ func readImageLists(files []string, stdin io.Reader) (*imageList, error) {
 func (l *imageList) addFile(file string, text []byte) {
 	l.file, l.table = file, 0
 	text = bytes.Map(asTyped, text)
-	if !l.documents(text) {
+	if !l.dockerfile(string(text)) && !l.documents(text) {
 		l.lines(text)
 	}
 }
@@ -168,7 +168,8 @@ func (l *imageList) read(n int, line string, isFirst bool) {
 		return
 	}
 	line = mapping.ReplaceAllString(unquoted(bullet.ReplaceAllString(line, "")), "$1")
-	if several.MatchString(line) {
+	isCommand := !strings.ContainsAny(words[0], ":/") && warm.Clean(line) != line // as docker pull alpine:3
+	if several.MatchString(line) || isCommand {
 		l.add(n, line)
 		return
 	}

@@ -11,7 +11,13 @@ import (
 // mostTitleLines is how many lines may stand above the titles of a spreadsheet's columns.
 const mostTitleLines = 30
 
-var tagTitle = regexp.MustCompile(`(?i)^(?:tag|version)$`)
+var (
+	registryTitle   = regexp.MustCompile(`(?i)^registry$`)
+	repositoryTitle = regexp.MustCompile(`(?i)^repo(?:sitory)?(?:[ _]?name)?$`)
+	nameTitle       = regexp.MustCompile(`(?i)^(?:image_?)?name$`)
+	tagTitle        = regexp.MustCompile(`(?i)^(?:image[ _]?)?(?:tag|version)$`)
+	digestTitle     = regexp.MustCompile(`(?i)^(?:image[ _]?)?digest$`)
+)
 
 // sheetRow is a row of a spreadsheet that was saved as text.
 type sheetRow struct {
@@ -32,6 +38,20 @@ func (r sheetRow) column(title *regexp.Regexp) int {
 	return slices.IndexFunc(r.cells, func(cell string) bool { return title.MatchString(strings.Join(strings.Fields(cell), " ")) })
 }
 
+// sheetColumns says where the parts of an image's name are; -1: nowhere.
+type sheetColumns struct{ registry, image, tag, digest int }
+
+// columns reads a row of titles. "Repository" and "name" may mean something else, so they need a tag or a digest beside them.
+func (r sheetRow) columns() sheetColumns {
+	c := sheetColumns{r.column(registryTitle), r.column(title), r.column(tagTitle), r.column(digestTitle)}
+	for _, other := range []*regexp.Regexp{repositoryTitle, nameTitle} {
+		if c.image < 0 && (c.tag >= 0 || c.digest >= 0) {
+			c.image = r.column(other)
+		}
+	}
+	return c
+}
+
 // spreadsheet reads a file from a line on, if that has the titles of several columns.
 func (l *imageList) spreadsheet(from int, lines []string) bool {
 	for _, separator := range ",;\t|" {
@@ -39,11 +59,15 @@ func (l *imageList) spreadsheet(from int, lines []string) bool {
 			continue
 		}
 		head := sheetRows(lines[from:min(len(lines), from+mostTitleLines)], separator)
-		if len(head) == 0 || head[0].line > 0 || head[0].column(title) < 0 || strings.TrimSpace(strings.Join(head[0].cells[1:], "")) == "" {
+		if len(head) == 0 || head[0].line > 0 || strings.TrimSpace(strings.Join(head[0].cells[1:], "")) == "" {
+			continue
+		}
+		columns := head[0].columns()
+		if columns.image < 0 {
 			continue
 		}
 		for _, r := range sheetRows(lines[from:], separator)[1:] {
-			l.sheetRow(from+r.line+1, r, head[0].column(title), head[0].column(tagTitle))
+			l.sheetRow(from+r.line+1, r, columns)
 		}
 		return true
 	}
@@ -51,26 +75,42 @@ func (l *imageList) spreadsheet(from int, lines []string) bool {
 }
 
 // sheetRow adds the images of a row. A cell may have several, one on a line.
-func (l *imageList) sheetRow(n int, r sheetRow, image, tag int) {
+func (l *imageList) sheetRow(n int, r sheetRow, c sheetColumns) {
 	all := strings.TrimSpace(strings.Join(r.cells, " "))
 	switch {
 	case strings.Trim(all, "-: ") == "" || strings.HasPrefix(all, "#"): // a line under the titles, or a comment
 		return
-	case image >= len(r.cells):
+	case c.image >= len(r.cells):
 		l.reject(n, "%q has no column with an image", all)
-	case r.cell(image) == "":
+	case r.cell(c.image) == "":
 		l.pass(n, strings.Join(strings.Fields(all), " "), "it has no image")
+	case r.cell(c.tag) == "<none>": // of docker images
+		l.pass(n, r.cell(c.image)+":<none>", "it has no name")
+		return
 	}
-	for name := range strings.Lines(r.cell(image)) {
-		name = unquoted(strings.TrimSpace(name))
-		if r.cell(tag) == "" || name == "" || strings.ContainsAny(path.Base(name), ":@") {
+	for name := range strings.Lines(r.cell(c.image)) {
+		name = inRegistry(r.cell(c.registry), unquoted(strings.TrimSpace(name)))
+		switch {
+		case name == "" || strings.ContainsAny(path.Base(name), ":@"):
 			l.line(n, name, false)
-			continue
-		}
-		for one := range strings.Lines(r.cell(tag)) {
-			l.line(n, name+":"+unquoted(strings.TrimSpace(one)), false)
+		case r.cell(c.tag) != "":
+			for one := range strings.Lines(r.cell(c.tag)) {
+				l.line(n, name+":"+unquoted(strings.TrimSpace(one)), false)
+			}
+		case r.cell(c.digest) != "":
+			l.line(n, name+"@"+r.cell(c.digest), false)
+		default:
+			l.line(n, name, false)
 		}
 	}
+}
+
+// inRegistry puts the host from a registry column before a name that has none. The column may also hold words, such as "Docker Hub".
+func inRegistry(registry, name string) string {
+	if first, _, more := strings.Cut(name, "/"); name == "" || !registryHost.MatchString(registry) || more && registryHost.MatchString(first) {
+		return name
+	}
+	return registry + "/" + name
 }
 
 // sheetRows returns the rows in some lines. A cell in quotes may have line breaks. If the quotes of a row do not fit, its first line is read

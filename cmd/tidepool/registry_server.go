@@ -58,6 +58,23 @@ func (r *registryFlags) followAdmin(ctx context.Context, cfg config.Loaded) erro
 	return nil
 }
 
+// splitCached separates the images of repositories that the server only caches from the others.
+func (r *registryFlags) splitCached(ctx context.Context, cfg config.Loaded, images []content.Ref) (cached, others []content.Ref) {
+	isCacheOnly := map[content.Ref]bool{}
+	for _, image := range images {
+		repo := image.Repository()
+		if _, asked := isCacheOnly[repo]; !asked {
+			isCacheOnly[repo] = r.about(ctx, cfg, repo.String()).CacheOnly
+		}
+		if isCacheOnly[repo] {
+			cached = append(cached, image)
+		} else {
+			others = append(others, image)
+		}
+	}
+	return cached, others
+}
+
 // about asks the registry what a name stands for, or for its IDs. The result is empty if it is no tidepool, or does not say.
 func (r *registryFlags) about(ctx context.Context, cfg config.Loaded, name string) (doc server.About) {
 	base, err := r.base(cfg)

@@ -692,6 +692,7 @@ components:
               status: {type: integer}
               reason: {type: string, description: "What was asked of whom, and what came back."}
               client_network: {type: string}
+              client_network_name: {type: string, description: Its name under networks in the configuration.}
               user_agent: {type: string}
               duration_s: {type: number}
               member: {type: string, description: "Of the cluster, if another one has answered."}

@@ -216,13 +216,15 @@ async function showHistory() {
     .map(r => [r.name, count(r.spent_pulls_30_days), count(r.last_30_days.pulls), size(r.last_30_days.bytes)]);
   table("repositories", ["Repository", "Pulls spent#", "Pulls saved#", "Bytes saved#"], most(saved.repositories), "Nothing was pulled yet.");
   table("clients", ["Network", "Pulls spent#", "Pulls saved#", "Bytes saved#"], most(saved.clients), "Nothing was pulled yet.");
+  at("named").hidden = !report.networks;
+  table("networks", ["Named network", "Pulls spent#", "Pulls saved#", "Bytes saved#"], rows(report.networks), "");
 }
 
 async function showFailures() {
   known.failures = (await read("/api/v1/failures?here=false")).failures;
   if (known.status) showAttention(known);
   table("failures", ["Image", "Time", "Status#", "Reason", "Client"], known.failures.slice(0, 50).map(f =>
-    [f.image ?? "", time(f.time), String(f.status), f.reason, f.client_network + (f.member ? " at " + f.member : "")]), "None since the start.");
+    [f.image ?? "", time(f.time), String(f.status), f.reason, (f.client_network_name ?? f.client_network) + (f.member ? " at " + f.member : "")]), "None since the start.");
 }
 
 async function showSetup() {

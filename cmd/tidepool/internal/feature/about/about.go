@@ -45,6 +45,7 @@ type About struct {
 
 	Name      string `json:"name,omitempty"`       // the registry and the repository that ?name= stands for here
 	NameError string `json:"name_error,omitempty"` // why it stands for none
+	CacheOnly bool   `json:"cache_only,omitempty"` // nothing can be pushed to that repository, so it has only cached images
 }
 
 // AboutPath is where commands that know only the clients' listener ask: for what a name stands for (?name=), or else for the IDs.
@@ -101,12 +102,24 @@ func (s *service) withAbout(l *feature.Live, next http.Handler) http.Handler {
 		} else if registry, repo, err := s.imageName(req, l, name); err != nil {
 			doc.NameError = err.Error()
 		} else {
-			doc.Name = registry + "/" + repo
+			doc.Name, doc.CacheOnly = registry+"/"+repo, isCacheOnly(l, content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest})
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-store")
 		_ = json.NewEncoder(w).Encode(doc) // an error means that the client left
 	})
+}
+
+// isCacheOnly reports whether none of the registries behind a repository's name takes pushes or imports.
+func isCacheOnly(l *feature.Live, repo content.Ref) bool {
+	places := []content.Ref{repo}
+	if candidates := l.Config.Candidates(); candidates != nil {
+		more, _ := candidates(repo) // a name that is denied stands for itself
+		places = append(places, more...)
+	}
+	_, isUpstream := feature.Names(l.Config).Upstreams[repo.Registry]
+	return (isUpstream || l.Config.AnyUpstream) && !slices.ContainsFunc(places, func(at content.Ref) bool { return l.TakesPushes(at.Registry) == nil })
 }
 
 // imageName returns what a name stands for in a client's request. A registry that is not configured counts if images of it were imported.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
 )
@@ -33,7 +34,7 @@ type StoredImage struct {
 
 // images returns the first stored images whose names contain a text.
 func (s *service) images(ctx context.Context, search string, most int) Images {
-	q := imagesQuery{search: search, most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
+	q := imagesQuery{search: warm.Clean(search), most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
 	if s.Bucket == nil {
 		return s.storedImages(ctx, q)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
@@ -108,7 +109,7 @@ func (s *service) purgeDeleted(ctx context.Context, o admin.PurgeOrder) (Purged,
 
 // scopeOf looks up the image or repository to purge.
 func (s *service) scopeOf(text string) lookedUp {
-	name, all := strings.CutSuffix(text, everyTag)
+	name, all := strings.CutSuffix(warm.Clean(text), everyTag)
 	ref, places, err := s.find(name)
 	if err != nil {
 		return lookedUp{err: err}

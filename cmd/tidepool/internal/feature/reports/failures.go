@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
@@ -29,6 +30,7 @@ type Failure struct {
 	Status    int       `json:"status"`
 	Reason    string    `json:"reason"` // what was asked of whom, and what came back
 	Network   string    `json:"client_network"`
+	Named     string    `json:"client_network_name,omitempty"` // by networks in the configuration
 	UserAgent string    `json:"user_agent"`
 	Seconds   float64   `json:"duration_s"`
 	Member    string    `json:"member,omitempty"` // which has answered, if it is another one
@@ -45,7 +47,7 @@ type failures struct {
 
 // add records a request if it failed. Two answers are a part of each push, and no failures: that a login is needed, and that a blob is
 // not there yet.
-func (f *failures) add(x proxy.Exchange) {
+func (f *failures) add(named config.Networks, x proxy.Exchange) {
 	missing := x.Status == http.StatusNotFound && x.Method == http.MethodHead && x.Ref.Kind == content.KindBlob
 	if x.Err == nil || missing || x.Status == http.StatusUnauthorized && !x.Login {
 		return
@@ -54,6 +56,7 @@ func (f *failures) add(x proxy.Exchange) {
 		Time: x.Began.UTC(), RequestID: x.ID, Method: x.Method, Status: x.Status, Reason: feature.Reason(x),
 		Network: metrics.Network(x.Client), UserAgent: feature.Shorten(x.UserAgent), Seconds: x.Took.Seconds(),
 	}
+	one.Named, _ = namedNetwork(named, x.Client)
 	if x.Ref.Registry != "" {
 		one.Image, one.Kind = x.Ref.String(), x.Ref.Kind.String()
 	} else {

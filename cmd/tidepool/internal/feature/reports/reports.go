@@ -50,7 +50,7 @@ func (s *service) Start() (err error) {
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Observe(func(x proxy.Exchange) { s.count(l.Config.Networks, x) })
 	r.Observe(s.clients.add)
-	r.Observe(s.failures.add)
+	r.Observe(func(x proxy.Exchange) { s.failures.add(l.Config.Networks, x) })
 	r.Admin.Chart = s.chart
 	r.Handle("GET /api/v1/saved", feature.Merged(s.Host, feature.ThisMember, s.savedTraffic, mergeSaved))
 	r.Handle("GET "+daysPath, feature.Merged(s.Host, feature.ThisMember, s.days, mergeDays))
