@@ -140,8 +140,8 @@ upstreams:
 #    cleartext_login: false
 # Token servers on other hosts that the login may go to.
 #    realm: auth.corp
-# Hosts that the registry may redirect to although they have private addresses or no TLS. With a proxy: all hosts that it
-# redirects to.
+# Hosts that the registry may redirect to although they have private addresses or no TLS. With a proxy: also hosts with
+# internal names, and those to which it redirects manifests.
 #    redirect_hosts: [minio.corp:9000, "*.cdn.corp", 10.1.0.0/16]
 # The proxy for all its requests, or off. By default HTTPS_PROXY and NO_PROXY decide. TIDEPOOL_PROXY_REGISTRY_CORP sets it too.
 #    proxy: http://proxy.corp:3128

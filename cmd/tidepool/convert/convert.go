@@ -100,6 +100,7 @@ func (d *document) write(file string) ([]byte, error) {
 			"name it docker.io under upstreams and default_upstream, with endpoints: [%s]", name,
 			cmp.Or(strings.Join(d.Upstreams[name].Endpoints, ", "), "https://"+name))
 	}
+	out.WriteString("\n# A tag is cached for 5 minutes. To ask its registry at every pull, add: tags: [{match: \"**\", fresh: never}]\n")
 	if len(d.notes) > 0 {
 		out.WriteString("\n# To be done by hand, or without a counterpart:\n")
 	}
