@@ -94,6 +94,9 @@ func address(t *testing.T) string {
 // helm runs a command of helm's. Values come from its stdin.
 func (s *apiServer) helm(values string, args ...string) (string, error) {
 	s.t.Helper()
+	if slices.Contains(args, "upgrade") {
+		args = append(args, "--no-hooks") // no kubelet would run their Job
+	}
 	cmd := exec.CommandContext(s.t.Context(), "helm", args...)
 	cmd.Stdin = strings.NewReader(values)
 	home := filepath.Dir(s.config)

@@ -6,6 +6,7 @@ import (
 	"helm.sh/helm/v3/pkg/chart"
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
+	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -19,6 +20,7 @@ func withCluster(t *testing.T, has ...runtime.Object) func(*chart.Chart, chartut
 	t.Helper()
 	s := runtime.NewScheme()
 	must(t, core.AddToScheme(s))
+	must(t, apps.AddToScheme(s))
 	client := fake.NewSimpleDynamicClient(s, append(has, &core.Namespace{ObjectMeta: meta.ObjectMeta{Name: "default"}})...)
 	return func(c *chart.Chart, v chartutil.Values) (map[string]string, error) {
 		return engine.RenderWithClientProvider(c, v, cluster{client})
@@ -29,6 +31,9 @@ func withCluster(t *testing.T, has ...runtime.Object) func(*chart.Chart, chartut
 type cluster struct{ client dynamic.Interface }
 
 func (c cluster) GetClientFor(_, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
+	if kind == "StatefulSet" {
+		return c.client.Resource(apps.SchemeGroupVersion.WithResource("statefulsets")), true, nil
+	}
 	resource := map[string]string{"Secret": "secrets", "Namespace": "namespaces"}[kind]
 	return c.client.Resource(schema.GroupVersionResource{Version: "v1", Resource: resource}), kind == "Secret", nil
 }

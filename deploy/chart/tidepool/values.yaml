@@ -21,6 +21,10 @@ fullnameOverride: ""
 # itself: listen, admin, metrics, data, disk, memory, cluster, shutdown_delay, drain, access.tls_cert and access.tls_key.
 config: {}
 
+# Whether helm upgrade first runs tidepool config check in a Job, with the new image, configuration and Secrets, and changes nothing if that
+# fails. Turn it off if the same upgrade creates a Secret or ConfigMap that the pods use, or if extraVolumes cannot be mounted by another pod.
+checkUpgrades: true
+
 cluster:
   # Whether the members share one cache. A StatefulSet with one replica never is a cluster.
   enabled: true
@@ -192,6 +196,10 @@ serviceAccount:
 resources:
   requests: {cpu: 100m, memory: 256Mi}
   limits: {memory: 512Mi}
+
+# On OpenShift, the user and group 65532 are left out of podSecurityContext, because the restricted-v2 policy assigns its own. auto detects
+# OpenShift by its API; set true where the chart is rendered without access to the cluster.
+openShift: auto
 
 podSecurityContext:
   runAsNonRoot: true

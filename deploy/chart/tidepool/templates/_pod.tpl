@@ -11,7 +11,7 @@ spec:
   automountServiceAccountToken: {{ .Values.serviceAccount.automount }}
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ add (include "tidepool.shutdownDelay" .) .Values.drainSeconds 15 }}
-  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  securityContext: {{- include "tidepool.podSecurityContext" . | nindent 4 }}
   {{- with .Values.imagePullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -47,6 +47,7 @@ spec:
       image: {{ include "tidepool.image" . }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       args: [serve]
+      terminationMessagePolicy: FallbackToLogsOnError # kubectl describe pod shows why it exited
       env: {{- include "tidepool.env" . | nindent 8 }}
       ports:
         - name: door
