@@ -3,6 +3,7 @@ package compattest
 
 import (
 	context "context"
+	json "encoding/json"
 	fmt "fmt"
 	content "github.com/tidepool-oci/tidepool/cache/content"
 	hash "hash"
@@ -12,27 +13,68 @@ import (
 
 var _ content.Answer
 
-func _(v content.Desc) content.Desc     { return content.Answer{Desc: v}.Desc }
-func _(v int64) int64                   { return content.Answer{Off: v}.Off }
-func _(v time.Time) time.Time           { return content.Answer{AsOf: v}.AsOf }
-func _(v bool) bool                     { return content.Answer{Stale: v}.Stale }
-func _(v io.ReadCloser) io.ReadCloser   { return content.Answer{Body: v}.Body }
-func _(v string) string                 { return content.Answer{Via: v}.Via }
-func _(v bool) bool                     { return content.Answer{Fetched: v}.Fetched }
-func _(v content.Ranges) content.Ranges { return content.Answer{More: v}.More }
+func _(v content.Desc) content.Desc       { return content.Answer{Desc: v}.Desc }
+func _(v int64) int64                     { return content.Answer{Off: v}.Off }
+func _(v time.Time) time.Time             { return content.Answer{AsOf: v}.AsOf }
+func _(v bool) bool                       { return content.Answer{Stale: v}.Stale }
+func _(v io.ReadCloser) io.ReadCloser     { return content.Answer{Body: v}.Body }
+func _(v string) string                   { return content.Answer{Via: v}.Via }
+func _(v bool) bool                       { return content.Answer{Fetched: v}.Fetched }
+func _(v bool) bool                       { return content.Answer{Checked: v}.Checked }
+func _(v bool) bool                       { return content.Answer{Delta: v}.Delta }
+func _(v *content.Reason) *content.Reason { return content.Answer{Reason: v}.Reason }
+func _(v content.Ranges) content.Ranges   { return content.Answer{More: v}.More }
 
+var _ func(r content.Ref) (tag string, userAgent string) = content.AsAsked
 var _ func(ctx context.Context) bool = content.AskingOf
+var _ func(image content.Digest) (tags []string) = content.AttachedTags
+var _ func(tag string) (image content.Digest, ok bool) = content.AttachedTo
 var _ content.Caller
 var _ = string(content.Caller(""))
 var _ func(ctx context.Context) content.Caller = content.CallerOf
+var _ content.Cause
+var _ = string(content.Cause(""))
 var _ func(ctx context.Context) string = content.ClientOf
 var _ func(ref content.Ref, format string, args ...any) error = content.Corrupt
 var _ func(s string) (d content.Digest, rest string, ok bool) = content.CutDigest
+var _ content.Delta
+
+func _(v content.Ref) content.Ref           { return content.Delta{Layer: v}.Layer }
+func _(v []content.Digest) []content.Digest { return content.Delta{From: v}.From }
+func _(v *content.Delta) func() string      { return v.FromText }
+
+var _ content.DeltaSource
+
+type implcontentDeltaSource struct{}
+
+func (implcontentDeltaSource) FindDelta(ctx context.Context, d content.Delta, wait bool) (content.Desc, error) {
+	panic(0)
+}
+func (implcontentDeltaSource) OpenDelta(ctx context.Context, d content.Delta, want content.Want) (content.Answer, error) {
+	panic(0)
+}
+
+var _ content.DeltaSource = implcontentDeltaSource{}
+var _ func(r content.Ref) bool = content.DependsOnAgent
 var _ content.Desc
 
 func _(v string) string                 { return content.Desc{MediaType: v}.MediaType }
 func _(v content.Digest) content.Digest { return content.Desc{Digest: v}.Digest }
 func _(v int64) int64                   { return content.Desc{Size: v}.Size }
+
+var _ content.Descriptor
+
+func _(v string) string                               { return content.Descriptor{MediaType: v}.MediaType }
+func _(v content.Digest) content.Digest               { return content.Descriptor{Digest: v}.Digest }
+func _(v int64) int64                                 { return content.Descriptor{Size: v}.Size }
+func _(v []string) []string                           { return content.Descriptor{URLs: v}.URLs }
+func _(v string) string                               { return content.Descriptor{ArtifactType: v}.ArtifactType }
+func _(v map[string]string) map[string]string         { return content.Descriptor{Annotations: v}.Annotations }
+func _(v *content.Platform) *content.Platform         { return content.Descriptor{Platform: v}.Platform }
+func _(v string) string                               { return content.Descriptor{DigestText: v}.DigestText }
+func _(v *content.Descriptor) func() bool             { return v.IsForeign }
+func _(v *content.Descriptor) func() bool             { return v.IsZero }
+func _(v *content.Descriptor) func(data []byte) error { return v.UnmarshalJSON }
 
 var _ content.Digest
 
@@ -45,31 +87,59 @@ func _(v *content.Digest) func() string              { return v.Key }
 func _(v *content.Digest) func() ([]byte, error)     { return v.MarshalText }
 func _(v *content.Digest) func(h hash.Hash) bool     { return v.Matches }
 func _(v *content.Digest) func(b []byte) bool        { return v.Names }
+func _(v *content.Digest) func() content.Short       { return v.Short }
 func _(v *content.Digest) func() string              { return v.String }
 func _(v *content.Digest) func(b []byte) (err error) { return v.UnmarshalText }
 
 var _ func(ctx context.Context) bool = content.DirectOf
 var _ func(ctx context.Context) int = content.DoubtsOf
+var _ content.Earlier
+
+func _(v int64) int64                           { return content.Earlier{Size: v}.Size }
+func _(v [][]content.Digest) [][]content.Digest { return content.Earlier{Offers: v}.Offers }
+
 var _ error = content.ErrBarred
+var _ error = content.ErrChanged
 var _ error = content.ErrClosed
 var _ error = content.ErrCorrupt
 var _ error = content.ErrDenied
 var _ error = content.ErrDigest
 var _ error = content.ErrLimited
 var _ error = content.ErrLooped
+var _ error = content.ErrMembersMissing
+var _ error = content.ErrNew
 var _ error = content.ErrNoRoom
 var _ error = content.ErrNotFound
 var _ error = content.ErrNotHeld
 var _ error = content.ErrOffline
+var _ error = content.ErrPending
+var _ error = content.ErrRecalled
 var _ error = content.ErrUnavailable
 var _ error = content.ErrUnchanged
+var _ error = content.ErrUnsigned
 var _ error = content.ErrUnsupported
+var _ content.Follower
+
+type implcontentFollower struct{}
+
+func (implcontentFollower) Close() error                                  { panic(0) }
+func (implcontentFollower) ReadAt(p []byte, off int64) (n int, err error) { panic(0) }
+func (implcontentFollower) Wait(ctx context.Context, n int64) (there []content.Part, sum int64, err error) {
+	panic(0)
+}
+
+var _ content.Follower = implcontentFollower{}
+var _ func(r content.Ref, userAgent string) content.Ref = content.ForAgent
 var _ func(ctx context.Context) string = content.HopsOf
 
+const _ = content.ImportHeader
 const _ = content.Interactive
 
+var _ func(err error) bool = content.IsAbsent
 var _ func(err error) bool = content.IsFinal
+var _ func(registry string) bool = content.IsHuggingFace
 var _ func(err error) bool = content.IsPersonal
+var _ func(err error) bool = content.IsUnreachable
 var _ func(ctx context.Context) bool = content.KeepOf
 var _ content.Kind
 var _ = uint8(content.Kind(0))
@@ -93,6 +163,9 @@ func _(v string) string                                 { return content.Limited
 func _(v *content.LimitedError) func() string           { return v.Error }
 func _(v *content.LimitedError) func(target error) bool { return v.Is }
 
+const _ = content.ListsRegistry
+const _ = content.LlamaAgent
+
 var _ content.Login
 
 func _(v string) string                            { return content.Login{Username: v}.Username }
@@ -101,10 +174,40 @@ func _(v *content.Login) func(f fmt.State, _ rune) { return v.Format }
 func _(v *content.Login) func() ([]byte, error)    { return v.MarshalText }
 
 var _ func(ctx context.Context) content.Login = content.LoginOf
+var _ content.Manifest
 
+func _(v int) int                                                   { return content.Manifest{SchemaVersion: v}.SchemaVersion }
+func _(v string) string                                             { return content.Manifest{MediaType: v}.MediaType }
+func _(v string) string                                             { return content.Manifest{ArtifactType: v}.ArtifactType }
+func _(v content.Descriptor) content.Descriptor                     { return content.Manifest{Config: v}.Config }
+func _(v []content.Descriptor) []content.Descriptor                 { return content.Manifest{Layers: v}.Layers }
+func _(v []content.Descriptor) []content.Descriptor                 { return content.Manifest{Blobs: v}.Blobs }
+func _(v []content.Descriptor) []content.Descriptor                 { return content.Manifest{Manifests: v}.Manifests }
+func _(v content.Descriptor) content.Descriptor                     { return content.Manifest{Subject: v}.Subject }
+func _(v map[string]string) map[string]string                       { return content.Manifest{Annotations: v}.Annotations }
+func _(v *content.Manifest) func() []content.Descriptor             { return v.AllBlobs }
+func _(v *content.Manifest) func(d content.Desc) content.Descriptor { return v.AsReferrer }
+
+const _ = content.MaxDeltaFrom
+const _ = content.MaxList
+const _ = content.MaxManifest
 const _ = content.MaxRepo
 
 var _ func(ctx context.Context, member string) bool = content.MayWait
+var _ func(ctx context.Context) func(size int64) []content.Part = content.MissingOf
+var _ content.NewError
+
+func _(v time.Time) time.Time                       { return content.NewError{From: v}.From }
+func _(v *content.NewError) func() string           { return v.Error }
+func _(v *content.NewError) func(target error) bool { return v.Is }
+
+var _ func(entries []content.Descriptor) content.Manifest = content.NewIndex
+var _ func() *content.ReferrerList = content.NewReferrerList
+
+const _ = content.NewerRecalled
+const _ = content.NewerWaits
+
+var _ func(s string) string = content.OneLine
 var _ content.OutageError
 
 func _(v string) string                                { return content.OutageError{Registry: v}.Registry }
@@ -113,6 +216,7 @@ func _(v string) string                                { return content.OutageEr
 func _(v *content.OutageError) func() string           { return v.Error }
 func _(v *content.OutageError) func(target error) bool { return v.Is }
 
+var _ func(layer content.Ref, from string) (content.Delta, error) = content.ParseDelta
 var _ func(s string) (content.Digest, error) = content.ParseDigest
 var _ func(s string) (content.Kind, error) = content.ParseKind
 var _ content.Part
@@ -129,6 +233,23 @@ func (implcontentParts) Next() (content.Part, io.Reader, error) { panic(0) }
 
 var _ content.Parts = implcontentParts{}
 var _ func(ctx context.Context) []content.Part = content.PartsOf
+var _ content.Pieces
+
+type implcontentPieces struct{}
+
+func (implcontentPieces) Close() error                           { panic(0) }
+func (implcontentPieces) Next() (off int64, p []byte, err error) { panic(0) }
+func (implcontentPieces) Read(p []byte) (n int, err error)       { panic(0) }
+
+var _ content.Pieces = implcontentPieces{}
+var _ content.Platform
+
+func _(v string) string                   { return content.Platform{OS: v}.OS }
+func _(v string) string                   { return content.Platform{Architecture: v}.Architecture }
+func _(v string) string                   { return content.Platform{Variant: v}.Variant }
+func _(v *content.Platform) func() string { return v.String }
+
+var _ func(s string, instead rune) string = content.Printable
 var _ content.Ranges
 
 type implcontentRanges struct{}
@@ -142,6 +263,24 @@ func (implcontentRanges) OpenParts(ctx context.Context, parts []content.Part) (c
 }
 
 var _ content.Ranges = implcontentRanges{}
+var _ func(ctx context.Context, src content.Source, ref content.Ref, most int64) (content.Answer, []byte, error) = content.ReadAll
+var _ func(data []byte) (m content.Manifest, err error) = content.ReadManifest
+var _ func(ctx context.Context, src content.Source, repo content.Ref) ([]string, error) = content.ReadTags
+var _ content.Reason
+
+func _(v content.Cause) content.Cause                { return content.Reason{Cause: v}.Cause }
+func _(v content.Digest) content.Digest              { return content.Reason{Newest: v}.Newest }
+func _(v time.Time) time.Time                        { return content.Reason{Time: v}.Time }
+func _(v string) string                              { return content.Reason{Detail: v}.Detail }
+func _(v *content.Reason) func(c content.Cause) bool { return v.Is }
+func _(v *content.Reason) func() bool                { return v.IsVanished }
+
+var _ content.RecalledError
+
+func _(v string) string                                  { return content.RecalledError{Reason: v}.Reason }
+func _(v *content.RecalledError) func() string           { return v.Error }
+func _(v *content.RecalledError) func(target error) bool { return v.Is }
+
 var _ content.Ref
 
 func _(v string) string                                   { return content.Ref{Registry: v}.Registry }
@@ -150,15 +289,71 @@ func _(v content.Kind) content.Kind                       { return content.Ref{K
 func _(v string) string                                   { return content.Ref{Tag: v}.Tag }
 func _(v content.Digest) content.Digest                   { return content.Ref{Digest: v}.Digest }
 func _(v *content.Ref) func(d content.Digest) content.Ref { return v.At }
+func _(v *content.Ref) func(d content.Digest) content.Ref { return v.Blob }
 func _(v *content.Ref) func() error                       { return v.Check }
 func _(v *content.Ref) func() error                       { return v.CheckPath }
 func _(v *content.Ref) func() bool                        { return v.Mutable }
+func _(v *content.Ref) func(d content.Digest) content.Ref { return v.Referrers }
+func _(v *content.Ref) func() content.Ref                 { return v.Repository }
 func _(v *content.Ref) func() string                      { return v.String }
+func _(v *content.Ref) func() content.Ref                 { return v.TagList }
+func _(v *content.Ref) func(tag string) content.Ref       { return v.Tagged }
+
+var _ content.ReferrerList
+
+func _(v int) int                                               { return content.ReferrerList{SchemaVersion: v}.SchemaVersion }
+func _(v string) string                                         { return content.ReferrerList{MediaType: v}.MediaType }
+func _(v []json.RawMessage) []json.RawMessage                   { return content.ReferrerList{Manifests: v}.Manifests }
+func _(v *content.ReferrerList) func(d content.Descriptor) bool { return v.Add }
+func _(v *content.ReferrerList) func(index []byte) error        { return v.Join }
 
 const _ = content.Repair
+
+var _ content.Request
+
+func _(v content.Ref) content.Ref       { return content.Request{Ref: v}.Ref }
+func _(v content.Caller) content.Caller { return content.Request{Caller: v}.Caller }
+func _(v content.Login) content.Login   { return content.Request{Login: v}.Login }
+func _(v string) string                 { return content.Request{Client: v}.Client }
+func _(v string) string                 { return content.Request{Hops: v}.Hops }
+func _(v []content.Part) []content.Part { return content.Request{Parts: v}.Parts }
+func _(v int) int                       { return content.Request{Doubts: v}.Doubts }
+func _(v bool) bool                     { return content.Request{Spare: v}.Spare }
+func _(v bool) bool                     { return content.Request{Asking: v}.Asking }
+func _(v bool) bool                     { return content.Request{Keep: v}.Keep }
+func _(v bool) bool                     { return content.Request{Exempt: v}.Exempt }
+func _(v bool) bool                     { return content.Request{Reads: v}.Reads }
+func _(v bool) bool                     { return content.Request{HeldOnly: v}.HeldOnly }
+func _(v func() content.Urgency) func() content.Urgency {
+	return content.Request{LiveUrgency: v}.LiveUrgency
+}
+func _(v func() bool) func() bool                           { return content.Request{LiveDirect: v}.LiveDirect }
+func _(v func(member string) bool) func(member string) bool { return content.Request{Wait: v}.Wait }
+func _(v func(size int64) []content.Part) func(size int64) []content.Part {
+	return content.Request{Missing: v}.Missing
+}
+func _(v *content.Request) func(d content.Digest) content.Request    { return v.At }
+func _(v *content.Request) func(ctx context.Context) context.Context { return v.Context }
+func _(v *content.Request) func() bool                               { return v.Direct }
+func _(v *content.Request) func(ref content.Ref) content.Request     { return v.For }
+func _(v *content.Request) func() content.RequestKey                 { return v.Key }
+func _(v *content.Request) func(member string) bool                  { return v.MayWait }
+func _(v *content.Request) func() content.Urgency                    { return v.Urgency }
+func _(v *content.Request) func() content.Request                    { return v.WithDirect }
+func _(v *content.Request) func(u content.Urgency) content.Request   { return v.WithUrgency }
+
+var _ content.RequestKey
+
+func _(v content.Ref) content.Ref       { return content.RequestKey{Ref: v}.Ref }
+func _(v content.Caller) content.Caller { return content.RequestKey{Caller: v}.Caller }
+
+var _ func(ctx context.Context, ref content.Ref) content.Request = content.RequestOf
+
+const _ = content.RevalidateHeader
 const _ = content.Revalidation
 
 var _ func(sum [32]byte) content.Digest = content.SHA256
+var _ content.Short
 var _ content.Source
 
 type implcontentSource struct{}
@@ -173,6 +368,31 @@ func (implcontentSource) Resolve(ctx context.Context, ref content.Ref, want cont
 var _ content.Source = implcontentSource{}
 var _ func(ctx context.Context) bool = content.SpareOf
 var _ func(b []byte) content.Digest = content.Sum
+
+const _ = content.TagDeleted
+
+var _ content.TagList
+
+func _(v string) string     { return content.TagList{Name: v}.Name }
+func _(v []string) []string { return content.TagList{Tags: v}.Tags }
+
+const _ = content.TagRefused
+const _ = content.TagSetHere
+const _ = content.TypeArtifact
+const _ = content.TypeConfig
+const _ = content.TypeImage
+const _ = content.TypeIndex
+const _ = content.TypeList
+const _ = content.TypeSchema1
+const _ = content.TypeSchema2
+const _ = content.TypeSigned1
+
+var _ content.UnsignedError
+
+func _(v string) string                                  { return content.UnsignedError{By: v}.By }
+func _(v *content.UnsignedError) func() string           { return v.Error }
+func _(v *content.UnsignedError) func(target error) bool { return v.Is }
+
 var _ content.Urgency
 var _ = uint8(content.Urgency(0))
 var _ func(ctx context.Context) content.Urgency = content.UrgencyOf
@@ -193,6 +413,7 @@ var _ func(ctx context.Context, c content.Caller) context.Context = content.With
 var _ func(ctx context.Context, address string) context.Context = content.WithClient
 var _ func(ctx context.Context) context.Context = content.WithDirect
 var _ func(ctx context.Context, times int) context.Context = content.WithDoubts
+var _ func(ctx context.Context) context.Context = content.WithExempt
 var _ func(ctx context.Context, via string) context.Context = content.WithHops
 var _ func(ctx context.Context) context.Context = content.WithKeep
 var _ func(ctx context.Context, direct func() bool) context.Context = content.WithLiveDirect

@@ -2,6 +2,7 @@
 package compattest
 
 import (
+	context "context"
 	system "github.com/tidepool-oci/tidepool/cache/system"
 	fs "io/fs"
 	os "os"
@@ -32,6 +33,7 @@ var _ func(socket syscall.RawConn, most time.Duration) error = system.LimitSilen
 var _ func(f *os.File) error = system.Lock
 var _ func(path string) system.State = system.Look
 var _ func() int64 = system.Memory
+var _ func() error = system.NoCoreFile
 
 const _ = system.NoFollow
 const _ = system.NonBlock
@@ -42,6 +44,7 @@ var _ func(path string, content []byte, mode fs.FileMode, like fs.FileInfo) erro
 
 const _ = system.Serves
 
+var _ func(ctx context.Context, d time.Duration) error = system.Sleep
 var _ func(dir string) (free int64, total int64, err error) = system.Space
 var _ func(f system.Descriptor, off int64, n int64, most int64) = system.StartWriting
 var _ system.State

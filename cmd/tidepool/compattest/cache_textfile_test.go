@@ -19,6 +19,7 @@ func _(v *textfile.Error) func() string { return v.Error }
 
 var _ func(b []byte) []byte = textfile.PEM
 var _ func(r io.Reader, most int64) ([]byte, error) = textfile.ReadAll
+var _ func(name string, most int64) ([]byte, error) = textfile.ReadFile
 var _ func(b []byte) string = textfile.Secret
 var _ textfile.TooLarge
 

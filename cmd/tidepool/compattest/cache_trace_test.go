@@ -40,4 +40,5 @@ var _ trace.Span
 
 func _(v string) string                            { return trace.Span{Name: v}.Name }
 func _(v *trace.Span) func(err error)              { return v.End }
+func _(v *trace.Span) func(status int, err error)  { return v.EndHTTP }
 func _(v *trace.Span) func(name string, value any) { return v.Set }

@@ -46,6 +46,7 @@ var _ warm.Item
 func _(v string) string                                       { return warm.Item{Name: v}.Name }
 func _(v string) string                                       { return warm.Item{Tag: v}.Tag }
 func _(v content.Digest) content.Digest                       { return warm.Item{Digest: v}.Digest }
+func _(v string) string                                       { return warm.Item{DigestTag: v}.DigestTag }
 func _(v *warm.Item) func(tags []string, newest int) []string { return v.Choose }
 func _(v *warm.Item) func() bool                              { return v.One }
 

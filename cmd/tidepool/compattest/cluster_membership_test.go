@@ -44,14 +44,17 @@ func _(v uint64) uint64 { return membership.EventStats{Refused: v}.Refused }
 
 var _ func(ctx context.Context, file string, current [][]byte, onError func(error), apply ...func([][]byte) error) = membership.FollowSecrets
 var _ func(name string, secrets [][]byte) (*membership.Identity, error) = membership.Identify
-var _ func(name string, p membership.Papers) (*membership.Identity, error) = membership.IdentifyBy
+var _ func(name string, p membership.TLSFiles) (*membership.Identity, error) = membership.IdentifyBy
 var _ func(label string, name string, secrets [][]byte) (*membership.Identity, error) = membership.IdentifyIn
 var _ membership.Identity
 
 func _(v *membership.Identity) func(member string) *tls.Config { return v.Client }
 func _(v *membership.Identity) func(secrets [][]byte) error    { return v.Follow }
-func _(v *membership.Identity) func(ctx context.Context, p membership.Papers, onError func(error)) {
+func _(v *membership.Identity) func(ctx context.Context, p membership.TLSFiles, onError func(error)) {
 	return v.FollowPapers
+}
+func _(v *membership.Identity) func(ctx context.Context, p membership.TLSFiles, onError func(error)) {
+	return v.FollowTLSFiles
 }
 func _(v *membership.Identity) func(cs *tls.ConnectionState) (string, error) { return v.Member }
 func _(v *membership.Identity) func() string                                 { return v.Name }
@@ -77,6 +80,8 @@ func _(v string) string                     { return membership.Member{Zone: v}.
 func _(v int) int                           { return membership.Member{Weight: v}.Weight }
 func _(v membership.State) membership.State { return membership.Member{State: v}.State }
 func _(v string) string                     { return membership.Member{Version: v}.Version }
+func _(v bool) bool                         { return membership.Member{Pushes: v}.Pushes }
+func _(v bool) bool                         { return membership.Member{Claims: v}.Claims }
 
 var _ membership.Members
 
@@ -85,6 +90,9 @@ func _(v *membership.Members) func() error                    { return v.Close }
 func _(v *membership.Members) func(secrets [][]byte) error    { return v.Follow }
 func _(v *membership.Members) func(ctx context.Context) error { return v.Leave }
 func _(v *membership.Members) func() map[string]time.Time     { return v.Lost }
+func _(v *membership.Members) func(name string)               { return v.Refresh }
+func _(v *membership.Members) func() bool                     { return v.Seeking }
+func _(v *membership.Members) func()                          { return v.SetPushes }
 func _(v *membership.Members) func(s membership.State)        { return v.SetState }
 func _(v *membership.Members) func() membership.Stats         { return v.Stats }
 func _(v *membership.Members) func(e membership.Event)        { return v.Tell }
@@ -109,6 +117,7 @@ func _(v string) string                 { return membership.Options{PeerAddr: v}
 func _(v string) string                 { return membership.Options{Zone: v}.Zone }
 func _(v int) int                       { return membership.Options{Weight: v}.Weight }
 func _(v string) string                 { return membership.Options{Version: v}.Version }
+func _(v bool) bool                     { return membership.Options{Claims: v}.Claims }
 func _(v func(ctx context.Context, e membership.Event)) func(ctx context.Context, e membership.Event) {
 	return membership.Options{Heard: v}.Heard
 }
@@ -160,6 +169,13 @@ func _(v uint64) uint64                               { return membership.Stats{
 func _(v uint64) uint64                               { return membership.Stats{Streams: v}.Streams }
 func _(v int) int                                     { return membership.Stats{Health: v}.Health }
 func _(v membership.EventStats) membership.EventStats { return membership.Stats{Events: v}.Events }
+
+var _ membership.TLSFiles
+
+func _(v string) string                               { return membership.TLSFiles{Cert: v}.Cert }
+func _(v string) string                               { return membership.TLSFiles{Key: v}.Key }
+func _(v string) string                               { return membership.TLSFiles{CA: v}.CA }
+func _(v *membership.TLSFiles) func() (string, error) { return v.NameIn }
 
 const _ = membership.Unpinned
 

@@ -5,6 +5,8 @@ import (
 	deploy "github.com/tidepool-oci/tidepool/deploy"
 )
 
+const _ = deploy.BuildPolicy
+
 var _ func(name string, s deploy.Server) string = deploy.CAFile
 var _ func(name string) string = deploy.CertsDir
 var _ func(name string, s deploy.Server) (hints string, snippet string) = deploy.Client
@@ -24,7 +26,9 @@ func _(v string) string                  { return deploy.Server{Second: v}.Secon
 func _(v bool) bool                      { return deploy.Server{Fallback: v}.Fallback }
 func _(v bool) bool                      { return deploy.Server{NoFallback: v}.NoFallback }
 func _(v []string) []string              { return deploy.Server{Registries: v}.Registries }
+func _(v []string) []string              { return deploy.Server{Hosted: v}.Hosted }
 func _(v bool) bool                      { return deploy.Server{AnyUpstream: v}.AnyUpstream }
+func _(v bool) bool                      { return deploy.Server{Referrers: v}.Referrers }
 func _(v string) string                  { return deploy.Server{CA: v}.CA }
 func _(v *deploy.Server) func() string   { return v.HostPort }
 func _(v *deploy.Server) func() []string { return v.Names }

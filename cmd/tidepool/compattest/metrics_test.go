@@ -6,6 +6,7 @@ import (
 	cache "github.com/tidepool-oci/tidepool/cache"
 	metrics "github.com/tidepool-oci/tidepool/metrics"
 	http "net/http"
+	netip "net/netip"
 	time "time"
 )
 
@@ -16,6 +17,7 @@ func _(v int) int             { return metrics.Account{Limit: v}.Limit }
 func _(v int) int             { return metrics.Account{Remaining: v}.Remaining }
 func _(v time.Time) time.Time { return metrics.Account{Blocked: v}.Blocked }
 
+var _ func(days []metrics.Day, others []metrics.Day) = metrics.AddDays
 var _ metrics.Answer
 
 func _(v string) string                     { return metrics.Answer{Kind: v}.Kind }
@@ -52,21 +54,34 @@ func _(v uint64) uint64                       { return metrics.Cluster{RefusedGo
 func _(v uint64) uint64                       { return metrics.Cluster{Conflicts: v}.Conflicts }
 func _(v uint64) uint64                       { return metrics.Cluster{Rejoins: v}.Rejoins }
 func _(v uint64) uint64                       { return metrics.Cluster{CopiedBytes: v}.CopiedBytes }
+func _(v int) int                             { return metrics.Cluster{Missing: v}.Missing }
+func _(v bool) bool                           { return metrics.Cluster{PushesRefused: v}.PushesRefused }
 func _(v uint64) uint64                       { return metrics.Cluster{Streams: v}.Streams }
 func _(v int) int                             { return metrics.Cluster{Health: v}.Health }
 func _(v map[string]uint64) map[string]uint64 { return metrics.Cluster{Events: v}.Events }
 
 var _ metrics.Count
 
-func _(v uint64) uint64           { return metrics.Count{Sent: v}.Sent }
-func _(v metrics.Sum) metrics.Sum { return metrics.Count{Saved: v}.Saved }
-func _(v uint64) uint64           { return metrics.Count{Spent: v}.Spent }
+func _(v uint64) uint64               { return metrics.Count{Sent: v}.Sent }
+func _(v metrics.Sum) metrics.Sum     { return metrics.Count{Saved: v}.Saved }
+func _(v uint64) uint64               { return metrics.Count{Spent: v}.Spent }
+func _(v string) string               { return metrics.Count{User: v}.User }
+func _(v time.Duration) time.Duration { return metrics.Count{Fetched: v}.Fetched }
 
 var _ metrics.Day
 
 func _(v string) string           { return metrics.Day{Day: v}.Day }
 func _(v uint64) uint64           { return metrics.Day{Sent: v}.Sent }
 func _(v metrics.Sum) metrics.Sum { return metrics.Day{Saved: v}.Saved }
+
+var _ metrics.Deltas
+
+func _(v uint64) uint64 { return metrics.Deltas{Applied: v}.Applied }
+func _(v uint64) uint64 { return metrics.Deltas{Failed: v}.Failed }
+func _(v uint64) uint64 { return metrics.Deltas{Received: v}.Received }
+func _(v uint64) uint64 { return metrics.Deltas{Saved: v}.Saved }
+func _(v uint64) uint64 { return metrics.Deltas{Made: v}.Made }
+func _(v uint64) uint64 { return metrics.Deltas{Sent: v}.Sent }
 
 var _ metrics.Endpoint
 
@@ -77,6 +92,18 @@ func _(v float64) float64                     { return metrics.Endpoint{Pace: v}
 func _(v time.Time) time.Time                 { return metrics.Endpoint{Quiet: v}.Quiet }
 func _(v []metrics.Account) []metrics.Account { return metrics.Endpoint{Accounts: v}.Accounts }
 
+var _ metrics.LoginEnd
+
+func _(v string) string       { return metrics.LoginEnd{Kind: v}.Kind }
+func _(v string) string       { return metrics.LoginEnd{Name: v}.Name }
+func _(v time.Time) time.Time { return metrics.LoginEnd{Until: v}.Until }
+
+var _ metrics.Logins
+
+func _(v map[string]int) map[string]int           { return metrics.Logins{Faults: v}.Faults }
+func _(v map[string][]string) map[string][]string { return metrics.Logins{Faulty: v}.Faulty }
+func _(v []metrics.LoginEnd) []metrics.LoginEnd   { return metrics.Logins{Ends: v}.Ends }
+
 var _ metrics.Metrics
 
 func _(v *metrics.Metrics) func() prometheus.Gatherer { return v.Gatherer }
@@ -84,6 +111,7 @@ func _(v *metrics.Metrics) func() http.Handler        { return v.Handler }
 func _(v *metrics.Metrics) func(a metrics.Answer)     { return v.Observe }
 
 var _ func(client string) string = metrics.Network
+var _ func(ip netip.Addr) int = metrics.NetworkBits
 var _ func(s metrics.Sources) *metrics.Metrics = metrics.New
 var _ func(written []byte, now func() time.Time) (*metrics.Saved, error) = metrics.NewSaved
 var _ metrics.Refused
@@ -96,14 +124,16 @@ var _ metrics.Saved
 func _(v *metrics.Saved) func(upstream string, repo string, client string, sum metrics.Sum) {
 	return v.Add
 }
+func _(v *metrics.Saved) func(bytes uint64)                 { return v.AddByDeltas }
 func _(v *metrics.Saved) func(out chan<- prometheus.Metric) { return v.Collect }
 func _(v *metrics.Saved) func(upstream string, repo string, client string, c metrics.Count) {
 	return v.Count
 }
-func _(v *metrics.Saved) func() []metrics.Day          { return v.Days }
-func _(v *metrics.Saved) func(chan<- *prometheus.Desc) { return v.Describe }
-func _(v *metrics.Saved) func() metrics.SavedReport    { return v.Report }
-func _(v *metrics.Saved) func() []byte                 { return v.Written }
+func _(v *metrics.Saved) func() []metrics.Day           { return v.Days }
+func _(v *metrics.Saved) func(chan<- *prometheus.Desc)  { return v.Describe }
+func _(v *metrics.Saved) func() metrics.SavedReport     { return v.Report }
+func _(v *metrics.Saved) func(days int) metrics.Traffic { return v.Traffic }
+func _(v *metrics.Saved) func() []byte                  { return v.Written }
 
 var _ metrics.SavedReport
 
@@ -113,7 +143,8 @@ func _(v []metrics.SavedRow) []metrics.SavedRow { return metrics.SavedReport{Ups
 func _(v []metrics.SavedRow) []metrics.SavedRow {
 	return metrics.SavedReport{Repositories: v}.Repositories
 }
-func _(v []metrics.SavedRow) []metrics.SavedRow { return metrics.SavedReport{Clients: v}.Clients }
+func _(v []metrics.SavedRow) []metrics.SavedRow            { return metrics.SavedReport{Clients: v}.Clients }
+func _(v *metrics.SavedReport) func(o metrics.SavedReport) { return v.Add }
 
 var _ metrics.SavedRow
 
@@ -132,12 +163,46 @@ func _(v func() uint64) func() uint64                     { return metrics.Sourc
 func _(v *metrics.Saved) *metrics.Saved                   { return metrics.Sources{Saved: v}.Saved }
 func _(v func() metrics.Warmed) func() metrics.Warmed     { return metrics.Sources{Warmed: v}.Warmed }
 func _(v func() *metrics.Cluster) func() *metrics.Cluster { return metrics.Sources{Cluster: v}.Cluster }
-func _(v string) string                                   { return metrics.Sources{Version: v}.Version }
+func _(v func() metrics.Deltas) func() metrics.Deltas     { return metrics.Sources{Deltas: v}.Deltas }
+func _(v func() metrics.Logins) func() metrics.Logins     { return metrics.Sources{Logins: v}.Logins }
+func _(v func() bool) func() bool                         { return metrics.Sources{Refused: v}.Refused }
+func _(v func() map[string]int) func() map[string]int     { return metrics.Sources{Vanished: v}.Vanished }
+func _(v func() bool) func() bool                         { return metrics.Sources{BucketDown: v}.BucketDown }
+func _(v func() map[string]uint64) func() map[string]uint64 {
+	return metrics.Sources{BucketCached: v}.BucketCached
+}
+func _(v []metrics.Refused) []metrics.Refused { return metrics.Sources{Refusals: v}.Refusals }
+func _(v string) string                       { return metrics.Sources{Version: v}.Version }
 
 var _ metrics.Sum
 
 func _(v uint64) uint64 { return metrics.Sum{Pulls: v}.Pulls }
 func _(v uint64) uint64 { return metrics.Sum{Bytes: v}.Bytes }
+
+var _ func(rows []metrics.TrafficRow, namesOf func(row string) []string) []metrics.TrafficRow = metrics.SumsBy
+var _ metrics.Traffic
+
+func _(v int) int                                   { return metrics.Traffic{Schema: v}.Schema }
+func _(v int) int                                   { return metrics.Traffic{Days: v}.Days }
+func _(v time.Time) time.Time                       { return metrics.Traffic{Since: v}.Since }
+func _(v metrics.TrafficRow) metrics.TrafficRow     { return metrics.Traffic{Sum: v}.Sum }
+func _(v float64) float64                           { return metrics.Traffic{Seconds: v}.Seconds }
+func _(v uint64) uint64                             { return metrics.Traffic{ByDeltas: v}.ByDeltas }
+func _(v []metrics.TrafficRow) []metrics.TrafficRow { return metrics.Traffic{Upstreams: v}.Upstreams }
+func _(v []metrics.TrafficRow) []metrics.TrafficRow {
+	return metrics.Traffic{Repositories: v}.Repositories
+}
+func _(v []metrics.TrafficRow) []metrics.TrafficRow                  { return metrics.Traffic{Clients: v}.Clients }
+func _(v []metrics.TrafficRow) []metrics.TrafficRow                  { return metrics.Traffic{Users: v}.Users }
+func _(v []metrics.TrafficRow) []metrics.TrafficRow                  { return metrics.Traffic{Groups: v}.Groups }
+func _(v *metrics.Traffic) func(o metrics.Traffic)                   { return v.Add }
+func _(v *metrics.Traffic) func(groupsOf func(user string) []string) { return v.InGroups }
+
+var _ metrics.TrafficRow
+
+func _(v string) string           { return metrics.TrafficRow{Name: v}.Name }
+func _(v metrics.Sum) metrics.Sum { return metrics.TrafficRow{Saved: v}.Saved }
+func _(v uint64) uint64           { return metrics.TrafficRow{Spent: v}.Spent }
 
 var _ metrics.Upstream
 

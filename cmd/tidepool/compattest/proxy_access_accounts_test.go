@@ -9,14 +9,31 @@ import (
 var _ func(file []byte, t accounts.Token) (changed []byte, secret string, err error) = accounts.AddToken
 var _ func(path string, change func(file []byte) ([]byte, error)) error = accounts.Change
 var _ func(name string) error = accounts.CheckName
+var _ accounts.Fault
+
+func _(v int) int                       { return accounts.Fault{Line: v}.Line }
+func _(v string) string                 { return accounts.Fault{Of: v}.Of }
+func _(v error) error                   { return accounts.Fault{Err: v}.Err }
+func _(v []string) []string             { return accounts.Fault{Groups: v}.Groups }
+func _(v *accounts.Fault) func() string { return v.Error }
+func _(v *accounts.Fault) func() error  { return v.Unwrap }
+
+var _ accounts.Faults
+
+func _(v *accounts.Faults) func() string { return v.Error }
+
 var _ accounts.Groups
 var _ func(password string) bool = accounts.IsSecret
+
+const _ = accounts.MaxFile
+
 var _ func(file []byte) (accounts.Groups, error) = accounts.ParseGroups
 var _ func(file []byte) (accounts.Tokens, error) = accounts.ParseTokens
 var _ func(file []byte) (accounts.Users, error) = accounts.ParseUsers
 var _ func(file []byte, name string) (changed []byte, found bool, err error) = accounts.RemoveToken
 var _ func(file []byte, name string) (changed []byte, found bool, err error) = accounts.RemoveUser
 var _ func(file []byte, name string, password string) (changed []byte, err error) = accounts.SetUser
+var _ func(err error) (lines accounts.Faults, other error) = accounts.Split
 var _ accounts.Token
 
 func _(v string) string                            { return accounts.Token{Name: v}.Name }

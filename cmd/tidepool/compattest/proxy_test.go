@@ -57,11 +57,21 @@ func _(v func(asked content.Ref) ([]content.Ref, error)) func(asked content.Ref)
 func _(v func(registry string) bool) func(registry string) bool {
 	return proxy.Handler{DeniedIsMissing: v}.DeniedIsMissing
 }
-func _(v proxy.Memory) proxy.Memory     { return proxy.Handler{Memory: v}.Memory }
-func _(v *proxy.Tunnels) *proxy.Tunnels { return proxy.Handler{Tunnels: v}.Tunnels }
-func _(v proxy.Stead) proxy.Stead       { return proxy.Handler{Stead: v}.Stead }
-func _(v *access.Guard) *access.Guard   { return proxy.Handler{Guard: v}.Guard }
-func _(v *proxy.Pushes) *proxy.Pushes   { return proxy.Handler{Pushes: v}.Pushes }
+func _(v proxy.Memory) proxy.Memory           { return proxy.Handler{Memory: v}.Memory }
+func _(v *proxy.Tunnels) *proxy.Tunnels       { return proxy.Handler{Tunnels: v}.Tunnels }
+func _(v proxy.LoginMapper) proxy.LoginMapper { return proxy.Handler{Stead: v}.Stead }
+func _(v func(tag content.Ref) bool) func(tag content.Ref) bool {
+	return proxy.Handler{Frozen: v}.Frozen
+}
+func _(v func(client *access.Identity, repo content.Ref) bool) func(client *access.Identity, repo content.Ref) bool {
+	return proxy.Handler{Exempt: v}.Exempt
+}
+func _(v *access.Guard) *access.Guard { return proxy.Handler{Guard: v}.Guard }
+func _(v *proxy.Pushes) *proxy.Pushes { return proxy.Handler{Pushes: v}.Pushes }
+func _(v func(ctx context.Context, r *http.Request, blob content.Ref) string) func(ctx context.Context, r *http.Request, blob content.Ref) string {
+	return proxy.Handler{Direct: v}.Direct
+}
+func _(v content.DeltaSource) content.DeltaSource { return proxy.Handler{Deltas: v}.Deltas }
 func _(v func(ctx context.Context, registry string) error) func(ctx context.Context, registry string) error {
 	return proxy.Handler{CheckLogin: v}.CheckLogin
 }
@@ -73,6 +83,16 @@ func _(v *proxy.Handler) func(w http.ResponseWriter, r *http.Request) { return v
 
 var _ func(l net.Listener, perClient int, log *zap.Logger) net.Listener = proxy.Limit
 var _ func(ctx context.Context, network string, addr string) (net.Listener, error) = proxy.Listen
+var _ proxy.LoginMapper
+
+type implproxyLoginMapper struct{}
+
+func (implproxyLoginMapper) Advice(r *http.Request, registry string, client string) string { panic(0) }
+func (implproxyLoginMapper) Login(r *http.Request, registry string) (l content.Login, ok bool, err error) {
+	panic(0)
+}
+
+var _ proxy.LoginMapper = implproxyLoginMapper{}
 var _ proxy.Members
 
 type implproxyMembers struct{}
@@ -106,8 +126,10 @@ func _(v string) string                                                         
 func _(v map[string]string) map[string]string                                      { return proxy.Names{Hosts: v}.Hosts }
 func _(v map[string]string) map[string]string                                      { return proxy.Names{Forward: v}.Forward }
 func _(v bool) bool                                                                { return proxy.Names{Any: v}.Any }
+func _(v bool) bool                                                                { return proxy.Names{Imported: v}.Imported }
 func _(v *proxy.Names) func(name string) (registry string, repo string, err error) { return v.Image }
 
+var _ func() *proxy.RecentPushes = proxy.NewRecentPushes
 var _ func(certificate func(host string) (*tls.Certificate, error)) *proxy.Tunnels = proxy.NewTunnels
 var _ proxy.PushStore
 
@@ -136,8 +158,12 @@ func _(v func(registry string) error) func(registry string) error {
 }
 func _(v func(registry string) bool) func(registry string) bool { return proxy.Pushes{Gaps: v}.Gaps }
 func _(v bool) bool                                             { return proxy.Pushes{Sparse: v}.Sparse }
+func _(v *proxy.RecentPushes) *proxy.RecentPushes               { return proxy.Pushes{Recent: v}.Recent }
 func _(v proxy.Members) proxy.Members                           { return proxy.Pushes{Members: v}.Members }
+func _(v bool) bool                                             { return proxy.Pushes{Shared: v}.Shared }
 
+var _ proxy.RecentPushes
+var _ func() (all []proxy.Refused) = proxy.Refusals
 var _ proxy.Refused
 
 func _(v string) string                 { return proxy.Refused{Client: v}.Client }
@@ -173,3 +199,4 @@ var _ proxy.Upstream
 func _(v bool) bool { return proxy.Upstream{Library: v}.Library }
 func _(v bool) bool { return proxy.Upstream{Prefix: v}.Prefix }
 func _(v bool) bool { return proxy.Upstream{Callers: v}.Callers }
+func _(v bool) bool { return proxy.Upstream{Virtual: v}.Virtual }

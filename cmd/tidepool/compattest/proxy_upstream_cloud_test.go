@@ -5,17 +5,30 @@ import (
 	context "context"
 	upstream "github.com/tidepool-oci/tidepool/proxy/upstream"
 	cloud "github.com/tidepool-oci/tidepool/proxy/upstream/cloud"
+	http "net/http"
+	url "net/url"
 	regexp "regexp"
+	time "time"
 )
 
 var _ cloud.AWS
 
-func _(v string) string                                                            { return cloud.AWS{Registry: v}.Registry }
-func _(v string) string                                                            { return cloud.AWS{Region: v}.Region }
-func _(v string) string                                                            { return cloud.AWS{Profile: v}.Profile }
+func _(v string) string { return cloud.AWS{Registry: v}.Registry }
+func _(v string) string { return cloud.AWS{Region: v}.Region }
+func _(v string) string { return cloud.AWS{Profile: v}.Profile }
+func _(v *cloud.AWS) func(ctx context.Context) (cloud.AccessKey, time.Time, error) {
+	return v.AccessKey
+}
 func _(v *cloud.AWS) func(ctx context.Context, host string) (upstream.Made, error) { return v.Make }
 
 var _ *regexp.Regexp = cloud.AWSHosts
+var _ cloud.AccessKey
+
+func _(v string) string                   { return cloud.AccessKey{ID: v}.ID }
+func _(v upstream.Secret) upstream.Secret { return cloud.AccessKey{Secret: v}.Secret }
+func _(v upstream.Secret) upstream.Secret { return cloud.AccessKey{Session: v}.Session }
+func _(v time.Time) time.Time             { return cloud.AccessKey{Ends: v}.Ends }
+
 var _ cloud.Azure
 
 func _(v string) string                                                           { return cloud.Azure{Identity: v}.Identity }
@@ -37,3 +50,4 @@ const _ = cloud.AzureWorkload
 
 var _ func(ctx context.Context, _ string) (upstream.Made, error) = cloud.Google
 var _ *regexp.Regexp = cloud.GoogleHosts
+var _ func(proxy func(*http.Request) (*url.URL, error), maker upstream.Maker) upstream.Maker = cloud.Through
