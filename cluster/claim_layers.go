@@ -16,13 +16,20 @@ import (
 // senderKey is the context key of a request for a part of an entry. Its value is the name of the member to ask first.
 type senderKey struct{}
 
-// openPushed answers a request of this member's cache for pushed content by its digest. done is false if it is for something else.
+// openPushed answers a request of this member's cache for pushed content that it does not have. done is false if it is for something else.
 func (c *Claims) openPushed(ctx context.Context, q peerRequest) (a content.Answer, done bool, err error) {
-	if q.ref.Mutable() || q.want.HeldOnly || !c.Decides(q.ref.Registry) {
+	if q.want.HeldOnly || !c.Decides(q.ref.Registry) {
+		return a, false, nil
+	}
+	hosted := c.o.Hosted(q.ref.Registry)
+	if hosted && q.ref.Tag != "" && !content.RequestOf(ctx, q.ref).Keep {
+		// The holder knows all tags, so this one was deleted a moment ago. Another member may still have an earlier version of it.
+		return a, true, fmt.Errorf("%s: the tag was deleted: %w", q.ref, content.ErrNotFound)
+	}
+	if q.ref.Mutable() {
 		return a, false, nil
 	}
 	_, ofEntry := ctx.Value(senderKey{}).(string)
-	hosted := c.o.Hosted(q.ref.Registry)
 	if !hosted && !ofEntry {
 		return a, false, nil
 	}
