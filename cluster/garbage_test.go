@@ -21,15 +21,20 @@ import (
 )
 
 // real starts two members on loopback with real UDP and TCP.
-func real(t *testing.T) (one, two *cluster.Members, at string) {
+func real(t *testing.T, adjustOne ...func(*cluster.Options)) (one, two *cluster.Members, at string) {
 	t.Helper()
 	at, err := origintest.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
 	join := func(name, bind string, seeds ...string) *cluster.Members {
-		m, err := cluster.Join(t.Context(), cluster.Options{
-			Name: name, Bind: bind, Secrets: secrets(secretA), Join: seeds, PeerAddr: ":5002", Rejoin: 50 * time.Millisecond})
+		o := cluster.Options{Name: name, Bind: bind, Secrets: secrets(secretA), Join: seeds, PeerAddr: ":5002", Rejoin: 50 * time.Millisecond}
+		if name == "one" {
+			for _, adjust := range adjustOne {
+				adjust(&o)
+			}
+		}
+		m, err := cluster.Join(t.Context(), o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,6 +92,7 @@ func garbage() [][]byte {
 // TestGarbageChangesNothing checks that invalid gossip changes no view and uses no memory for longer than it takes to
 // refuse it.
 func TestGarbageChangesNothing(t *testing.T) {
+	skipInShort(t)
 	one, two, at := real(t)
 	view := one.View()
 	heap := inUse()
@@ -147,6 +153,7 @@ func stillHears(t *testing.T, one, two *cluster.Members) {
 // TestGarbageWithTheKeyBreaksNothing checks that a sender with the key cannot do harm by messages with false lengths or
 // with a huge decompressed size.
 func TestGarbageWithTheKeyBreaksNothing(t *testing.T) {
+	skipInShort(t)
 	one, two, at := real(t)
 	heap := inUse()
 	all := append(garbage(), bomb(t, 64<<20), bomb(t, 30<<20)) // the limit is 40

@@ -2,15 +2,22 @@ package cluster_test
 
 import (
 	"encoding/binary"
+	"fmt"
+	"io"
 	"net"
-	"sync"
+	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"github.com/tidepool-oci/tidepool/cluster"
 )
 
-// accusation returns a packet that declares a member dead, as a member sends that has lost contact (memberlist's
+// accusation returns a packet that declares a member suspect, as a member sends that has lost contact (memberlist's
 // net.go). The accused member refutes it.
 func accusation(t *testing.T, name string, incarnation uint32) []byte {
 	t.Helper()
@@ -22,52 +29,81 @@ func accusation(t *testing.T, name string, incarnation uint32) []byte {
 	return sealed(t, msg, false)
 }
 
-// accused sends such packets to a member for ever.
-func accused(t *testing.T, name, at string) {
-	t.Helper()
+// refutations pauses a member in the middle of a refutation. memberlist logs each one while it holds the lock of its state.
+type refutations struct {
+	pause   atomic.Bool
+	paused  chan struct{}
+	resume  chan struct{}
+	dropped atomic.Bool // the member has noticed that memberlist dropped a change
+}
+
+func (r *refutations) observe(entry zapcore.Entry) error {
+	switch {
+	case strings.Contains(entry.Message, "Refuting a ") && r.pause.CompareAndSwap(true, false):
+		r.paused <- struct{}{}
+		<-r.resume
+	case strings.Contains(entry.Message, "gossip of a change was dropped"):
+		r.dropped.Store(true)
+	}
+	return nil
+}
+
+// waitsInUpdateNode reports whether a goroutine waits for memberlist's lock in order to announce a change.
+func waitsInUpdateNode() bool {
+	stacks := make([]byte, 4<<20)
+	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+		if strings.Contains(stack, "[sync.RWMutex.RLock") && strings.Contains(stack, ".UpdateNode(") {
+			return true
+		}
+	}
+	return false
+}
+
+// TestWhoRefutesIsHeard checks that a change of a member reaches the others even if a refutation comes between. memberlist
+// drops the change if the refutation falls between the two times that UpdateNode takes the lock. The test makes that likely
+// by lining UpdateNode up behind one refutation, with more accusations waiting, and tries until it has happened.
+func TestWhoRefutesIsHeard(t *testing.T) {
+	skipInShort(t)
+	t.Parallel() // memberlist waits three seconds for the change that it has dropped
+	r := &refutations{paused: make(chan struct{}, 1), resume: make(chan struct{})}
+	core := zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}), zapcore.AddSync(io.Discard), zap.DebugLevel)
+	one, two, at := real(t, func(o *cluster.Options) { o.Log = zap.New(core, zap.Hooks(r.observe)) })
+	defer close(r.resume)
 	to, err := net.Dial("udp", at)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var accusing sync.WaitGroup
-	stop := make(chan struct{})
-	t.Cleanup(func() {
-		close(stop)
-		accusing.Wait()
-		to.Close()
-	})
-	accusing.Go(func() {
-		for n := uint32(1000); ; n += 10 { // each number is higher than that of the last refutation
+	defer to.Close()
+	late, tick := time.After(2*patience), time.Tick(10*time.Millisecond)
+	await := func(what string, ok func() bool) {
+		t.Helper()
+		for !ok() {
 			select {
-			case <-stop:
-				return
-			default:
-				to.Write(accusation(t, name, n))
-			}
-		}
-	})
-}
-
-// TestWhoRefutesIsHeard checks that a change of a member reaches the others even if a refutation comes between.
-// memberlist drops the change in this case.
-func TestWhoRefutesIsHeard(t *testing.T) {
-	one, two, at := real(t)
-	accused(t, "one", at)
-	for i := range 40 {
-		state := []cluster.State{cluster.Draining, cluster.Ready}[i%2]
-		began, late := time.Now(), time.After(patience)
-		one.SetState(state)
-		for changed := two.Changed(); two.View().Members["one"].State != state; changed = two.Changed() {
-			select {
-			case <-changed:
+			case <-tick:
 			case <-late:
-				t.Fatalf("what one has said for the %d. time is not heard: %+v", i+1, two.View().Members["one"])
+				t.Fatalf("waited in vain for: %s; a change was dropped: %t; two sees %+v", what, r.dropped.Load(), two.View().Members["one"])
 			}
-		}
-		if took := time.Since(began); took > 2*time.Second {
-			t.Logf("the %d. time it was heard after %v", i+1, took)
-			return // it was dropped once and sent again
 		}
 	}
-	t.Log("nothing was dropped")
+	incarnation := uint32(1000)
+	accuse := func() {
+		incarnation += 1000 // higher than that of the last refutation
+		to.Write(accusation(t, "one", incarnation))
+	}
+	for i := 0; !r.dropped.Load(); i++ {
+		r.pause.Store(true)
+		await("a refutation", func() bool {
+			accuse()
+			return len(r.paused) > 0
+		})
+		<-r.paused
+		state := []cluster.State{cluster.Draining, cluster.Ready}[i%2]
+		one.SetState(state)
+		await("the announcement of the change", func() bool {
+			accuse()
+			return waitsInUpdateNode()
+		})
+		r.resume <- struct{}{}
+		await(fmt.Sprintf("two hears of change %d", i+1), func() bool { return two.View().Members["one"].State == state })
+	}
 }

@@ -110,6 +110,7 @@ func (m *Members) sendMetadata(ctx context.Context) bool {
 		m.o.Log.Debug("cluster: gossip of a change is late", zap.Error(err))
 	}
 	if !bytes.Equal(metadata, m.list.LocalNode().Meta) { // only UpdateNode changes it
+		m.o.Log.Debug("cluster: gossip of a change was dropped, and is repeated")
 		return false
 	}
 	m.lastMetadata = metadata // even if it is not sent yet: Leave must not wait for it twice
