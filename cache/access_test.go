@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,10 +73,12 @@ func TestCloseDuringRequest(t *testing.T) {
 		blob := h.addBlob("docker.io", "library/a", randomBytes(2, 100))
 		h.fault = func(request) fault { return fault{wait: time.Hour} }
 		c := open(t, h, Options{ScrubRate: -1})
-		go func() {
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		closing.Go(func() {
 			time.Sleep(time.Minute)
 			closeCache(t, c)
-		}()
+		})
 		refs := []Ref{tag, tag.At(Sum(manifestOf(1))), blob}
 		inParallel(len(refs), func(i int) {
 			if _, err := c.Open(t.Context(), refs[i], Whole); !errors.Is(err, ErrClosed) {

@@ -27,7 +27,7 @@ type agedTag struct {
 
 func (x *agedTag) open(dir string) *Cache {
 	rules := func(Ref) *AdmitRule { return x.rule }
-	c := mustOpen(x.t, x.registry, Options{Dir: dir, ScrubRate: -1, Admit: rules})
+	c := mustOpen(x.t, x.registry, Options{Dir: dir, ScrubRate: -1, Admit: rules, FS: steadyDisk{}})
 	c.BeginRules("", rules)
 	return c
 }

@@ -21,6 +21,7 @@ import (
 )
 
 func TestOneFetchBeforeDuringAfter(t *testing.T) {
+	skipInShort(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(1, 16<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -45,6 +46,7 @@ func TestOneFetchBeforeDuringAfter(t *testing.T) {
 }
 
 func TestRandomRangesEachByteOnce(t *testing.T) {
+	skipInShort(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(2, 256<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)

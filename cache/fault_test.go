@@ -185,6 +185,7 @@ func canFailWith(a operation, err error) bool {
 
 // TestFaultOnce makes each operation of a workload fail once, with each possible error.
 func TestFaultOnce(t *testing.T) {
+	skipInShort(t)
 	each(t, func(t *testing.T, name string, fault error, n int) {
 		r := newTrial(t)
 		r.fs.when(func(a operation) error {
@@ -213,6 +214,7 @@ var acceptedErrors = []string{"data directory", "cannot be verified", pinsUnread
 
 // TestFaultForAWhile makes all operations fail from the nth one on. After some time they work again.
 func TestFaultForAWhile(t *testing.T) {
+	skipInShort(t)
 	each(t, func(t *testing.T, name string, fault error, n int) {
 		r := newTrial(t)
 		r.fs.when(func(a operation) error {

@@ -270,15 +270,6 @@ func (f *faulty) powerFailure(r *rand.Rand) error {
 	return nil
 }
 
-// ramDir returns a directory in memory if there is one, because tests do not depend on the time of a real sync.
-func ramDir(t testing.TB) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "tidepool")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
+func ramDir(t testing.TB) string { return t.TempDir() }
 
 var _ io.ReaderAt = (*faultyFile)(nil)

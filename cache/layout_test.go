@@ -19,6 +19,7 @@ import (
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be
 // served, and the rest must be downloaded.
 func TestBadState(t *testing.T) {
+	skipInShort(t)
 	kinds := map[string]func(path string) error{
 		"absent":         func(string) error { return nil },
 		"empty":          func(p string) error { return os.WriteFile(p, nil, 0o600) },
@@ -26,7 +27,7 @@ func TestBadState(t *testing.T) {
 		"noise":          func(p string) error { return os.WriteFile(p, randomBytes(1, 10<<10), 0o600) },
 		"full directory": func(p string) error { return os.MkdirAll(p+"/sub/sub", 0o700) },
 		"pipe":           func(p string) error { return unix.Mkfifo(p, 0o600) },
-		"symlink":        func(p string) error { return os.Symlink("/nowhere", p) },
+		"symlink":        func(p string) error { return os.Symlink(filepath.Join(t.TempDir(), "nowhere"), p) },
 	}
 	names := []string{"LOCK", "FORMAT", "CLEAN", "facts.db", "tmp", "tmp/1", "partial", "partial/sha256", "blobs/sha512", "pins", "extra"}
 	for _, name := range names {

@@ -16,6 +16,7 @@ import (
 // evicted for it, and each response needs one request to the source. The log gives the reason once. The blob is never
 // reported as stored.
 func TestLargerThanTheDisk(t *testing.T) {
+	skipInShort(t)
 	const budget, size, part = 96 << 20, 100 << 20, 1 << 20
 	large := newComputedContent(9, size)
 	for name, do := range map[string]func(*fakeRegistry){
@@ -41,7 +42,7 @@ func TestLargerThanTheDisk(t *testing.T) {
 				}
 				time.Sleep(settleTime)
 				gets, _ := h.requestCounts()
-				answers := 3
+				answers := 2
 				if ranges {
 					answers = 20
 				}

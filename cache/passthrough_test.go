@@ -38,6 +38,7 @@ var passthroughSize = flag.Int64("streamed", 24, "MiB that 50 clients together s
 // If many clients request a blob that cannot be stored, there are at most two downloads. The test uses virtual time, so
 // that a busy machine does not affect it.
 func TestManyClientsWithoutSpace(t *testing.T) {
+	skipInShort(t)
 	size := *passthroughSize << 20
 	blob := newComputedContent(1, size)
 	for _, x := range []struct {

@@ -94,6 +94,7 @@ func (r *pinTrial) verify() error {
 // TestPinCrash stops all operations at each step, removes the data that was not synced, and starts again. No confirmed
 // pin may be lost.
 func TestPinCrash(t *testing.T) {
+	skipInShort(t)
 	total := 0
 	synctest.Test(t, func(t *testing.T) {
 		r := newPinTrial(t)

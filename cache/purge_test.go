@@ -266,6 +266,7 @@ func TestPinsInOfMany(t *testing.T) {
 
 // Content may be purged while it has readers. Each reader gets all of it, and later requests download it again.
 func TestPurgeWhileItIsRead(t *testing.T) {
+	skipInShort(t)
 	h := newFakeRegistry()
 	data := randomBytes(9, 3<<20)
 	blob := h.addBlob("docker.io", "a", data)

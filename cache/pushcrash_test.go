@@ -113,6 +113,7 @@ func (r *pushTrial) verify() error {
 // TestPushCrash stops all operations at each step, removes the data that was not synced, and starts again. Nothing that a
 // client was told to be stored may be lost.
 func TestPushCrash(t *testing.T) {
+	skipInShort(t)
 	trial := func(t *testing.T) *pushTrial {
 		return &pushTrial{t: t, dir: ramDir(t), fs: &faulty{dirty: map[string][]disk.Span{}}, acked: map[Ref]Digest{}}
 	}

@@ -11,6 +11,7 @@ import (
 // TestHotCopies checks that hot copies have a limited share of the disk and are evicted first. When they become this
 // member's own content, they are treated like any other.
 func TestHotCopies(t *testing.T) {
+	skipInShort(t)
 	const size = 1 << 20
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()

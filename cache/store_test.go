@@ -441,6 +441,7 @@ func damage(t *testing.T, path string, at int64) {
 // TestDamaged checks files that were changed. After a clean stop, files with the correct size are trusted. The scrub
 // finds damage in them.
 func TestDamaged(t *testing.T) {
+	skipInShort(t)
 	keep := func(data []byte) func(string) error {
 		return func(path string) error { return os.WriteFile(path, data, 0o600) }
 	}

@@ -20,6 +20,9 @@ const (
 	maintainInterval = 24 * time.Hour
 )
 
+// largeScan is the number of files from which a scan leaves enough garbage to be worth a forced collection.
+const largeScan = 1000
+
 // maintain scans the directory at the start. Then it deletes old metadata and scrubs the files at intervals, until ctx
 // ends.
 func (c *Cache) maintain(ctx context.Context) {
@@ -27,7 +30,9 @@ func (c *Cache) maintain(ctx context.Context) {
 		if !c.disk.Scanned.Load() {
 			c.hosted.Wait() // pushes and lists wait for them, but nobody waits for the scan
 			c.disk.Scan(ctx)
-			debug.FreeOSMemory() // reading the directory has left much garbage
+			if c.disk.Sums().Entries >= largeScan {
+				debug.FreeOSMemory()
+			}
 		}
 		if c.disk.Scanned.Load() {
 			wait = maintainInterval

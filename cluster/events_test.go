@@ -51,6 +51,7 @@ func purge(repo string) cluster.Event {
 }
 
 func TestEventsReachAll(t *testing.T) {
+	skipInShort(t)
 	for _, n := range []int{2, 5, 30} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {

@@ -101,6 +101,7 @@ func (f final) WriteHeader(code int) {
 // TestEvilMember checks thousands of wrong responses of a member. No wrong byte reaches a client, and the content comes
 // from elsewhere.
 func TestEvilMember(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 3)

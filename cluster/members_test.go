@@ -140,6 +140,7 @@ func TestLeavingAlone(t *testing.T) {
 
 // TestAPartitionHeals checks that the ring agrees within ten seconds after a partition ends, however long it lasted.
 func TestAPartitionHeals(t *testing.T) {
+	skipInShort(t)
 	times := []time.Duration{5 * time.Second, 20 * time.Minute}
 	for i := range 16 { // at each point of a round, before and after memberlist has forgotten the dead members
 		times = append(times, 25*time.Second+time.Duration(i)*500*time.Millisecond, 90*time.Second+time.Duration(i)*500*time.Millisecond)
@@ -191,6 +192,7 @@ func TestOneWayOnly(t *testing.T) {
 }
 
 func TestLossAndDelay(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.net.Lose(0.2)
 		f.net.Delay(10*time.Millisecond, 80*time.Millisecond)
@@ -268,6 +270,7 @@ func TestBackBeforeItWasMissed(t *testing.T) {
 }
 
 func TestThirtyMembers(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(30)
 		f.net.Cut(addrs(1, 2, 3, 4, 5, 6, 7), addrs(8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30), false)

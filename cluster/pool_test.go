@@ -119,6 +119,7 @@ func TestJoin(t *testing.T) {
 // TestDisagreement checks that members with different rings do not wait for each other for ever and cause few
 // additional requests.
 func TestDisagreement(t *testing.T) {
+	skipInShort(t)
 	seeds := uint64(20)
 	if !long {
 		seeds = 5
@@ -284,6 +285,7 @@ func TestPinnedHere(t *testing.T) {
 // TestRotationBreaksNoQuestion replaces a secret at one member after the other while connections that use it are open.
 // Each request gets a response.
 func TestRotationBreaksNoQuestion(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(10, 3, 50<<10)

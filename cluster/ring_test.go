@@ -143,6 +143,7 @@ func TestAMoreHeavyMemberOnlyGains(t *testing.T) {
 }
 
 func TestTheSecondOwnerIsInAnotherZone(t *testing.T) {
+	skipInShort(t)
 	for _, zones := range []int{0, 1, 2, 3, 7} {
 		members := ready(7, zones)
 		ring := cluster.NewRing(members)

@@ -56,6 +56,7 @@ func slowWorld() *world {
 }
 
 func TestMembersShareNewBlob(t *testing.T) {
+	skipInShort(t)
 	for _, n := range []int{2, 12, 60} {
 		if n > 12 && !long {
 			continue
@@ -163,6 +164,7 @@ func (f *flippingAll) Write(p []byte) (int, error) {
 // TestWrongRegistry checks that no member is blamed for what the registry sent, and that the next pulls share the second
 // try.
 func TestWrongRegistry(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
@@ -195,6 +197,7 @@ func TestWrongRegistry(t *testing.T) {
 
 // TestDyingReceivers checks that members which end in the middle cost the others little.
 func TestDyingReceivers(t *testing.T) {
+	skipInShort(t)
 	for _, x := range []struct {
 		name  string
 		dying func(c *town, ref cache.Ref) []*node
@@ -229,6 +232,7 @@ func TestDyingReceivers(t *testing.T) {
 
 // TestReceiversWithoutRoom checks that members whose disk is too small for the blob serve it, and disturb nobody.
 func TestReceiversWithoutRoom(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		c := newTown(t, w, 6)
@@ -250,6 +254,7 @@ func TestReceiversWithoutRoom(t *testing.T) {
 
 // TestOldReceivers checks that members without Sharing, as of earlier versions, get the blob from the owner.
 func TestOldReceivers(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		c := newTown(t, w, 8)
@@ -273,6 +278,7 @@ func TestOldReceivers(t *testing.T) {
 // TestShareWithCallersLogins checks a registry that gets each client's own login: one client's login fetches the blob for all
 // members, each client's permission is checked, and if the member that fetches ends, another one goes on with its own client.
 func TestShareWithCallersLogins(t *testing.T) {
+	skipInShort(t)
 	for _, dies := range []bool{false, true} {
 		inBubble(t, fmt.Sprint(dies), func(t *testing.T) {
 			w := slowWorld()

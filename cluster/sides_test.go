@@ -19,7 +19,11 @@ const unseen = 16 * time.Second
 // TestSides checks that before gossip notices a partition, each side fetches each object once, whoever owns it, and
 // hardly any request waits for members on the other side.
 func TestSides(t *testing.T) {
+	skipInShort(t)
 	for _, c := range []struct{ here, there int }{{2, 3}, {1, 2}, {5, 5}, {3, 7}} {
+		if !long && c.here+c.there > 5 {
+			continue
+		}
 		inBubble(t, fmt.Sprint(c.here, " and ", c.there), func(t *testing.T) { sides(t, c.here, c.there) })
 	}
 }

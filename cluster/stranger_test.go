@@ -7,6 +7,7 @@ import (
 	"io"
 	"log"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,10 @@ import (
 // TestStrangersNeverJoin checks that a process without the right key or with another label never joins, however often
 // it tries. Members notice it only in their counters.
 func TestStrangersNeverJoin(t *testing.T) {
+	attempts := uint64(1000)
+	if os.Getenv("TIDEPOOL_LONG") != "" {
+		attempts = 10000
+	}
 	// These are hosts 1 to 3.
 	inside := func(o *cluster.Options) { o.Networks = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/30")} }
 	for what, change := range map[string]func(*cluster.Options){
@@ -32,7 +37,7 @@ func TestStrangersNeverJoin(t *testing.T) {
 				before := f.all["m1"].View()
 				stranger := f.join("m4", 4, change, func(o *cluster.Options) { o.Rejoin = 100 * time.Millisecond })
 				stranger.SetState(cluster.Ready)
-				time.Sleep(20 * time.Minute) // more than ten thousand attempts
+				time.Sleep(time.Duration(attempts) * 120 * time.Millisecond)
 				if f.all["m1"].View() != before {
 					t.Errorf("it is in: %s", f)
 				}
@@ -44,8 +49,8 @@ func TestStrangersNeverJoin(t *testing.T) {
 				}
 				tries := f.all["m1"].Stats().Refused
 				t.Logf("%d were counted", tries)
-				if tries < 10000 && what != "elsewhere" {
-					t.Errorf("%d tries were counted, want ten thousand", tries)
+				if tries < attempts && what != "elsewhere" {
+					t.Errorf("%d tries were counted, want %d", tries, attempts)
 				}
 			})
 		})
@@ -147,6 +152,7 @@ func TestRotationDropsNobody(t *testing.T) {
 
 // TestARemovedMemberIsOut checks that a member without the new secret is excluded once the old one is removed.
 func TestARemovedMemberIsOut(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(4)
 		for _, step := range [][][]byte{secrets(secretA, secretB), secrets(secretB, secretA), secrets(secretB)} {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -96,14 +95,9 @@ func (c *town) add() *node {
 		callers = func(string) time.Duration { return 10 * time.Minute }
 	}
 	n.copies = &Copies{Router: n.router, Changed: func() <-chan struct{} { return *n.news.Load() }}
-	dir, err := os.MkdirTemp("/dev/shm", "tidepool-cluster-")
-	if err != nil {
-		dir = c.t.TempDir()
-	}
-	c.t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	n.dir = dir
+	n.dir = c.t.TempDir()
 	n.store, err = cache.New(c.t.Context(), n.router, cache.Options{
-		Dir: dir, Disk: cmp.Or(c.disk, 1<<30), ScrubRate: -1, Absence: -1,
+		Dir: n.dir, Disk: cmp.Or(c.disk, 1<<30), ScrubRate: -1, Absence: -1,
 		Keep: n.router.Keep, Lied: n.router.Lied, Owns: n.router.Owns, Landed: n.copies.Landed, Named: n.copies.Named, Callers: callers,
 	})
 	if err != nil {
@@ -200,6 +194,7 @@ func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
 	}
 	defer b.Close()
 	var got bytes.Buffer
+	got.Grow(int(max(0, b.Size)) + bytes.MinRead)
 	if err := b.SendRange(ctx, &got, 0, -1); err != nil {
 		return fmt.Errorf("%s: %s: %w", n.Name, ref, err)
 	}

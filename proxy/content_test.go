@@ -92,6 +92,7 @@ func TestHeadOfAColdBlob(t *testing.T) {
 // TestFailureBeforeTheFirstByte checks that a failure before the first byte gives a clean error response without
 // headers of the content.
 func TestFailureBeforeTheFirstByte(t *testing.T) {
+	skipInShort(t)
 	o := origintest.New()
 	content := o.PutBlob("library/app", origintest.Synthetic(12, 1<<20))
 	o.When(origintest.Blob, origintest.GET).CutAt(0)

@@ -40,6 +40,7 @@ func TestWrongBytesAreCutOff(t *testing.T) {
 // TestHTTP10 checks that an HTTP/1.0 client gets nothing before all content is verified. To it, the end of the
 // connection is the end of the content.
 func TestHTTP10(t *testing.T) {
+	skipInShort(t)
 	o := origintest.New()
 	good := o.PutBlob("library/app", origintest.Synthetic(6, 4<<20))
 	bad := o.PutBlob("library/app", origintest.Synthetic(8, 4<<20))

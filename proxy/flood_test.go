@@ -56,6 +56,7 @@ type flood struct {
 // disturb other clients: streams that are reset at once (CVE-2023-39325), endless headers (CVE-2023-45288), settings
 // and pings whose responses are not read, and streams without a send window.
 func TestCVE_2023_39325_HTTP2Floods(t *testing.T) {
+	skipInShort(t)
 	o := origintest.New()
 	c := o.PutBlob("library/app", origintest.Synthetic(1, 300<<10))
 	p := start(t, o)

@@ -80,6 +80,9 @@ func TestGoals(t *testing.T) {
 }
 
 func TestMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	r := &report{}
 	if err := moves(t.Context(), options{short: true}, r); err != nil || len(r.Figures) != 6 {
 		t.Fatalf("%d figures, %v", len(r.Figures), err)
@@ -93,6 +96,9 @@ func TestMoves(t *testing.T) {
 
 // TestPulls has a small cluster of real processes measured.
 func TestPulls(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	binary := os.Getenv("TIDEPOOL_BINARY")
 	if binary == "" {
 		t.Skip("TIDEPOOL_BINARY names no tidepool")

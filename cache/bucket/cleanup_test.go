@@ -171,6 +171,7 @@ func (p *person) work(steps int) {
 // TestCleanUpLosesNothing has servers push, move and delete tags of images with the same layers for days, while two others clean up and the
 // storage fails now and then. What was acknowledged must be there, what was deleted must not, and in the end nothing else is left.
 func TestCleanUpLosesNothing(t *testing.T) {
+	skipInShort(t)
 	rounds := 10
 	if os.Getenv("TIDEPOOL_LONG") != "" {
 		rounds = 200

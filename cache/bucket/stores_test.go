@@ -124,6 +124,7 @@ func TestStores(t *testing.T) {
 // TestStoresAgree gives both stores the same random steps. They are in the same state afterwards, unless one of the known differences
 // has come up.
 func TestStoresAgree(t *testing.T) {
+	skipInShort(t)
 	for seed := range uint64(15) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))

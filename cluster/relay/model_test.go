@@ -160,6 +160,9 @@ func TestModel(t *testing.T) {
 		{"10,000 members, a tenth ends", model{members: 10000, dying: 1000, hop: 3}, 1.6},
 	} {
 		t.Run(x.name, func(t *testing.T) {
+			if testing.Short() && x.members > 1000 {
+				t.Skip("slow: left out under -short")
+			}
 			t.Parallel()
 			x.T = t
 			median, last := x.run()

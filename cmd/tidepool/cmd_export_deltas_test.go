@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -95,6 +96,7 @@ func (g *airGap) says(text string, line ...string) {
 }
 
 func TestVisitWithDeltas(t *testing.T) {
+	testenv.Slow(t)
 	g, next := visited(t)
 	g.says("; 2 deltas saved 1", "export", "--from", "http://"+g.online.Addr.String(), "-o", g.file("2.tar"), "app:2",
 		"--have", g.file("receipt.txt"), "--list", "plant", "--sign-key", g.signer)
@@ -124,6 +126,7 @@ func TestVisitWithDeltas(t *testing.T) {
 }
 
 func TestWhenLayersStayWhole(t *testing.T) {
+	testenv.Slow(t)
 	g, _ := visited(t)
 	r, err := site.ReadReceipt(g.read("receipt.txt"), nil)
 	g.must(err)
@@ -168,6 +171,7 @@ func TestWhenLayersStayWhole(t *testing.T) {
 }
 
 func TestLayersWithoutDeltas(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	for seed, tag := range []string{"1", "2"} {
 		layers := []origintest.Layer{{Size: 50 << 10, Form: origintest.TarZstd}}
@@ -195,6 +199,7 @@ func TestLayersWithoutDeltas(t *testing.T) {
 
 // TestDeltasOfPlatforms takes the old layers of the same platform, and of the same variant of the image.
 func TestDeltasOfPlatforms(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	put := func(tag string, images map[string]*origintest.Image, order ...string) {
 		var entries []content.Descriptor
@@ -227,6 +232,7 @@ func TestDeltasOfPlatforms(t *testing.T) {
 }
 
 func TestInterruptedInADelta(t *testing.T) {
+	testenv.Slow(t)
 	g, next := visited(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -267,6 +273,7 @@ func TestInterruptedInADelta(t *testing.T) {
 
 // TestDeltaThatCannotBeRead writes the layer in its place, and leaves no image out.
 func TestDeltaThatCannotBeRead(t *testing.T) {
+	testenv.Slow(t)
 	g, next := visited(t)
 	for name, spoil := range map[string]func(*http.Response){
 		"gone":    func(res *http.Response) { res.StatusCode = http.StatusNotFound },

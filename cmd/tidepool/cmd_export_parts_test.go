@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -45,6 +46,7 @@ func (g *airGap) withDefaults(file string) *airGap {
 }
 
 func TestBadImageCostsOnlyItself(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct {
 		size  int64
 		spoil func(r *origintest.Rule)

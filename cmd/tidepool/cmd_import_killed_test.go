@@ -9,11 +9,14 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestImportKilled kills an import after it has brought the images of a list: before it deletes anything, and between two deletions.
 // The next run deletes the rest, and nothing else.
 func TestImportKilled(t *testing.T) {
+	testenv.Slow(t)
 	gone := []string{app + ":1", app + ":2"}
 	for deleted := range gone {
 		g := newAirGap(t)

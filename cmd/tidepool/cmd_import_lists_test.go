@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -124,6 +125,7 @@ const app, tool = "docker.io/library/app", "ghcr.io/org/tool"
 
 // TestListDeletes brings two lists. Only what the first has brought goes.
 func TestListDeletes(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	first := g.versions("library/app", "1", "2")[0]
 	g.registry.Put("library/app", "latest", first)
@@ -335,6 +337,7 @@ func TestListMisasked(t *testing.T) {
 
 // TestListsAtOnce imports lists of one signer at the same time. The site remembers all of them.
 func TestListsAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	tags := []string{"1", "2", "3", "4", "5", "6"}
 	g.versions("library/app", append(tags, "7")...)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -33,6 +34,7 @@ func (g *airGap) recalled(want ...string) {
 }
 
 func TestRecallsReachTheSite(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	g.withDefaults("upstreams: {lab.test: {endpoints: ['" + origintest.Serve(t, g.registry).URL + "']}}\n") // which the site does not know
 	all := g.versions("app", "1", "2")
@@ -87,6 +89,7 @@ func TestRecallsReachTheSite(t *testing.T) {
 
 // TestOneFileForSeveralServers leaves out only what all servers have.
 func TestOneFileForSeveralServers(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	var images []string
 	for _, repo := range []string{"a", "bb", "ccc", "dddd"} { // with layers of their own

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -122,6 +123,7 @@ func TestImageLists(t *testing.T) {
 
 // TestImageDocuments reads files in YAML and JSON, as tools and people write them.
 func TestImageDocuments(t *testing.T) {
+	testenv.Slow(t)
 	ordered := orders(t)
 	for _, c := range []struct {
 		name, text, want, say string

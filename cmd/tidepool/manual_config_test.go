@@ -21,6 +21,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/signature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/localca"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -63,6 +64,7 @@ var otherYAML = map[string]string{
 
 // TestManualConfigurations checks every configuration in the manual without a warning, and starts a server with it.
 func TestManualConfigurations(t *testing.T) {
+	testenv.Slow(t)
 	for _, name := range []string{"TIDEPOOL_BINARY", "TIDEPOOL_E2E", "TIDEPOOL_LONG"} { // of the tests, and unknown to the program
 		t.Setenv(name, "") // so that it is set again at the end
 		_ = os.Unsetenv(name)

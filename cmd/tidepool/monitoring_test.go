@@ -16,6 +16,7 @@ import (
 
 // TestMonitoring checks that the alerts and the dashboard ask for metrics that exist, in expressions that Prometheus reads.
 func TestMonitoring(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	names, err := os.ReadFile("../../metrics/testdata/names.txt")
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // suiteOf names for each content.Source of the product the file that runs cache/sourcetest on it.
@@ -31,6 +33,7 @@ var withoutSuite = map[string]string{
 
 // TestEachSourceRunsTheSuite fails for a new content.Source until cache/sourcetest runs on it.
 func TestEachSourceRunsTheSuite(t *testing.T) {
+	testenv.Slow(t)
 	var found []string
 	for name := range list(t) {
 		name = strings.TrimPrefix(name, module)

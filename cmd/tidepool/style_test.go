@@ -11,10 +11,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // In "if a.x = b; c {" a reader takes the assignment for a part of the condition, or overlooks it.
 func TestNoStatementIsHiddenInAnIf(t *testing.T) {
+	testenv.Slow(t)
 	eachFile(t, func(_ string, files *token.FileSet, file *ast.File) {
 		for n := range ast.Preorder(file) {
 			if s, ok := n.(*ast.IfStmt); ok && hidesStatement(s) {

@@ -7,10 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // The container image has no files of time zones, so the program that its Dockerfile builds must have them in it.
 func TestImageHasTimeZones(t *testing.T) {
+	testenv.Slow(t)
 	dockerfile, err := os.ReadFile("../../Dockerfile")
 	if err != nil {
 		t.Fatal(err)

@@ -165,6 +165,9 @@ func request(method, user, password string) *http.Request {
 
 // TestDefaults checks who may push without rules.
 func TestDefaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change  func(*GuardOptions)

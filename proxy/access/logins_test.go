@@ -226,6 +226,9 @@ func TestRefusalProposesWhatWasRefused(t *testing.T) {
 
 // TestManyUsers reads files with 100,000 users, groups and tokens, and has somebody log in.
 func TestManyUsers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	t.Parallel()
 	const many = 100_000
 	f := newFiles(t, teamRules...)

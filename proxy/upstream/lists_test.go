@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -246,12 +247,14 @@ func TestReferrers(t *testing.T) {
 }
 
 // What nobody refers to, or nobody knows, has an empty list: the API knows no "not found".
-func TestNoReferrers(t *testing.T) {
-	t.Parallel() // it waits
+func TestNoReferrers(t *testing.T) { synctest.Test(t, testNoReferrers) }
+
+func testNoReferrers(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage(repo, "latest", origintest.Spec{})
-	server := origintest.Serve(t, o)
-	h := registries(t, upstream.Options{}, at(server))
+	network := new(origintest.Net)
+	server := origintest.ServeIn(t, network, "hub.test:80", o)
+	h := registries(t, upstream.Options{Dial: network.DialContext}, at(server))
 	for _, m := range []origintest.Manners{{}, {NoReferrers: true}} {
 		o.Behave(m)
 		for _, d := range []cache.Digest{img.Top.Digest, cache.Sum([]byte("unknown"))} {
@@ -282,7 +285,7 @@ func TestNoReferrers(t *testing.T) {
 		cache.ErrUnavailable: func(r *origintest.Rule) { r.Status(500) },
 		cache.ErrLimited:     func(r *origintest.Rule) { r.Status(429) },
 	} {
-		h := registries(t, upstream.Options{}, at(server)) // a limit is remembered
+		h := registries(t, upstream.Options{Dial: network.DialContext}, at(server)) // a limit is remembered
 		r := o.When(origintest.Referrers)
 		spoil(r)
 		_, err := h.Open(t.Context(), referrersRef(img.Top.Digest), cache.Whole)

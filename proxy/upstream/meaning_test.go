@@ -86,6 +86,7 @@ var oddQuestions = map[string]oddQuestion{
 // TestMeaningOfEachStatus asks each question with and without a login, for a client and for a command, at a registry that hides what it does
 // not have and at one that does not.
 func TestMeaningOfEachStatus(t *testing.T) {
+	skipInShort(t)
 	for name, q := range oddQuestions {
 		for i := range 8 {
 			login, command, hides := i&1 > 0, i&2 > 0, i&4 > 0

@@ -35,7 +35,6 @@ func TestSecretNeverShowsItself(t *testing.T) {
 
 // A registry that repeats what it was shown, in whatever it may say, brings no secret into an error, a log or a status.
 func TestCVE_2025_48374_SecretsStayOutOfErrorsAndLogs(t *testing.T) {
-	t.Parallel() // it waits
 	echo := func(r *http.Request) string {
 		auth := r.Header.Get("Authorization")
 		_, text, _ := strings.Cut(auth, " ")
@@ -138,10 +137,9 @@ func TestCVE_2025_48374_SecretsStayOutOfErrorsAndLogs(t *testing.T) {
 			c.Close()
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		inVirtualTime(t, name, func(t *testing.T) {
 			core, logs := observer.New(zapcore.DebugLevel)
-			w := &fakeNetwork{rest: strings.TrimPrefix(raw(t, registry), "http://"), lost: ".evil.test"}
-			h := registries(t, upstream.Options{Log: zap.New(core), Dial: w.Dial}, acme(upstream.Config{Endpoints: []string{"http://hub.test"}}))
+			h := registries(t, upstream.Options{Log: zap.New(core), Dial: rawInMemory(t, "hub.test:80", registry)}, acme(upstream.Config{Endpoints: []string{"http://hub.test"}}))
 			var all strings.Builder
 			for _, err := range everyPath(soon(t), h, cache.Sum(nil)) {
 				if err == nil {

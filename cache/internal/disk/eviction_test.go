@@ -17,6 +17,9 @@ import (
 // TestEvictionInBatches evicts half of a large number of objects at once. Other requests must be answered before the
 // eviction has finished.
 func TestEvictionInBatches(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	const n = 400_000
 	for name, evict := range map[string]func(*Index){
 		"a smaller budget at the start": func(b *Index) { b.setBudget(n/2, n); scanFiles(b, n, 1) },

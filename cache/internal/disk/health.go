@@ -31,6 +31,15 @@ const (
 	ReserveRoom = 2 * reserveSize
 )
 
+// checkInterval returns the time between two checks of the disk. A test's file system that neither fills up nor fails may ask for
+// a longer one, so that months of virtual time pass quickly.
+func (d *Store) checkInterval() time.Duration {
+	if fs, ok := d.FS.(interface{ CheckInterval() time.Duration }); ok {
+		return max(CheckInterval, fs.CheckInterval())
+	}
+	return CheckInterval
+}
+
 // adjustBudget adjusts the budget to the free space of the file system, of which the last 5 % are never used. It records whether
 // other files leave nearly nothing. Before the scan has finished, the store's own files count as others.
 func (d *Store) adjustBudget() {

@@ -74,6 +74,9 @@ func TestRequestsAreRemembered(t *testing.T) {
 
 // TestRequestsForget remembers more content than there is space for. The latest must be remembered.
 func TestRequestsForget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	b := newDiskIndex(1, func() {})
 	const n, last = 3 * 4 * requestBuckets, requestBuckets / 4
 	for i := range n {

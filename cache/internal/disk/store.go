@@ -180,7 +180,7 @@ func (d *Store) wakeCommitter() {
 
 // Commit is the commit loop. It commits new content and removes evicted files until ctx ends.
 func (d *Store) Commit(ctx context.Context) {
-	look := time.NewTicker(CheckInterval)
+	look := time.NewTicker(d.checkInterval())
 	defer look.Stop()
 	for {
 		select {

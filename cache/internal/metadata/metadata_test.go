@@ -24,7 +24,7 @@ import (
 // writtenDB creates a database with n records of random size, and returns its path and the records.
 func writtenDB(t testing.TB, n, size int) (path string, facts map[string]string) {
 	t.Helper()
-	path, facts = filepath.Join(ramDir(t), "facts.db"), map[string]string{}
+	path, facts = filepath.Join(t.TempDir(), "facts.db"), map[string]string{}
 	tab := Open(path, zap.NewNop())
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range n {
@@ -88,6 +88,9 @@ func within(t *testing.T, what string, do func()) {
 // also damages them during use. Opening must succeed, no wrong record may be returned, and new records must be
 // accepted.
 func TestTableDamaged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	source, facts := writtenDB(t, 300, 1500)
 	whole, err := os.ReadFile(source)
 	if err != nil {
@@ -128,7 +131,7 @@ func TestTableDamaged(t *testing.T) {
 	for _, c := range cases {
 		for _, running := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/running %v", c.name, running), func(t *testing.T) {
-				path := filepath.Join(ramDir(t), "facts.db")
+				path := filepath.Join(t.TempDir(), "facts.db")
 				if err := os.WriteFile(path, whole, 0o600); err != nil {
 					t.Fatal(err)
 				}
@@ -206,10 +209,20 @@ func TestTableReplaced(t *testing.T) {
 		}
 		return errors.Join(err, f.Close())
 	}
+	const foreignText = "a file of somebody else\n"
+	foreign := filepath.Join(t.TempDir(), "foreign")
+	if err := os.WriteFile(foreign, []byte(foreignText), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if text, err := os.ReadFile(foreign); string(text) != foreignText {
+			t.Errorf("the target of the symlink has %.100q (%v), want it unchanged", text, err)
+		}
+	}()
 	cases := map[string]func(string) error{
 		"directory":               func(p string) error { return os.MkdirAll(p+"/a", 0o700) },
 		"pipe":                    func(p string) error { return unix.Mkfifo(p, 0o600) },
-		"symlink":                 func(p string) error { return os.Symlink("/etc/passwd", p) },
+		"symlink":                 func(p string) error { return os.Symlink(foreign, p) },
 		"empty":                   func(p string) error { return os.WriteFile(p, nil, 0o600) },
 		"one byte":                func(p string) error { return os.WriteFile(p, []byte{0}, 0o600) },
 		"text":                    func(p string) error { return os.WriteFile(p, bytes.Repeat([]byte("hello\n"), 4000), 0o600) },
@@ -221,7 +234,7 @@ func TestTableReplaced(t *testing.T) {
 	}
 	for name, do := range cases {
 		t.Run(name, func(t *testing.T) {
-			path := filepath.Join(ramDir(t), "facts.db")
+			path := filepath.Join(t.TempDir(), "facts.db")
 			if err := do(path); err != nil {
 				t.Fatal(err)
 			}
@@ -246,6 +259,9 @@ func TestTableReplaced(t *testing.T) {
 
 // TestTableLocked checks that a database that another process has locked is not waited for and not replaced.
 func TestTableLocked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	path, facts := writtenDB(t, 100, 100)
 	db, err := bbolt.Open(path, 0o600, nil) // the lock belongs to the file descriptor
 	if err != nil {
@@ -325,7 +341,7 @@ func TestTablePanic(t *testing.T) {
 
 // TestTableLatest checks that a read never returns an old value, whatever is being written at the same time.
 func TestTableLatest(t *testing.T) {
-	tab := Open(filepath.Join(ramDir(t), "facts.db"), zap.NewNop())
+	tab := Open(filepath.Join(t.TempDir(), "facts.db"), zap.NewNop())
 	var over atomic.Bool
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -434,7 +450,7 @@ func TestTableCompacts(t *testing.T) {
 func TestPruneInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 5000
-		tab := Open(filepath.Join(ramDir(t), "facts.db"), zap.NewNop())
+		tab := Open(filepath.Join(t.TempDir(), "facts.db"), zap.NewNop())
 		defer tab.Close()
 		for i := range uint64(n) {
 			tab.Put(string(binary.BigEndian.AppendUint64(nil, i)), []byte("old"))
@@ -458,7 +474,7 @@ func TestPruneInBatches(t *testing.T) {
 // TestPruneKeepsNewer sets records again after Prune has read them, also with the value that they had. What keep says depends on the
 // value and on what was done before the record was set.
 func TestPruneKeepsNewer(t *testing.T) {
-	tab := Open(filepath.Join(ramDir(t), "facts.db"), zap.NewNop())
+	tab := Open(filepath.Join(t.TempDir(), "facts.db"), zap.NewNop())
 	defer tab.Close()
 	for i := range 5 {
 		tab.Put(strconv.Itoa(i), []byte("old"))
@@ -492,15 +508,4 @@ func randomBytes(seed uint64, n int) []byte {
 	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
 	_, _ = r.Read(b)
 	return b
-}
-
-// ramDir returns a directory in memory if there is one, because the tests write much.
-func ramDir(t testing.TB) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "tidepool")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
 }

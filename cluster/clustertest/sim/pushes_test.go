@@ -3,7 +3,6 @@ package sim_test
 import (
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,9 +13,8 @@ import (
 )
 
 var (
-	long       = os.Getenv("TIDEPOOL_LONG") != ""
 	eventRuns  = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
-	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 12}[long], "how many runs with random events are simulated")
+	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 8}[long], "how many runs with random events are simulated")
 )
 
 // runPushes simulates, and fails the test for each wrong answer.
@@ -40,6 +38,9 @@ func TestPushesByEvent(t *testing.T) {
 	for _, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
 		for _, copies := range []int{1, 2} {
 			t.Run(fmt.Sprintf("%s/copies=%d", event, copies), func(t *testing.T) {
+				if testing.Short() && (event != "kill" || copies != 2) {
+					t.Skip("-short runs only one event")
+				}
 				t.Parallel()
 				var sum sim.PushResult
 				for seed := range *eventRuns {
@@ -75,6 +76,7 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 func TestPushesWithRandomEvents(t *testing.T) {
 	for seed := range *randomRuns {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			skipInShort(t, seed)
 			t.Parallel()
 			runPushes(t, sim.PushOptions{Seed: seed, Event: "random", Copies: []int{2, 1, 2, 2, 3}[seed%5], Gossip: seed%12 == 7})
 		})

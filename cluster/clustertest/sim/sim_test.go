@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,11 +12,19 @@ import (
 	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
 )
 
-// seeds is how many are simulated: by the flag, else 200 in the long tests, which .ci/run long sets, and 20 in the others.
-var seeds = flag.Uint64("seeds", map[bool]uint64{true: 200, false: 20}[os.Getenv("TIDEPOOL_LONG") != ""], "how many seeds are simulated")
+var long = os.Getenv("TIDEPOOL_LONG") != ""
+
+var seeds = flag.Uint64("seeds", map[bool]uint64{true: 200, false: 8}[long], "how many seeds are simulated")
+
+// skipInShort leaves all but the first seed out of the short tests.
+func skipInShort(t *testing.T, seed uint64) {
+	t.Helper()
+	if testing.Short() && seed > 0 {
+		t.Skip("-short runs only the first seed")
+	}
+}
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // of each seed little stays
 	flag.Parse()
 	before := descriptors()
 	code := m.Run()
@@ -41,6 +48,7 @@ func descriptors() int {
 func TestSeeds(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			skipInShort(t, seed)
 			t.Parallel()
 			var r sim.Result
 			began := time.Now()

@@ -8,11 +8,13 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestCarry carries images with all that belongs to them from one registry to another.
 func TestCarry(t *testing.T) {
+	testenv.Slow(t)
 	o := origintest.New()
 	const app, tool = "docker.io/library/app", "ghcr.io/org/tool"
 	img := o.PutImage(app, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}, Layers: []origintest.Layer{{Size: 100 << 10}, {Size: 1 << 10, Shared: true}}})

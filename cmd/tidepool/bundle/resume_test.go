@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -78,6 +79,7 @@ func offline(t *testing.T) (url string) {
 // TestImportInterrupted ends an import again and again in the middle of a large layer. It goes on each time, and the tag is
 // there only at the end.
 func TestImportInterrupted(t *testing.T) {
+	testenv.Slow(t)
 	const size, piece = 70 << 20, 16 << 20
 	o := origintest.New()
 	const app = "docker.io/library/app"

@@ -353,6 +353,9 @@ func TestFindsTheCause(t *testing.T) {
 			part: "pull corp.test/team/app:1", cause: "tidepool is offline"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.cause == "does not answer within" || c.cause == "(429)" || c.part == "cluster" || name == "a member" {
+				testenv.Slow(t) // these wait for timeouts
+			}
 			t.Parallel()
 			p := newPatient(t)
 			if c.breaks != nil {

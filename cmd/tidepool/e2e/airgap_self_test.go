@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -37,8 +36,8 @@ func TestExportSelf(t *testing.T) {
 	if !testenv.InNetwork(t, "docker-registry", "skopeo", "unshare") {
 		return
 	}
-	bin := filepath.Join(t.TempDir(), "tidepool")
-	run(t, append(os.Environ(), "CGO_ENABLED=0"), "go", "build", "-trimpath", "-o", bin, "..") // as packages have it
+	bin, err := program()
+	must(t, err)
 	medium := t.TempDir()
 	private, _ := keyPair(t, t.TempDir())
 	k := &kitchen{t: t, repo: "library/site"}

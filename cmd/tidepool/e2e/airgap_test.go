@@ -40,12 +40,16 @@ func TestAirGap(t *testing.T) {
 	for name, carry := range map[string]func(t *testing.T, img *image, from, site *tidepool, offline func()){"export": carryByExport(t), "skopeo": carryBySkopeo(t)} {
 		t.Run(name, func(t *testing.T) {
 			site := serve(t, "--offline")
-			for _, img := range images {
+			for i, img := range images {
+				pulling := clients
+				if !testenv.Long && (name != "export" || i == 0) { // all clients pull the update that export has carried
+					pulling = clients[1:2]
+				}
 				carry(t, img, online, site, func() {
 					online.stop(t)
 					registry.stop(t)
 				})
-				for _, c := range clients {
+				for _, c := range pulling {
 					c.start(t, site.addr).pull(t, img)
 				}
 				registry.restart()

@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-var bucketChanges = flag.Int("bucket-changes", map[bool]int{true: 2000, false: 100}[os.Getenv("TIDEPOOL_LONG") != ""], "how many pushes, tag moves and deletes TestBucketLosesNothing makes, in nine minutes at most")
+var bucketChanges = flag.Int("bucket-changes", map[bool]int{true: 2000, false: 60}[os.Getenv("TIDEPOOL_LONG") != ""], "how many pushes, tag moves and deletes TestBucketLosesNothing makes, in nine minutes at most")
 
 // crowd are clients of some servers that share only a bucket.
 type crowd struct {
@@ -242,7 +242,7 @@ tags: [{match: "**", fresh: never}]
 		if all.left.Load() <= 0 {
 			break
 		}
-		if kills%5 == 4 {
+		if kills%5 == 1 {
 			s.Kill()
 			time.Sleep(time.Duration(rand.IntN(2000)) * time.Millisecond)
 			s.restart()

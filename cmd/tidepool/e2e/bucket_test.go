@@ -16,6 +16,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/partial"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // storage is an object storage, and the configuration of servers that use it.
@@ -140,6 +142,7 @@ func TestBucketDown(t *testing.T) {
 
 // TestConformanceOfClusterWithBucket runs the whole program against a member of a cluster.
 func TestConformanceOfClusterWithBucket(t *testing.T) {
+	testenv.NeedsLong(t)
 	t.Parallel()
 	program, s := conformanceProgram(t), newStorage(t)
 	c := gather(t, 3, "http://127.0.0.1:1", "--hosted", hosted, "--default-upstream", hosted, "--config", s.conf)

@@ -63,6 +63,9 @@ func TestChainOfProxies(t *testing.T) {
 		"tidepool, tidepool, registry":     func(end string) string { return front("http://" + front(end)) },
 		"tidepool, distribution, tidepool, registry": func(end string) string { return front("http://" + mirror(t, "http://"+front(end)).addr) },
 	} {
+		if !testenv.Long && name != twice && name != "tidepool, tidepool, registry" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			registry := open(t, t.TempDir(), false)
 			k := &kitchen{t: t, repo: "library/chained", seed: 81 << 32}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -172,7 +173,11 @@ func TestCluster(t *testing.T) {
 	}
 	registry.stop(t)
 	pull()
-	for i, cl := range clients {
+	pulling := clients[1:2]
+	if testenv.Long {
+		pulling = clients
+	}
+	for i, cl := range pulling {
 		t.Run(cl.name, func(t *testing.T) {
 			client := cl.start(t, c.members[i%len(c.members)].addr)
 			if why := client.cannot(images[0]); why != "" {

@@ -26,6 +26,7 @@ const leastPasses = 34
 // TestConformance runs the distribution spec's conformance program, in its read-only mode, against tidepool before a
 // registry that holds what the program is told to pull. Its exit status says nothing: the counts that it prints do.
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	program := conformanceProgram(t)
 	registry := open(t, t.TempDir(), false)
 	images := conformanceImages(t)
@@ -57,6 +58,9 @@ func TestConformancePush(t *testing.T) {
 	t.Parallel()
 	program := conformanceProgram(t)
 	for name, gaps := range map[string]string{"whole images": "false", "with gaps": "true"} {
+		if gaps == "true" && !testenv.Long {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			conf := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), "push: {gaps: "+gaps+"}\n")
 			pool := serve(t, "--hosted", hosted, "--default-upstream", hosted, "--config", conf)
@@ -67,6 +71,7 @@ func TestConformancePush(t *testing.T) {
 
 // TestConformanceWithLogin is the same over TLS, by a user who logs in.
 func TestConformanceWithLogin(t *testing.T) {
+	testenv.NeedsLong(t)
 	t.Parallel()
 	program := conformanceProgram(t)
 	s := newLoginServer(t)

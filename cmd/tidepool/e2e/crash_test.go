@@ -25,11 +25,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // large is the size of the blob that TestLargeBlob pulls, in GiB. Releases are tested with 20.
-var large = flag.Int64("large", 1, "`GiB` of the blob that TestLargeBlob pulls")
+var large = flag.Float64("large", map[bool]float64{true: 1, false: 0.375}[testenv.Long], "`GiB` of the blob that TestLargeBlob pulls")
 
 // errWrong says that bytes were served that are not the content's: nothing excuses that.
 var errWrong = errors.New("wrong bytes")
@@ -106,7 +107,7 @@ func TestLargeBlob(t *testing.T) {
 	const followers, places, cuts = 50, 8, 20
 	const flat = 128 << 20 // bytes of memory: twice the memory tier's budget
 	const lost = 40 << 20  // bytes that were on their way, in all requests of a place, when tidepool was killed, whatever the size
-	size := *large << 30
+	size := int64(*large * (1 << 30))
 	o := origintest.New()
 	blob := o.PutBlob("test/large", origintest.Synthetic(1, size))
 	o.When(origintest.Blob, origintest.GET).Times(cuts).CutAt(8 << 20)
@@ -145,7 +146,7 @@ func TestLargeBlob(t *testing.T) {
 	if sent, most := o.Bytes(origintest.Blob), size+max(size/100, lost); sent > most {
 		t.Errorf("the upstream sent %d bytes of a blob of %d, want at most %d", sent, size, most)
 	}
-	t.Logf("%d GiB: upstream sent %.4f of it, memory peaked at %d MiB", *large,
+	t.Logf("%v GiB: upstream sent %.4f of it, memory peaked at %d MiB", *large,
 		float64(o.Bytes(origintest.Blob))/float64(size), pool.peak(t)>>20)
 }
 

@@ -128,6 +128,7 @@ func update(layers, size, added int) (old, img *origintest.Image) {
 
 // Each member is asked, so most requests come to one that does not own the layer, or its old version.
 func TestDeltasBetweenClusters(t *testing.T) {
+	t.Parallel()
 	o, line := origintest.New(), new(origintest.Line)
 	old, img := update(4, 1<<20, 0)
 	o.Put("library/app", "1.3", old)
@@ -153,6 +154,7 @@ func TestDeltasBetweenClusters(t *testing.T) {
 }
 
 func TestPodmanGetsUpdateByDeltas(t *testing.T) {
+	t.Parallel()
 	o, line := origintest.New(), new(origintest.Line)
 	old, img := update(2, 1<<20, 0)
 	site := endOfLine(t, 1, "http://"+slowLine(t, line, endOfLine(t, 1, origintest.Serve(t, o).URL)))
@@ -170,6 +172,7 @@ func TestPodmanGetsUpdateByDeltas(t *testing.T) {
 }
 
 func TestOldLayersComeFromTheBucket(t *testing.T) {
+	t.Parallel()
 	o, line := origintest.New(), new(origintest.Line)
 	old, img := update(2, 1<<20, 0)
 	o.Put("library/app", "1", old)

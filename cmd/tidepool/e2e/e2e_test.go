@@ -31,12 +31,13 @@ import (
 // out by a test that fails.
 const patience = programtest.Patience
 
+// smokeTest is the only test that starts a server under -short.
+const smokeTest = "TestUpstreamDown"
+
 // needs skips t where one of the programs is missing, or fails it where the whole set is asked for.
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("drives real programs: left out under -short")
-	}
+	testenv.Slow(t)
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err != nil {
 			testenv.Lacks(t, "%v: apt-get install docker.io containerd podman skopeo docker-registry nginx strace", err)
@@ -90,12 +91,12 @@ func (p *process) await(t *testing.T, what string, ok func() bool) {
 // eventually polls another process's state, which nothing but polling can tell.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); !ok(); <-tick.C {
-		if time.Now().After(end) {
+	for began := time.Now(); !ok(); {
+		waited := time.Since(began)
+		if waited > patience {
 			t.Fatalf("waited %v in vain for: %s", patience, what)
 		}
+		<-time.After(min(10*time.Millisecond+waited/10, time.Second/2)) // ok may start a process, so a long wait polls less often
 	}
 }
 
@@ -179,6 +180,9 @@ func serve(t *testing.T, args ...string) *tidepool {
 // prepare is serve without the start.
 func prepare(t *testing.T, args ...string) *tidepool {
 	t.Helper()
+	if t.Name() != smokeTest {
+		testenv.Slow(t)
+	}
 	return &tidepool{t: t, addr: address(t), admin: address(t), data: filepath.Join(t.TempDir(), "data"), args: slices.Clone(args)}
 }
 

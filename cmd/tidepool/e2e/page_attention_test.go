@@ -14,6 +14,7 @@ import (
 
 // TestPageBeginsWithWhatIsWrong checks that the first screen of a laptop and of a phone says what is wrong, since when, and what to do.
 func TestPageBeginsWithWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	needs(t, "chromium")
 	ctx := browser(t)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank")))

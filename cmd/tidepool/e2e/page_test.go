@@ -21,6 +21,7 @@ import (
 
 // TestPage opens the web page in a browser. With TIDEPOOL_SHOTS=DIR it writes screenshots there.
 func TestPage(t *testing.T) {
+	t.Parallel()
 	needs(t, "chromium")
 	registry := origintest.New()
 	layers := []origintest.Layer{{Size: 3 << 20, Form: origintest.Raw}}

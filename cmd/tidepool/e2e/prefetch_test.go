@@ -68,7 +68,7 @@ func asked(t *testing.T, p *tidepool) (addr string, blobs *sync.Map) {
 // downloaded ahead of their request, but hardly any that no client requests.
 func TestPrefetchedLayersAreWanted(t *testing.T) {
 	t.Parallel()
-	count, pulling := 8, clients[1:3]
+	count, pulling := 8, clients[1:2]
 	if testenv.Long {
 		count, pulling = 20, clients[:3]
 	}

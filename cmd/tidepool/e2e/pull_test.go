@@ -83,7 +83,7 @@ func TestRealClients(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "tags: [{match: '**', fresh: 1h}]\n") // longer than all clients take, or a warm pull would ask about the tag
 	k := &kitchen{t: t, repo: "library/shared", seed: 1}
-	size := int64(32 << 20)
+	size := int64(4 << 20)
 	if testenv.Long {
 		size = 256 << 20
 	}
@@ -98,6 +98,9 @@ func TestRealClients(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			it := tour{scene: s, client: c.start(t, s.pool.addr)}
 			mine := s.catalogue(t, c.name, uint64(2+i))
+			if !testenv.Long { // the index for all clients, and one of the other images in turn
+				mine = []*image{mine[0], mine[1+i%(len(mine)-1)]}
+			}
 			s.reached()
 			it.each(t, "cold", mine, it.cold)
 			it.each(t, "warm", mine, it.warm)

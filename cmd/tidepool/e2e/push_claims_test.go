@@ -53,7 +53,7 @@ func (m target) Answer(w http.ResponseWriter, r *http.Request) bool {
 
 const nowhere = "http://127.0.0.1:1"
 
-// checkedCluster starts n members of a program, this one if it is "", and pushes 60 immutable tags and 30 others.
+// checkedCluster starts n members of a program, this one if it is "", and pushes immutable tags and others.
 func checkedCluster(t *testing.T, n int, binary string) *checked {
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	must(t, os.WriteFile(config, []byte(`push: {rules: [{on: "`+sim.HostedRegistry+`/releases/**", immutable: true}]}`), 0o600))
@@ -65,7 +65,11 @@ func checkedCluster(t *testing.T, n int, binary string) *checked {
 }
 
 func (c *checked) newClients(suffix string) {
-	c.clients = sim.NewClients(20, 10, suffix, func() []sim.Target {
+	immutable, mutable := 4, 2 // repositories, with three tags each
+	if testenv.Long {
+		immutable, mutable = 20, 10
+	}
+	c.clients = sim.NewClients(immutable, mutable, suffix, func() []sim.Target {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.serving
@@ -159,6 +163,7 @@ func TestPushedImagesStayRight(t *testing.T) {
 			continue
 		}
 		t.Run(event.name, func(t *testing.T) {
+			t.Parallel()
 			c := checkedCluster(t, event.members, "")
 			c.during(func() {
 				event.happen(c)

@@ -13,9 +13,9 @@ import (
 // TestPushToFullDisk has clients push more than the disk budget. They must stop at once and show the reason, and pulls go on.
 func TestPushToFullDisk(t *testing.T) {
 	t.Parallel()
-	pool := serve(t, "--hosted", hosted, "--disk", "20MiB")
+	pool := serve(t, "--hosted", hosted, "--disk", "8MiB")
 	k := &kitchen{t: t, repo: "app", seed: 42 << 32}
-	small, large := k.oci(own(), types.OCILayer, 1, 1<<20), k.oci(own(), types.OCILayer, 1, 50<<20)
+	small, large := k.oci(own(), types.OCILayer, 1, 1<<20), k.oci(own(), types.OCILayer, 1, 20<<20)
 	at := func(repo string) string { return pool.addr + "/" + hosted + "/" + repo + ":v1" }
 	must(t, crane.Push(small, at("small"), crane.Insecure))
 	archive := filepath.Join(t.TempDir(), "image.tar")

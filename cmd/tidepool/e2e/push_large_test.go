@@ -17,8 +17,8 @@ const lastByteTime = 5 * time.Second
 // TestLargePush pushes a layer of -large GiB by one request, and measures the time from its last byte to the answer.
 func TestLargePush(t *testing.T) {
 	testenv.NeedsLong(t)
-	pool := serve(t, "--hosted", hosted, "--disk", fmt.Sprintf("%dGiB", *large+1))
-	size := *large << 30
+	size := int64(*large * (1 << 30))
+	pool := serve(t, "--hosted", hosted, "--disk", fmt.Sprintf("%dGiB", size>>30+1))
 	sum := sha256.New()
 	if _, err := io.CopyN(sum, noise(1), size); err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestLargePush(t *testing.T) {
 	must(t, err)
 	resp.Body.Close()
 	waited := time.Since(body.ended)
-	t.Logf("%d GiB in %v, and %v after the last byte", *large, time.Since(began).Round(time.Millisecond), waited.Round(time.Millisecond))
+	t.Logf("%v GiB in %v, and %v after the last byte", *large, time.Since(began).Round(time.Millisecond), waited.Round(time.Millisecond))
 	if resp.StatusCode != http.StatusCreated || waited > lastByteTime {
 		t.Errorf("%s, %v after the last byte", resp.Status, waited)
 	}

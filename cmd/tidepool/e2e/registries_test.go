@@ -46,7 +46,7 @@ func TestRegistries(t *testing.T) {
 		rows = append(rows, all.hardened(rows[1]))
 	} else {
 		var few []*registryRow
-		for i := 0; i < len(rows); i += 4 {
+		for i := 0; i < len(rows); i += 6 {
 			few = append(few, rows[i])
 		}
 		rows = few

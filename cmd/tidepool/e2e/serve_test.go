@@ -149,7 +149,6 @@ func bytesBy(t *testing.T, trace string) map[string]int64 {
 // TestUpstreamDown starts tidepool while its upstream is down: that is no reason not to start, the refusal says what
 // is wrong, and once the upstream is there pulls work. What was pulled is served by one who starts later, too.
 func TestUpstreamDown(t *testing.T) {
-	needs(t)
 	o := origintest.New()
 	k := &kitchen{t: t, seed: 11 << 32}
 	put(t, o, "test/late", k.oci(own(), types.OCILayer, 2, 100<<10))
@@ -182,6 +181,7 @@ func TestUpstreamDown(t *testing.T) {
 // TestReferrers asks for what refers to an image at a registry without a referrers API: tidepool answers from the
 // fallback tag, also when the registry is gone.
 func TestReferrers(t *testing.T) {
+	t.Parallel()
 	registry := open(t, t.TempDir(), false)
 	k := &kitchen{t: t, repo: "test/subject", seed: 13 << 32}
 	subject := k.oci(own(), types.OCILayer, 1, 1<<10)
@@ -207,6 +207,7 @@ func TestReferrers(t *testing.T) {
 // TestTagRevalidation pulls an image whose tag may be a millisecond old at most: again and again the registry is
 // asked whether the tag has moved, by a HEAD, which registries do not count, and for nothing else.
 func TestTagRevalidation(t *testing.T) {
+	t.Parallel()
 	s := newScene(t, "tags: [{match: \"**\", fresh: 1ms}]\n")
 	k := &kitchen{t: t, repo: "library/aged", seed: 15 << 32}
 	img := k.oci(own(), types.OCILayer, 2, 100<<10)

@@ -58,6 +58,7 @@ func (l listener) beats(t *testing.T, n int) {
 // TestSystemd stands in for systemd: it is told when clients may come, that they are served for as long as its client listener
 // accepts them, and that the end is near.
 func TestSystemd(t *testing.T) {
+	t.Parallel()
 	needs(t, "strace")
 	systemd := listenAsSystemd(t)
 	const within = 2 * time.Second

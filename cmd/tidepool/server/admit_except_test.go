@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -114,6 +115,7 @@ func TestScannerGetsWhatIsHeldBack(t *testing.T) {
 
 // TestScannerInCluster checks the same at members that have not seen the image's manifests, and at those that do not own its tag.
 func TestScannerInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	first := o.PutImage(repo, "1", origintest.Spec{Platforms: twoPlatforms})

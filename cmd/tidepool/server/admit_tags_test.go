@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -122,6 +123,7 @@ func TestTagNeverGoesBack(t *testing.T) {
 // TestRuleAddedMemberByMember checks that all members give the same image for tags that moved while only some had the rule, and say
 // the same about what waits.
 func TestRuleAddedMemberByMember(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const file, repos = "tags: [{match: '**', fresh: 0s}]\n", 6
 	o := origintest.New()

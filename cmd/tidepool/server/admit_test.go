@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/docs"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -133,6 +134,7 @@ func TestOnlyApprovedImages(t *testing.T) {
 // TestAdmitInCluster checks that all members hold an image back, also if the one that knows its tag is lost with its disk, and that an
 // order reaches them at once.
 func TestAdmitInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	old := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})

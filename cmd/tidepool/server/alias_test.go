@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -41,6 +42,7 @@ func reached(t *testing.T, what string, o *origintest.Origin, want int, matches 
 // TestAliasOfMovedRepository checks that a repository that has moved can be pulled by its old name, with one request
 // for each object.
 func TestAliasOfMovedRepository(t *testing.T) {
+	testenv.Slow(t)
 	const old, new = "/v2/bitnami/redis", "/v2/bitnamilegacy/redis"
 	bubble(t, "moved", func(t *testing.T) {
 		o := origintest.New()

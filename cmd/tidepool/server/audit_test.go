@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -329,6 +330,7 @@ func TestAuditOnFullDisk(t *testing.T) {
 
 // A log that takes nothing, as on a stuck disk, holds up neither pulls nor the end.
 func TestAuditIsStuck(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})

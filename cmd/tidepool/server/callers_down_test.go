@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -52,6 +53,7 @@ func (h *privateRegistry) restart() {
 }
 
 func TestPermissionWhileDown(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, fail := range map[string]func(*origintest.Rule){
 		"drops":  func(r *origintest.Rule) { r.Drop() },

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -17,6 +18,7 @@ const otherNames = asking + `aliases: [{from: "old.test/**", to: "corp.test/**"}
 // TestPrivateContentByOtherNames checks that aliases and virtual upstreams give a client nothing that it would not get
 // by the registry's own name, whoever has pulled it before.
 func TestPrivateContentByOtherNames(t *testing.T) {
+	testenv.Slow(t)
 	for _, hides := range []bool{false, true} {
 		bubble(t, map[bool]string{false: "denies", true: "hides"}[hides], func(t *testing.T) {
 			h := callers(t, hides)

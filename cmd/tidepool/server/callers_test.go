@@ -228,6 +228,7 @@ func (h *privateRegistry) servesAll(when, user string) {
 // whether the content is stored, whether it exists, or whether the registry can be reached. All spellings of requests
 // are tried only without the race detector, so .ci/steps runs the test without it as well.
 func TestCallersAreKeptApart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, hides := range map[string]bool{"says so": false, "hides": true} {
 		bubble(t, name, func(t *testing.T) { callers(t, hides).areKeptApart(hides) })

@@ -37,6 +37,7 @@ func walks() uint64 {
 // times. No caller may get what the registry would have refused a moment ago, or be refused what it allows. While the
 // registry is down, callers keep what they were allowed.
 func TestCallersRandomly(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for seed := range walks() {
 		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) { newWalk(t, seed).run() })

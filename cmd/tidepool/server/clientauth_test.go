@@ -17,6 +17,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -175,9 +176,13 @@ func (d *clientAuth) disguise(p *plan) {
 // TestCertificatesAndTokensAreKeptApart is like TestCallersAreKeptApart, for clients whose certificate or service
 // account token selects a login. Clients whose certificate or token selects none get nothing.
 func TestCertificatesAndTokensAreKeptApart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, hides := range map[string]bool{"says so": false, "hides": true} {
 		bubble(t, name, func(t *testing.T) {
+			if hides { // each refusal costs a TLS handshake
+				testenv.NeedsLong(t)
+			}
 			d := newClientAuth(t)
 			h := callers(t, hides, d.disguise)
 			for _, who := range []string{"stranger", "account", "forged"} {
@@ -191,6 +196,7 @@ func TestCertificatesAndTokensAreKeptApart(t *testing.T) {
 // TestCertificatesAndTokensRandomly is like TestCallersRandomly, for clients whose certificate or service account token
 // selects a login.
 func TestCertificatesAndTokensRandomly(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for seed := range walks() / 2 {
 		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) {

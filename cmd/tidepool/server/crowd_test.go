@@ -46,6 +46,7 @@ func (w *pool) fetch(ctx context.Context, c *origintest.Content, off, n int64) e
 // TestCrowdOnOneBlob has 200 clients of one blob: 80 before the download has received anything, 80 during it, and 40
 // after it. There must be one request to the registry.
 func TestCrowdOnOneBlob(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "before, during and after", func(t *testing.T) {
 		const size = 1 << 20
 		o := origintest.New()
@@ -87,6 +88,7 @@ func fewer(n int) int {
 // TestCrowdOfRanges has many clients request 200 ranges of 8 MiB, at random places of a blob that is not stored. Each
 // range must be correct. Bytes are downloaded once, except for a small overlap of requests.
 func TestCrowdOfRanges(t *testing.T) {
+	testenv.Slow(t)
 	const size, n = 256 << 20, 8 << 20
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(2, size))
@@ -107,6 +109,7 @@ func TestCrowdOfRanges(t *testing.T) {
 // TestCrowdOfManyRanges has 8 clients send 200 requests for 2 to 16 ranges each, overlapping and in any order, of a
 // blob that is not stored. Each part must be correct, and few bytes may be downloaded twice.
 func TestCrowdOfManyRanges(t *testing.T) {
+	testenv.Slow(t)
 	const size = 256 << 20
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(3, size))
@@ -208,6 +211,7 @@ func (w *pool) several(ctx context.Context, c *origintest.Content, spans []span)
 // TestLazyReader reads a twentieth of a blob in small ranges, as lazy image formats do. At most twice as many bytes may
 // be downloaded.
 func TestLazyReader(t *testing.T) {
+	testenv.Slow(t)
 	const size, n = 256 << 20, 64 << 10
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(4, size))
@@ -227,6 +231,7 @@ func TestLazyReader(t *testing.T) {
 // piece's beginning on, and disconnects after the piece. The network has no buffers, so everything that the registry
 // has sent has arrived.
 func TestParallelPieces(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "6 at a time", func(t *testing.T) {
 		const size, piece = 64<<20 + 12345, 4 << 20
 		o := origintest.New()
@@ -272,6 +277,7 @@ func (w *pool) piece(ctx context.Context, c *origintest.Content, off, n int64) e
 // the blob is larger than the budget. There may be two downloads at most. The blob is larger than the window, which is
 // in memory, or on disk if the budget has space for it.
 func TestCrowdOnBlobThatIsNotStored(t *testing.T) {
+	testenv.Slow(t)
 	full := new(diskFS)
 	full.full.Store(true)
 	for _, c := range []struct {

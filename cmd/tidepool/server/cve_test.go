@@ -17,12 +17,14 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestCVE_2021_41190_TypeConfusion checks that no bytes are an image to one client and an index to another. Content
 // that can be read as both is refused, and its type comes from its bytes, whatever the upstream says.
 func TestCVE_2021_41190_TypeConfusion(t *testing.T) {
+	testenv.Slow(t)
 	const image, index = `"config":{},"layers":[]`, `"manifests":[]`
 	for name, c := range map[string]struct{ mediaType, body string }{
 		"image and index":       {origintest.OCIManifest, `{"schemaVersion":2,` + image + `,` + index + `}`},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -88,6 +89,7 @@ func sends(data, named []byte) http.HandlerFunc {
 }
 
 func TestHostilePeer(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	layer, other := layerOf(versions()[1]), layerOf(versions()[2])
 	good, ofOther := deltaTo(t, layer.Content.Bytes(), layer.Digest), deltaTo(t, other.Content.Bytes(), other.Digest)
@@ -136,6 +138,7 @@ func TestHostilePeer(t *testing.T) {
 }
 
 func TestDamagedOldLayer(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "at the site", func(t *testing.T) {
 		o, _, s := updating(t)
@@ -156,6 +159,7 @@ func TestDamagedOldLayer(t *testing.T) {
 
 // A delta of a third of its layer is fetched once, although the line is cut and both ends restart.
 func TestDeltaIsContinued(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	img := origintest.ImageOf(slices.Concat(layerOf(versions()[1]).Content.Bytes(), origintest.LayerVersion(3, 0, 1<<20)))
 	bubble(t, "20 clients", func(t *testing.T) {
@@ -186,6 +190,7 @@ func TestDeltaIsContinued(t *testing.T) {
 
 // Members and clients give up a download that sends nothing for long.
 func TestClientIsNotLeftInSilence(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	layer := layerOf(versions()[1])
 	good := deltaTo(t, layer.Content.Bytes(), layer.Digest)
@@ -226,6 +231,7 @@ func pullsInTheEnd(t *testing.T, w *pool, img *origintest.Image) {
 }
 
 func TestDeltasOfPrivateImages(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	old, img := versions()[0], versions()[1]
 	registry := func() *origintest.Origin {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -102,6 +103,7 @@ func between(t *testing.T, percent, least, most int64) {
 }
 
 func TestUpdatesComeAsDeltas(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, tag := range map[string]string{"the tag has moved": "1", "a new version tag": "2", "by digest": ""} {
 		bubble(t, name, func(t *testing.T) {
@@ -116,6 +118,7 @@ func TestUpdatesComeAsDeltas(t *testing.T) {
 }
 
 func TestPushedImagesComeAsDeltas(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "pushed to the centre", func(t *testing.T) {
 		centre := inBubble(t, origintest.New(), plan{file: withApps})
@@ -136,6 +139,7 @@ func TestPushedImagesComeAsDeltas(t *testing.T) {
 }
 
 func TestPeopleSeeDeltas(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "site", func(t *testing.T) {
 		o, centre, s := updating(t)
@@ -158,6 +162,7 @@ func TestPeopleSeeDeltas(t *testing.T) {
 }
 
 func TestWhenDeltasAreAskedFor(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		fetch string
@@ -192,6 +197,7 @@ func TestWhenDeltasAreAskedFor(t *testing.T) {
 
 // The site has a process that has not measured its line, and has not heard yet that its upstream is a tidepool.
 func TestDeltaAfterRestart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "site", func(t *testing.T) {
 		o, _, s := updating(t)
@@ -207,6 +213,7 @@ func TestDeltaAfterRestart(t *testing.T) {
 }
 
 func TestLayerFlowsWhileDeltaIsMade(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "the centre must fetch the old layer again", func(t *testing.T) {
 		o, centre, s := updating(t)
@@ -223,6 +230,7 @@ func TestLayerFlowsWhileDeltaIsMade(t *testing.T) {
 }
 
 func TestDeltaIsMadeOnceForTenSites(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "sites", func(t *testing.T) {
 		o, centre, first := updating(t)
@@ -242,6 +250,7 @@ func TestDeltaIsMadeOnceForTenSites(t *testing.T) {
 }
 
 func TestLayersWithoutDelta(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	packer, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	inZstd := func(version int) *origintest.Image {
@@ -287,6 +296,7 @@ func TestLayersWithoutDelta(t *testing.T) {
 }
 
 func TestAddressOfDelta(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "centre", func(t *testing.T) {
 		o := origintest.New()
@@ -327,6 +337,7 @@ func TestAddressOfDelta(t *testing.T) {
 }
 
 func TestRangesComeFromDelta(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "site", func(t *testing.T) {
 		o, _, s := updating(t)

@@ -15,6 +15,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -40,6 +41,7 @@ func (r pullRequests) exceeds(most pullRequests) bool {
 // TestRequestsOfFailingPulls has one pull from a registry that fails, in each way. Pauses between requests are random, so a
 // number may be one higher than usual.
 func TestRequestsOfFailingPulls(t *testing.T) {
+	testenv.Slow(t)
 	basic := func(o *origintest.Origin) { o.RequireBasic() }
 	token := func(o *origintest.Origin) { o.RequireToken(origintest.TokenServer{}) }
 	refused := func(context.Context) error { return syscall.ECONNREFUSED }

@@ -19,6 +19,11 @@ type diskFS struct {
 	slow atomic.Int64 // what every write takes, in nanoseconds
 }
 
+// steadyFS is a diskFS that never fails, so the server need not check it often.
+type steadyFS struct{ diskFS }
+
+func (*steadyFS) CheckInterval() time.Duration { return idlePolling }
+
 // OpenFile implements cache.FS.
 func (d *diskFS) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, error) {
 	f, err := os.OpenFile(name, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, perm)

@@ -129,6 +129,7 @@ var headFaults = []upstreamFault{
 // pulls must succeed, and what they have stored must be served without the upstream. The race detector makes the test
 // slow, so with it only some kinds of requests are tried, and .ci/steps runs the test without it as well.
 func TestFaults(t *testing.T) {
+	testenv.Slow(t)
 	blob := origintest.Synthetic(1, blobSize)
 	img := origintest.Build(origintest.Spec{})
 	for n, f := range faults {

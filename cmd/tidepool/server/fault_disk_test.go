@@ -115,13 +115,21 @@ func flip(t *testing.T, w *pool, all []*origintest.Content) {
 func replaced(t *testing.T) {
 	o := origintest.New()
 	w := inBubble(t, o, plan{flags: map[string][]string{"memory": {"64KiB"}}})
+	const foreignText = "a file of somebody else\n"
+	foreign := filepath.Join(t.TempDir(), "foreign")
+	check(t, os.WriteFile(foreign, []byte(foreignText), 0o600))
+	defer func() {
+		if text, err := os.ReadFile(foreign); string(text) != foreignText {
+			t.Errorf("the target of the symlink has %.100q (%v), want it unchanged", text, err)
+		}
+	}()
 	for i, spoil := range []func(name string) error{
 		func(name string) error { return os.Truncate(name, 100) },
 		func(name string) error { return os.Truncate(name, 0) },
 		func(name string) error { return os.Truncate(name, 5<<20) },
 		os.Remove,
 		func(name string) error { return replace(name, os.Mkdir(name+".new", 0o700)) },
-		func(name string) error { return replace(name, os.Symlink("/etc/passwd", name+".new")) },
+		func(name string) error { return replace(name, os.Symlink(foreign, name+".new")) },
 		func(name string) error { return replace(name, syscall.Mkfifo(name+".new", 0o600)) },
 	} {
 		blob := o.PutBlob(repo, origintest.Synthetic(uint64(i), 1<<20))

@@ -2,10 +2,13 @@ package server
 
 import (
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestFault has a case for each single fault of a client, a registry or the disk that a tidepool must survive.
 func TestFault(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name string
 		test func(t *testing.T)

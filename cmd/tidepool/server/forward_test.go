@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -316,6 +317,7 @@ func (u throughTunnels) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // TestCallersInTunnelsAreKeptApart is like TestCallersAreKeptApart, for requests in tunnels.
 func TestCallersInTunnelsAreKeptApart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "HTTP/2", func(t *testing.T) {
 		callers(t, false, func(p *plan) {

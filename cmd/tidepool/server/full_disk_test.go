@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -75,6 +76,7 @@ func largeLayer(i int) string { return strings.Repeat(fmt.Sprintf("%4d", i), 512
 
 // TestDeletesOnDiskThatOthersFill has another program take each byte that a deletion frees.
 func TestDeletesOnDiskThatOthersFill(t *testing.T) {
+	testenv.Slow(t)
 	const app = apps + "/app"
 	start := func(t *testing.T) (*pool, *sharedDisk) {
 		w, d := onSharedDisk(t, origintest.New())
@@ -122,6 +124,7 @@ func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 
 // TestReplacedImagesMakeRoom pushes one tag until more than the disk was pushed. The oldest images go.
 func TestReplacedImagesMakeRoom(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		w, d := onSharedDisk(t, origintest.New())
 		var images [][]byte
@@ -148,6 +151,7 @@ func TestReplacedImagesMakeRoom(t *testing.T) {
 
 // TestShareOfCacheStays lets another program take each byte that eviction frees.
 func TestShareOfCacheStays(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		w, d := onSharedDisk(t, o)
@@ -231,6 +235,7 @@ func TestPurgeOfDeletedImages(t *testing.T) {
 
 // TestMembersPurgeDeletedImages gives the order to one member.
 func TestMembersPurgeDeletedImages(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	all := membersOf(t, origintest.New(), 3, withApps)
 	for i := range 6 {
@@ -247,6 +252,7 @@ func TestMembersPurgeDeletedImages(t *testing.T) {
 }
 
 func TestMembersSayWhenTagsWerePulled(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	var wirings []*feature.Wiring
 	all := membersOf(t, origintest.New(), 2, withApps, func(_ *feature.Host, w *feature.Wiring) (feature.Feature, error) {

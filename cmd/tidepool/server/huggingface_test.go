@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -59,6 +60,7 @@ func (h *huggingFace) config() string {
 }
 
 func TestManifestsByUserAgent(t *testing.T) {
+	testenv.Slow(t)
 	hub := func() map[string]string {
 		return map[string]string{"docker.io": origintest.Serve(t, origintest.New()).URL}
 	}

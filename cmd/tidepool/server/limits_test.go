@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -86,6 +87,7 @@ func (w *manyClients) visit(i int) {
 // TestNeverBanned has a registry that bans an address for a minute after 100 requests of any kind in a minute. With a
 // configured rate there must be no ban, and clients must not notice the limit.
 func TestNeverBanned(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "an hour", func(t *testing.T) {
 		o := origintest.New()
@@ -104,6 +106,7 @@ func TestNeverBanned(t *testing.T) {
 // TestBannedSeldom checks that without a configured rate tidepool learns one from refusals, and tries a higher one
 // after some minutes.
 func TestBannedSeldom(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "twenty minutes", func(t *testing.T) {
 		o := origintest.New()
 		w := settle(t, o, 200, "tags: [{match: '**', fresh: 1m}]\n")
@@ -119,6 +122,7 @@ func TestBannedSeldom(t *testing.T) {
 // TestThousandClients has a thousand clients that cost one HEAD for each tag every five minutes, and one GET for each
 // manifest. If the registry limits pulls, no client notices it.
 func TestThousandClients(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, limit := range []int{-1, 10} {
 		bubble(t, fmt.Sprintf("limit %d", limit), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -40,6 +41,7 @@ func (w *pool) lists(t *testing.T, path string, n int, between func()) (all []st
 // TestTagsMoveBetweenPages checks that tags that are added or deleted between two pages of a list neither hide nor
 // repeat other tags.
 func TestTagsMoveBetweenPages(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "pages", func(t *testing.T) {
 		for _, rule := range []string{"fresh: never", "fresh: 5m", "fresh: 1h, grace: 1h", "fresh: forever, lists: 1m"} {
 			o := origintest.New()

@@ -10,7 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -22,12 +25,17 @@ import (
 func usersFile(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "users")
-	users, err := accounts.SetUser(nil, "ann", "pass of ann")
-	if err == nil {
-		err = os.WriteFile(file, users, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
+	check(t, os.WriteFile(file, htpasswd(t, "ann"), 0o600))
+	return file
+}
+
+// htpasswd returns an htpasswd file in which each password is "pass of NAME", hashed at the lowest cost.
+func htpasswd(t *testing.T, names ...string) (file []byte) {
+	t.Helper()
+	for _, name := range names {
+		hash, err := bcrypt.GenerateFromPassword([]byte("pass of "+name), bcrypt.MinCost)
+		check(t, err)
+		file = fmt.Appendf(file, "%s:%s\n", name, hash)
 	}
 	return file
 }

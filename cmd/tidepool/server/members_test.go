@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -78,6 +79,7 @@ func (w *pool) order(method, path, body string) answered {
 
 // TestImagesOfCluster checks that each member lists the images of all: once, and as whole if their layers are at different members.
 func TestImagesOfCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	all := membersOf(t, o, 3, "")
@@ -122,6 +124,7 @@ func TestImagesOfCluster(t *testing.T) {
 
 // TestSilentMember checks that a member that does not answer is named in each document that lacks what it has.
 func TestSilentMember(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	all := membersOf(t, o, 3, "")
@@ -145,6 +148,7 @@ func TestSilentMember(t *testing.T) {
 
 // TestReaderOfCluster checks that somebody without the right to admin sees the images that he may pull, from all members.
 func TestReaderOfCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	dir := t.TempDir()
@@ -176,6 +180,7 @@ func TestReaderOfCluster(t *testing.T) {
 
 // TestOrdersToCluster checks that it does not matter which member gets an order, or is asked about it.
 func TestOrdersToCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	all := membersOf(t, o, 3, "")
@@ -226,6 +231,7 @@ func TestOrdersToCluster(t *testing.T) {
 
 // TestRollout checks that each member shows how many members have a new blob, and how many are receiving it.
 func TestRollout(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(1, 8<<20))
@@ -260,6 +266,7 @@ func TestRollout(t *testing.T) {
 // TestPinnedInCluster checks that all members serve an image that was pinned at any of them, after its registry has failed and all
 // that is not pinned was evicted.
 func TestPinnedInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	all := membersOf(t, o, 3, "")

@@ -13,6 +13,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // varying is what differs between two answers to the same request.
@@ -21,6 +23,7 @@ var varying = regexp.MustCompile(`(Age|Date|X-Request-Id): [^\r]*|\b[A-Z2-7]{26}
 // TestPlainRequestsAreServedAsOthers sends the same requests to a listener for plain requests and to net/http alone. The
 // answers, the log and the audit log must be the same, whoever asks.
 func TestPlainRequestsAreServedAsOthers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "all", func(t *testing.T) {
 		core, logs := observer.New(zapcore.InfoLevel)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -129,6 +130,7 @@ func TestReplacedImageStays(t *testing.T) {
 // TestDeletedImagesMakeRoom checks that a push takes the space of deleted images, before that of a tag's former image, and never that of
 // a blob that waits for its manifest. A purge can delete them too.
 func TestDeletedImagesMakeRoom(t *testing.T) {
+	testenv.Slow(t)
 	const mib = 1 << 20
 	layer := func(i int) string { return strings.Repeat(fmt.Sprint(i), 2*mib) }
 	start := func(t *testing.T) (w *pool, waiting string) {
@@ -177,6 +179,7 @@ func TestDeletedImagesMakeRoom(t *testing.T) {
 
 // TestManyUploads checks that finished uploads do not count, and that a client with many unfinished ones does not stop others.
 func TestManyUploads(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "finished", func(t *testing.T) {
 		w := hosting(t, "")
 		for i := range 2500 {

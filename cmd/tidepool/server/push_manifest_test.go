@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -26,6 +27,7 @@ func missingDigests(a answered) (all []string) {
 
 // TestPushManifests has the rows of manifests that differ from a plain image.
 func TestPushManifests(t *testing.T) {
+	testenv.Slow(t)
 	layer := []byte("layer")
 	for name, test := range map[string]func(t *testing.T, w *pool){
 		"a manifest before its blobs": func(t *testing.T, w *pool) {

@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/json"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -51,14 +49,7 @@ func TestPushWhileRegistryRefuses(t *testing.T) {
 // TestMissingOnlyToPushes has clients with and without the right to push, while the registry refuses or is down.
 func TestMissingOnlyToPushes(t *testing.T) {
 	t.Parallel()
-	users, err := accounts.SetUser(nil, "ann", "pass of ann")
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(file, users, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := usersFile(t)
 	bubble(t, "rights", func(t *testing.T) {
 		o := origintest.New()
 		refuses := o.When().Status(http.StatusForbidden)

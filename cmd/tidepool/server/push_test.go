@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -145,6 +146,7 @@ type stream struct{ io.Reader }
 
 // TestPushUploads has the rows of the ways to upload a blob, and of the answers that clients need.
 func TestPushUploads(t *testing.T) {
+	testenv.Slow(t)
 	data := origintest.Synthetic(1, 3<<20).Bytes()
 	digest := content.Sum(data).String()
 	for name, test := range map[string]func(t *testing.T, w *pool){

@@ -3,15 +3,12 @@ package server
 import (
 	"encoding/json"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -20,14 +17,7 @@ import (
 func TestTokenEndsDuringPush(t *testing.T) {
 	t.Parallel()
 	bubble(t, "push", func(t *testing.T) {
-		file := filepath.Join(t.TempDir(), "users")
-		users, err := accounts.SetUser(nil, "ann", "pass of ann")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, users, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		file := usersFile(t)
 		w := inBubble(t, origintest.New(), plan{file: "access: {htpasswd: " + file + "}\n", flags: map[string][]string{"hosted": {apps}, "default-upstream": {apps}}})
 		login := func() []string {
 			t.Helper()

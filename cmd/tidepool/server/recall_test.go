@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -231,6 +232,7 @@ func TestRecallOfOnePlatform(t *testing.T) {
 
 // TestOwnListCountsFirst checks that a member refuses pushed images by its own list, although the members that have them would serve them.
 func TestOwnListCountsFirst(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	all := membersOf(t, origintest.New(), 2, "access: {open: true}\nupstreams: {"+apps+": {type: hosted}}")
 	for _, w := range all {
@@ -250,6 +252,7 @@ func TestOwnListCountsFirst(t *testing.T) {
 
 // TestStoppedMemberIsNamed checks that the list of who has pulled an image names a member that was stopped, also at one that has restarted since.
 func TestStoppedMemberIsNamed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	all := membersOf(t, origintest.New(), 3, "")
 	unknown := func(w *pool) (why string) {
@@ -275,6 +278,7 @@ func TestStoppedMemberIsNamed(t *testing.T) {
 // TestRecallInCluster checks that all members refuse a recalled image: those that are there, one that was away, and a new one. One that
 // does not answer is named.
 func TestRecallInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	good := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
@@ -320,6 +324,7 @@ func TestRecallInCluster(t *testing.T) {
 // TestLayerOfAnotherMembersImage checks that a layer of a recalled image is served by a member that does not know the other image that
 // needs it.
 func TestLayerOfAnotherMembersImage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	bad := o.PutImage(repo, "bad", origintest.Spec{})

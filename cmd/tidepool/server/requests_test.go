@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -157,6 +158,7 @@ func TestExactRequests(t *testing.T) {
 // TestAcceptSelectsNothing checks that a tag is the same manifest for all clients, whatever they accept and whoever
 // comes first.
 func TestAcceptSelectsNothing(t *testing.T) {
+	testenv.Slow(t)
 	types := []string{origintest.OCIIndex, origintest.OCIManifest, origintest.DockerList, origintest.DockerManifest,
 		"application/vnd.oci.artifact.manifest.v1+json"}
 	for name, spec := range map[string]origintest.Spec{

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -67,13 +68,7 @@ func newRuled(t *testing.T, change ...func(*plan)) *ruled {
 // accounts writes the files of users, groups and tokens.
 func (w *ruled) accounts(t *testing.T, dir string) {
 	t.Helper()
-	var users []byte
-	var err error
-	for _, name := range []string{"ann", "bob", "eve", "guest"} {
-		if users, err = accounts.SetUser(users, name, "pass of "+name); err != nil {
-			t.Fatal(err)
-		}
-	}
+	users := htpasswd(t, "ann", "bob", "eve", "guest")
 	tokens, secret, err := accounts.AddToken(nil, accounts.Token{Name: "ci", May: []string{"pull"}, On: []string{"corp.test/tools/**"}})
 	if err != nil {
 		t.Fatal(err)
@@ -148,6 +143,7 @@ func TestRules(t *testing.T) {
 // TestRefusalsRevealNothing asks for a repository in random spellings, without a login. None is served, and the answer is
 // the same as for a repository that does not exist.
 func TestRefusalsRevealNothing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "spellings", func(t *testing.T) {
 		w := newRuled(t)

@@ -70,7 +70,7 @@ func TestDamagedStateFiles(t *testing.T) {
 		"noise":     func(p string) error { return os.WriteFile(p, []byte("\x00\xff"), 0o600) },
 		"empty":     func(p string) error { return os.WriteFile(p, nil, 0o600) },
 		"directory": func(p string) error { return os.MkdirAll(filepath.Join(p, "x"), 0o700) },
-		"nowhere":   func(p string) error { return os.Symlink("/nowhere", p) },
+		"nowhere":   func(p string) error { return os.Symlink(filepath.Join(t.TempDir(), "nowhere"), p) },
 	} {
 		bubble(t, name, func(t *testing.T) {
 			o := origintest.New()

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -88,7 +87,7 @@ func fill(t *testing.T, p plan) *pool {
 		p.log = zap.NewNop()
 	}
 	if p.environment.FS == nil {
-		p.environment.FS = new(diskFS)
+		p.environment.FS = new(steadyFS)
 	}
 	w := &pool{t: t, plan: p}
 	w.open()
@@ -96,18 +95,8 @@ func fill(t *testing.T, p plan) *pool {
 	return w
 }
 
-// dir returns a new directory for a test. If the test stores little, the directory is in memory if possible: databases sync
-// their files, which takes real time also in a bubble.
-func dir(t *testing.T, little bool) string {
-	t.Helper()
-	if little {
-		if d, err := os.MkdirTemp("/dev/shm", "tidepool-test-"); err == nil {
-			t.Cleanup(func() { _ = os.RemoveAll(d) })
-			return d
-		}
-	}
-	return t.TempDir()
-}
+// dir returns a new directory for a test.
+func dir(t *testing.T, _ bool) string { return t.TempDir() }
 
 // inBubble starts a server whose upstream docker.io is o, in a new network in memory.
 func inBubble(t *testing.T, o *origintest.Origin, plans ...plan) *pool {
@@ -188,7 +177,10 @@ func (w *pool) close() {
 
 // newClient returns a client that shares no connections with others.
 func (w *pool) newClient() *http.Client {
-	t := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 256, TLSClientConfig: w.plan.trust}
+	// The client drops an idle connection before the server does. Otherwise a test that sleeps for exactly the server's idle
+	// timeout sends its next request on a connection that is being closed, and a POST is not retried.
+	const idleTimeout = 50 * time.Second
+	t := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 256, IdleConnTimeout: idleTimeout, TLSClientConfig: w.plan.trust}
 	if w.plan.net != nil {
 		t.DialContext = w.plan.net.DialContext
 	}

@@ -162,6 +162,7 @@ func (k *kubelet) has(url, name string) bool {
 // TestThrottledRegistry has a registry that allows few requests. These must be used as far as possible, and no client
 // may be refused content that would have come within the time that it can wait.
 func TestThrottledRegistry(t *testing.T) {
+	testenv.Slow(t)
 	const clients, images, hold = 200, 50, 10 * time.Second
 	said := map[string]func(http.ResponseWriter){
 		"without a word": nil,

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -99,6 +100,8 @@ func TestPullsOverTLS(t *testing.T) {
 // TestStuckOverTLS has clients that do not finish the TLS handshake, or do not read their HTTP/2 responses. They must
 // delay neither other clients nor the end of the server.
 func TestStuckOverTLS(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel() // it waits for the handshake timeout
 	o := origintest.New()
 	img := o.PutImage(repo, "latest", origintest.Spec{Layers: []origintest.Layer{{Size: 8 << 20, Form: origintest.Raw}}})
 	d, w := secure(t, o)

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestUplinkBudget checks that the bandwidth of the uplink is used and not exceeded, and that it does not slow down
 // clients of stored content.
 func TestUplinkBudget(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "20 MB/s of 100", func(t *testing.T) {
 		const budget, seconds = 20_000_000, 8

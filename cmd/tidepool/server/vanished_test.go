@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -50,6 +51,7 @@ func largeImage(seed uint64, size int64) origintest.Spec {
 // TestVanishedImageIsNamedAndKept has a registry delete a repository that nobody asks for then. Its image outlasts a restart and other
 // images that fill the disk, and an operator can have it served again.
 func TestVanishedImageIsNamedAndKept(t *testing.T) {
+	testenv.Slow(t)
 	for status, want := range map[int]int{404: 404, 401: 403} {
 		bubble(t, fmt.Sprint(status), func(t *testing.T) {
 			o := origintest.New()
@@ -214,6 +216,7 @@ func TestWhatHasNotVanished(t *testing.T) {
 
 // TestVanishedInCluster checks that all members name an image and keep their layers of it, and that all learn of its return.
 func TestVanishedInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	image := o.PutImage(repo, "1", origintest.Spec{Layers: slices.Repeat([]origintest.Layer{{Size: 10_000, Form: origintest.Raw}}, 12)})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -49,6 +50,7 @@ func (c *virtualPool) outside(t *testing.T, what string, want int) {
 // TestInsideNamesNeverLeave checks that names that match inside: are never requested from other registries, whatever
 // the request is and whatever is wrong with the registries under inside_of:.
 func TestInsideNamesNeverLeave(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, state := range []string{"well", "empty", "down", "denying", "limiting", "loses it"} {
 		bubble(t, state, func(t *testing.T) {

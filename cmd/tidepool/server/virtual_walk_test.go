@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -30,6 +31,7 @@ type walker struct {
 // answer for a tag only if each member before it has said that it does not have the tag, and has not said anything else
 // since. Without faults, the first member that has the tag must answer.
 func TestVirtualUpstreamRandomly(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	var pulls [3]int
 	errs := 0

@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -336,6 +337,7 @@ func TestWarmReferrers(t *testing.T) {
 // TestPinned checks that a pinned image stays when other content is evicted. It must be served without its registry,
 // and after a restart without the metadata.
 func TestPinned(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		img := o.PutImage(repo, "latest", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}, Layers: []origintest.Layer{{Size: 1 << 20, Form: origintest.Raw}}})
@@ -411,6 +413,7 @@ func (w *pool) pinned() (status int, list Pins) {
 
 // TestWarmRules checks that warm: rules run at their times and within their windows, and pin the right images.
 func TestWarmRules(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "every hour, newest two", func(t *testing.T) {
 		o := origintest.New()
@@ -504,11 +507,12 @@ func TestWarmRules(t *testing.T) {
 
 // TestWarmAndClients checks that warming does not slow down clients.
 func TestWarmAndClients(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "uplink", func(t *testing.T) {
 		const budget = 20_000_000
 		o := origintest.New()
-		o.PutImage(repo, "huge", origintest.Spec{Layers: []origintest.Layer{
-			{Size: 1 << 30, Form: origintest.Raw}, {Size: 512 << 20, Form: origintest.Raw}, {Size: 512 << 20, Form: origintest.Raw},
+		o.PutImage(repo, "huge", origintest.Spec{Layers: []origintest.Layer{ // none of them is complete when the test ends
+			{Size: 128 << 20, Form: origintest.Raw}, {Size: 96 << 20, Form: origintest.Raw}, {Size: 96 << 20, Form: origintest.Raw},
 		}})
 		cold := o.PutBlob(repo, origintest.Synthetic(2, 5*budget))
 		w := inBubble(t, o, plan{file: "uplink: {limit: 20MB/s}", flags: map[string][]string{"disk": {"8GiB"}}})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -109,6 +110,7 @@ func TestWarningOfAlias(t *testing.T) {
 
 // TestWarningInCluster checks that each member says why, also the first time, and while it uses the owner's answer again.
 func TestWarningInCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	old := o.PutImage(repo, "1", origintest.Spec{})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -126,6 +127,7 @@ func TestReferrers(t *testing.T) {
 
 // The containerd of this machine merges its files as is assumed for its release.
 func TestInstalledContainerd(t *testing.T) {
+	testenv.Slow(t)
 	r := installedContainerd()
 	if r == 0 {
 		t.Skip("there is no containerd")

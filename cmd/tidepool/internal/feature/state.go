@@ -16,12 +16,12 @@ import (
 
 // A state file has a small state in the data directory. It may be lost, so an error is logged and stops nothing.
 
-const (
-	// StateEvery is how often a changing state is saved, and so how much of it a crash loses.
-	StateEvery = 10 * time.Second
-	// maxState is the largest state file that is read.
-	maxState = 16 << 20
-)
+// StateEvery is how often a changing state is saved, and so how much of it a crash loses. Only tests change it, before they start
+// a server.
+var StateEvery = 10 * time.Second
+
+// maxState is the largest state file that is read.
+const maxState = 16 << 20
 
 // ReadState returns the content of a state file; nil if it cannot be read.
 func (h *Host) ReadState(name string) []byte {

@@ -23,9 +23,7 @@ func InNetwork(t *testing.T, programs ...string) bool {
 		return true
 	}
 	t.Parallel() // they mostly wait
-	if testing.Short() {
-		t.Skip("takes half a minute: left out under -short")
-	}
+	Slow(t)
 	if os.Geteuid() != 0 {
 		Lacks(t, "a network of its own needs root")
 	}

@@ -27,6 +27,14 @@ func NeedsLong(t *testing.T) {
 	}
 }
 
+// Slow skips t under -short. It is for tests that take more than about a fifth of a second.
+func Slow(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
+}
+
 // Arrange runs a program that changes something of the network that the test is in.
 func Arrange(t *testing.T, name string, args ...string) {
 	t.Helper()

@@ -1,0 +1,3 @@
+package bucket
+
+import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"

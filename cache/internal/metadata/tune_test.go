@@ -1,0 +1,3 @@
+package metadata
+
+import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"

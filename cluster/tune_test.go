@@ -1,0 +1,5 @@
+//go:debug tlsmlkem=0
+
+package cluster
+
+import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"

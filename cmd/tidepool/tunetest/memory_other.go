@@ -1,0 +1,5 @@
+//go:build !linux
+
+package tunetest
+
+func memoryDir() string { return "" }

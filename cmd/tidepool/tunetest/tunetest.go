@@ -1,0 +1,36 @@
+// Package tunetest tunes a test binary for speed. Packages with many tests import it for its side effects:
+//
+//   - Temporary directories are in memory if the host has room for them. The cache syncs what it stores, and on a disk that
+//     takes longer than the rest of most tests. Set TMPDIR to test on a particular file system.
+//   - The garbage collector runs less often, unless GOGC is set. Tests start thousands of short-lived servers.
+//   - More parallel tests run at once than a small host has CPUs, because many of them wait for timers or other processes.
+//     The flag -parallel overrides that.
+package tunetest
+
+import (
+	"flag"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strconv"
+	"testing"
+)
+
+const (
+	gcPercent        = 400
+	minParallelTests = 6
+)
+
+func init() {
+	if !testing.Testing() {
+		return
+	}
+	if dir := memoryDir(); dir != "" && os.Getenv("TMPDIR") == "" {
+		_ = os.Setenv("TMPDIR", dir) // fails only for invalid names
+	}
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	testing.Init() // registers the flags; the command line is parsed later
+	_ = flag.Set("test.parallel", strconv.Itoa(max(minParallelTests, runtime.GOMAXPROCS(0))))
+}

@@ -1,0 +1,3 @@
+package upstream
+
+import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
