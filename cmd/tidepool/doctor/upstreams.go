@@ -80,6 +80,7 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 	if conf.Proxy != nil {
 		transport.Proxy = conf.Proxy
 	}
+	upstream.SeparateProxyTLS(transport)
 	res, err := getBy(ctx, transport, endpoint+"/v2/")
 	if err == nil {
 		err = upstream.CheckProxyLogin(transport, res)
@@ -92,6 +93,9 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 	if res.StatusCode == http.StatusTooManyRequests {
 		return mild(problem(part, "wait: more requests may prolong the limit; requests under this upstream sets a lower rate",
 			"%s limits requests of this machine (429)", endpoint))
+	}
+	if res.StatusCode >= http.StatusInternalServerError && res.StatusCode != http.StatusNotImplemented {
+		return e.outage(ctx, part, conf, res)
 	}
 	if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusUnauthorized {
 		said, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // for people

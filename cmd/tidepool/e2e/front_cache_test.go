@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -34,6 +35,7 @@ http {
 
 // TestBehindSharedCaches checks that a cache in front of tidepool never changes what a client gets.
 func TestBehindSharedCaches(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for program, startCache := range frontCaches {
 		t.Run(program, func(t *testing.T) {

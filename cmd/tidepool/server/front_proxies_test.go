@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -66,6 +67,7 @@ func TestCacheControl(t *testing.T) {
 
 // TestCacheControlOfRelayedResponses checks that the member that has seen the client decides, and not the one that has the image.
 func TestCacheControlOfRelayedResponses(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	all := membersOf(t, origintest.New(), 2, `
 upstreams: {apps.test: {type: hosted}}

@@ -9,11 +9,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestHuggingFaceByTagOnly has a registry that names a digest in HEAD and serves no manifest by it.
 func TestHuggingFaceByTagOnly(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const explanation = "The specified tag is not available in the repository"
 	var model atomic.Pointer[origintest.Content]

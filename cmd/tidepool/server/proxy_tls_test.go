@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/hubtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -130,6 +131,7 @@ func TestProxyHasItsOwnTLSSettings(t *testing.T) {
 // TestCloudAPITrustsCAFile has each cloud's API behind a private CA, as a proxy that decrypts TLS makes it look, and behind a proxy that
 // offers HTTP/2.
 func TestCloudAPITrustsCAFile(t *testing.T) {
+	testenv.Slow(t)
 	l, gate, key := newTLSLab(t), new(hubtest.Gate), hubtest.AWSKey{ID: "AKIDEXAMPLE", Secret: "secret"}
 	var asked, tunnels atomic.Int32
 	var api string

@@ -1,0 +1,39 @@
+package doctor_test
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/doctor"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+)
+
+// TestServerErrorIsAnOutage checks that the operator is not sent to correct a configuration that is right.
+func TestServerErrorIsAnOutage(t *testing.T) {
+	t.Parallel()
+	testenv.Slow(t)
+	for status, want := range map[int]string{503: "it is down since 20", 500: "it is down: ", 502: "it is down: ", 522: "it is down: "} {
+		t.Run(strconv.Itoa(status), func(t *testing.T) {
+			t.Parallel()
+			p := newPatient(t)
+			p.registry.When().Status(status)
+			p.stopped = status != 503
+			p.change = func(*doctor.Examination) {
+				for tag := range 3 { // so that a running server notices
+					if res, err := http.Get("http://" + p.replace["LISTEN"] + "/v2/team/app/manifests/" + strconv.Itoa(tag)); err == nil {
+						_ = res.Body.Close()
+					}
+				}
+			}
+			found := p.examine("")
+			if !slices.ContainsFunc(found, func(f doctor.Finding) bool {
+				return strings.HasPrefix(f.Problem, want) && strings.HasPrefix(f.Remedy, "nothing to change here: cached images are still served")
+			}) {
+				t.Errorf("want %q and nothing to change, got %+v", want, found)
+			}
+		})
+	}
+}
