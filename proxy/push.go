@@ -194,7 +194,8 @@ func (h *Handler) pushManifest(ctx context.Context, a *response) error {
 		return err
 	}
 	pushed, err := h.pushWithParts(ctx, sources, cache.Push{Ref: a.ask.ref, Tags: tags, MediaType: a.r.Header.Get("Content-Type"),
-		Data: data, Gaps: h.Pushes.Gaps(a.ask.ref.Registry), Sparse: h.Pushes.Sparse, Over: over})
+		Data: data, Gaps: h.Pushes.Gaps(a.ask.ref.Registry), Sparse: h.Pushes.Sparse, Over: over,
+		Import: a.r.Header.Get(content.ImportHeader) != ""})
 	if err != nil {
 		return pushError(err)
 	}

@@ -30,11 +30,12 @@ func (s *Store) attachedTo(image content.Ref) []Pin {
 	return slices.DeleteFunc(slices.Clone(attached), func(p Pin) bool { return p.Ref.Tag == "" && slices.ContainsFunc(s.Holds(p.Ref), isOther) })
 }
 
-// dropAttached deletes what belongs to images that are gone, and what belongs to that in turn. It returns the deleted pins.
-func (s *Store) dropAttached(ctx context.Context, c Change, repo content.Ref, images []content.Digest) (dropped []Pin) {
+// dropAttached deletes what belongs to images that are gone, and what belongs to that in turn. drop deletes one pin. It returns the deleted
+// pins.
+func (s *Store) dropAttached(repo content.Ref, images []content.Digest, drop func(Pin) error) (dropped []Pin) {
 	for ; len(images) > 0; images = images[1:] {
 		for _, p := range s.attachedTo(repo.At(images[0])) {
-			if err := s.unpinPushed(ctx, c, p); err != nil {
+			if err := drop(p); err != nil {
 				s.log.Warn("cannot delete what belongs to a deleted image", zap.Stringer("image", repo.At(images[0])), zap.Stringer("name", p.Ref),
 					zap.Error(err))
 				continue
@@ -46,11 +47,22 @@ func (s *Store) dropAttached(ctx context.Context, c Change, repo content.Ref, im
 	return dropped
 }
 
+// unpinHere removes a pin without a change that other members take part in.
+func (s *Store) unpinHere(p Pin) error { return s.unpinPushed(context.Background(), Change{}, p) }
+
+// deleteAttached deletes what belongs to a deleted image. The blobs stay as deleted content, so that every member frees their space.
+func (s *Store) deleteAttached(ctx context.Context, c Change, image content.Ref) {
+	s.dropAttached(image.Repository(), []content.Digest{image.Digest}, func(p Pin) error {
+		removed, at := []Pin{p}, s.timeOf(c, p)
+		return s.remove(ctx, c, removed, Entries{Pins: s.remainsOf(removed, image.At(p.Manifest()), at), Removals: removalsOf(removed, at)})
+	})
+}
+
 // dropAttachedTo is dropAttached for the images of a pin that has expired here. Another member of a cluster may have pushed them again, so
 // there the next clean-up claims the repository and decides.
 func (s *Store) dropAttachedTo(p Pin) []Pin {
 	if s.Claims == nil {
-		return s.dropAttached(context.Background(), Change{}, p.Ref.Repository(), manifestsOf(p))
+		return s.dropAttached(p.Ref.Repository(), manifestsOf(p), s.unpinHere)
 	}
 	for _, d := range manifestsOf(p) {
 		if image := p.Ref.Repository().At(d); len(s.attachedTo(image)) > 0 {
@@ -60,19 +72,19 @@ func (s *Store) dropAttachedTo(p Pin) []Pin {
 	return nil
 }
 
-// orphans has the images that have expired here, while something still belongs to them.
-type orphans struct {
+// refQueue has images for the next clean-up.
+type refQueue struct {
 	mu     sync.Mutex
 	images []content.Ref
 }
 
-func (o *orphans) add(image content.Ref) {
+func (o *refQueue) add(image content.Ref) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.images = append(o.images, image)
 }
 
-func (o *orphans) take() (images []content.Ref) {
+func (o *refQueue) take() (images []content.Ref) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	images, o.images = o.images, nil
@@ -83,7 +95,7 @@ func (o *orphans) take() (images []content.Ref) {
 func (s *Store) dropOrphans(ctx context.Context) {
 	for _, image := range s.orphans.take() {
 		err := s.change(ctx, image, func(c Change) error {
-			s.dropAttached(ctx, c, image.Repository(), []content.Digest{image.Digest})
+			s.deleteAttached(ctx, c, image)
 			return nil
 		})
 		if err != nil {

@@ -70,17 +70,25 @@ func (s *Store) deleteDigest(ctx context.Context, c Change, ref content.Ref) err
 	}
 	name, at := ref.Repository().At(ref.Digest), s.timeOf(c, about...)
 	e := Entries{Removals: append(removalsOf(about, at), Removal{PushOwner, name, at})} // the last one is for pins at other members
-	if rest := contentsWithout(about, ref); len(rest) > 0 {
-		kept := Pin{Ref: name, Owner: UnusedOwner, At: at.Add(1), Parts: rest, Unused: Deleted}
-		kept.At = s.newTime(kept)
-		e.Pins = []Pin{kept}
+	if e.Pins = s.remainsOf(about, ref, at); e.Pins != nil {
 		about = slices.DeleteFunc(about, func(p Pin) bool { return p.IsUnused() && p.Ref == name }) // replaced by the rest
 	}
 	if err := s.remove(ctx, c, about, e); err != nil || ref.Kind != content.KindManifest {
 		return err
 	}
-	s.dropAttached(ctx, c, ref.Repository(), []content.Digest{ref.Digest})
+	s.deleteAttached(ctx, c, ref)
 	return nil
+}
+
+// remainsOf returns the pin, if one is needed, that keeps what some pins have beside ref, which is deleted at a time.
+func (s *Store) remainsOf(pins []Pin, ref content.Ref, at time.Time) []Pin {
+	rest := contentsWithout(pins, ref)
+	if len(rest) == 0 {
+		return nil
+	}
+	kept := Pin{Ref: ref.Repository().At(ref.Digest), Owner: UnusedOwner, At: at.Add(1), Parts: rest, Unused: Deleted}
+	kept.At = s.newTime(kept)
+	return []Pin{kept}
 }
 
 // contentsWithout returns what some pins have beside ref, each once.
@@ -153,7 +161,7 @@ func (s *Store) HearPushChange(x PushChange) (removed bool, err error) {
 			return removed, err
 		}
 	}
-	s.dropAttached(context.Background(), Change{}, x.Ref.Repository(), []content.Digest{x.Ref.Digest})
+	s.dropAttached(x.Ref.Repository(), []content.Digest{x.Ref.Digest}, s.unpinHere)
 	return removed, nil
 }
 

@@ -73,6 +73,18 @@ const (
 	Deleted  Unused = "deleted"
 )
 
+// ReplacedByImport is Replaced content whose tag an import has moved. It does not expire, because an air-gapped site cannot fetch it
+// again: it stays until it is deleted, or a full disk needs its space.
+const ReplacedByImport Unused = "replaced by import"
+
+// class returns the reason under which content is counted, and gives way on a full disk.
+func (u Unused) class() Unused {
+	if u == ReplacedByImport {
+		return Replaced
+	}
+	return u
+}
+
 // Content returns the Ref of x's content by its digest. The content of a list counts as a blob, because a list itself
 // has no digest.
 func (x Part) Content() content.Ref {

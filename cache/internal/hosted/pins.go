@@ -437,7 +437,7 @@ func (s *Pins) UnusedBytes() map[Unused]int64 {
 			}
 			if _, used := s.LastNeeded(x.Content()); !used {
 				counted[x.Digest] = true
-				sizes[p.Unused] += x.Size
+				sizes[p.Unused.class()] += x.Size
 			}
 		}
 	}

@@ -24,6 +24,7 @@ type Push struct {
 	Data      []byte
 	Gaps      bool // an index may name manifests that are not stored
 	Sparse    bool // an image may name blobs that are not stored
+	Import    bool // tidepool import pushes it: see ReplacedByImport and CheckSize
 
 	// Over is what Ref's tag must stand for, else the error is ErrChanged; zero: nothing; nil: whatever it is.
 	Over *content.Digest
@@ -89,7 +90,7 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 		m.At = s.newTime(m.Pin)
 		if name.Tag != "" {
 			m.Parts = append([]Part{{Ref: name, Desc: doc.Desc, AsOf: m.At}}, m.Parts...)
-			e.Pins = append(e.Pins, s.overwritten(name, doc.Digest, Replaced, s.timeOf(c))...)
+			e.Pins = append(e.Pins, s.overwritten(name, doc.Digest, s.whyReplaced(p, name, doc.Digest), s.timeOf(c))...)
 		}
 		e.Pins = append(e.Pins, m.Pin)
 	}
@@ -106,6 +107,17 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 		}
 	}
 	return nil
+}
+
+// whyReplaced returns the reason under which a push keeps the image that a tag pointed to. To roll an import back counts as an import.
+// A signature tag only grows, so its old manifests may expire, as may those of a site's own records.
+func (s *Store) whyReplaced(p Push, tag content.Ref, now content.Digest) Unused {
+	_, isSignature := content.AttachedTo(tag.Tag)
+	earlier, _ := s.Unused(tag.At(now))
+	if (p.Import || earlier.Unused == ReplacedByImport) && !isSignature && tag.Registry != content.ListsRegistry {
+		return ReplacedByImport
+	}
+	return Replaced
 }
 
 // checkOver returns an error if a tag does not stand for what a conditional push asks for, nor for its manifest d.
@@ -182,15 +194,19 @@ func (s *Store) overwritten(tag content.Ref, now content.Digest, why Unused, at 
 		return nil
 	}
 	p := Pin{Ref: tag.At(old.Manifest()), Owner: UnusedOwner, At: at, Subject: old.Subject, Parts: old.Contents(), Unused: why}
-	if kept, ok := s.Unused(p.Ref); ok && kept.Unused == Replaced && why == Deleted {
-		return nil // another tag stood for it too
+	switch kept, _ := s.Unused(p.Ref); { // another tag may have pointed to it too
+	case kept.Unused.class() == Replaced && why == Deleted:
+		return nil
+	case kept.Unused == ReplacedByImport:
+		p.Unused = ReplacedByImport
 	}
 	p.At = s.newTime(p)
 	return []Pin{p}
 }
 
 // dropNeedless removes pins whose content the pushed manifest m has now: those of uploaded blobs, and those of manifests that
-// were pushed by their digest before an index, or before a tag, that needs them.
+// were pushed by their digest before an index, or before a tag, that needs them. An image that an import has replaced keeps its pin:
+// it must outlive its other tags.
 func (s *Store) dropNeedless(m PushedManifest) {
 	has := m.Digests()
 	lacks := func(x Part) bool {
@@ -199,7 +215,7 @@ func (s *Store) dropNeedless(m PushedManifest) {
 	}
 	for _, d := range has {
 		name := m.Ref.Repository().At(d)
-		if old, ok := s.Unused(name); ok && !slices.ContainsFunc(old.Parts, lacks) {
+		if old, ok := s.Unused(name); ok && old.Unused != ReplacedByImport && !slices.ContainsFunc(old.Parts, lacks) {
 			s.Drop(old)
 		}
 		if old, ok := s.Pushed(name); ok && old.Subject.IsZero() && name != m.Ref {
@@ -306,12 +322,13 @@ func (w *parts) addChild(ref content.Ref, k manifest.Child) {
 		return
 	}
 	w.cached = w.cached || !pushed
-	if err := w.CheckSize(k, w.s.disk.SizeOf(disk.Key{Digest: k.Digest})); err != nil {
+	size := w.s.disk.SizeOf(disk.Key{Digest: k.Digest})
+	if err := w.CheckSize(k, size); err != nil {
 		w.wrong = err
 		return
 	}
 	if k.Kind == content.KindBlob {
-		w.found = append(w.found, Part{Ref: ref, Desc: content.Desc{Digest: k.Digest, Size: k.Size}})
+		w.found = append(w.found, Part{Ref: ref, Desc: content.Desc{Digest: k.Digest, Size: size}})
 		return
 	}
 	doc := w.s.cache.Manifest(ref)

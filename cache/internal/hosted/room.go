@@ -24,7 +24,7 @@ func (s *Store) makeRoom(n int64) bool {
 
 // dropOldest removes content that is unused for a reason from the disk, until n bytes are free. It returns how many are.
 func (s *Store) dropOldest(why Unused, n int64) (freed int64) {
-	for _, p := range s.UnusedSince(func(is Unused, _ time.Time) bool { return is == why }) {
+	for _, p := range s.UnusedSince(func(is Unused, _ time.Time) bool { return is.class() == why }) {
 		if freed >= n {
 			break
 		}

@@ -64,9 +64,10 @@ func (p Push) MayLack(k manifest.Child) bool {
 	return k.Elsewhere || k.Kind == content.KindBlob && p.Sparse || k.Kind == content.KindManifest && p.Gaps
 }
 
-// CheckSize returns an error if a stored part has another size than the manifest says.
+// CheckSize returns an error if a stored part has another size than the manifest says. An import may bring such a blob: the manifest
+// cannot be corrected without changing its digest, and docker and podman pull it.
 func (p Push) CheckSize(k manifest.Child, size int64) error {
-	if size == k.Size {
+	if size == k.Size || p.Import && k.Kind == content.KindBlob {
 		return nil
 	}
 	return fmt.Errorf("%s: %s has %d bytes, and the manifest says %d: %w", p.Ref, k.Digest, size, k.Size, content.ErrUnsupported)

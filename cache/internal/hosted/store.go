@@ -18,8 +18,9 @@ type Store struct {
 	Options
 	cache   Cache
 	uploads *uploads
-	pushing Locks // one manifest of a repository at a time is pushed or deleted
-	orphans orphans
+	pushing Locks    // one manifest of a repository at a time is pushed or deleted
+	orphans refQueue // images that have expired here, while something still belongs to them
+	deleted refQueue // manifests whose files are still on the disk
 }
 
 // Cache is what pushed content needs of the cache that it is a part of.
@@ -71,6 +72,7 @@ func (s *Store) CleanUp(ctx context.Context) {
 		_ = system.Sleep(ctx, min(max(shortest/24, time.Second), time.Hour))
 		s.expireUploads(ctx)
 		s.expireTags(ctx)
+		s.discardDeleted(ctx)
 		s.expireUnused(ctx)
 		s.dropOrphans(ctx)
 		s.Compact()
@@ -114,6 +116,9 @@ func (s *Store) pin(ctx context.Context, p Pin, durable bool) (err error) {
 	}
 	if p.IsPushed() {
 		s.dropNeedless(PushedManifest{p})
+	}
+	if p.Unused == Deleted {
+		s.deleted.add(p.Ref)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package hosted
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -56,7 +57,7 @@ func (s *Store) KeepPulled(ctx context.Context, ref content.Ref) {
 		return
 	}
 	for _, p := range s.Holds(ref) {
-		if p.Unused != Replaced {
+		if p.Unused.class() != Replaced {
 			continue
 		}
 		if err := s.keepUnused(context.WithoutCancel(ctx), p); err != nil {
@@ -72,9 +73,14 @@ const (
 	dropTime = 5 * time.Millisecond
 )
 
+// hasExpired reports whether content has been unused for long enough to be deleted.
+func (s *Store) hasExpired(why Unused, since time.Time) bool {
+	return why != ReplacedByImport && s.Now().Sub(since) > s.UnusedFor(why)
+}
+
 // expireUnused deletes the content that was not used for long enough, and what belongs to it.
 func (s *Store) expireUnused(ctx context.Context) {
-	old := s.UnusedSince(func(why Unused, since time.Time) bool { return s.Now().Sub(since) > s.UnusedFor(why) })
+	old := s.UnusedSince(s.hasExpired)
 	for batch := range slices.Chunk(old, dropBatch) {
 		began, gone := time.Now(), map[content.Ref][]content.Digest{}
 		for _, p := range batch {
@@ -87,11 +93,22 @@ func (s *Store) expireUnused(ctx context.Context) {
 			}
 			repo := p.Ref.Repository()
 			for _, x := range s.DropUnused(p) {
-				gone[repo] = append(gone[repo], x.Digests()...)
+				// A deleted manifest is not a part of its pin, and is still there after a restart: see discardDeleted.
+				gone[repo] = append(append(gone[repo], cmp.Or(x.Ref.Digest, x.Manifest())), x.Digests()...)
 			}
 		}
 		s.cache.Delete(ctx, gone)
 	}
+}
+
+// discardDeleted deletes the files of deleted manifests. The cache keeps the layers of any manifest that it has, and the pin that names
+// one may be merged into another before it expires.
+func (s *Store) discardDeleted(ctx context.Context) {
+	gone := map[content.Ref][]content.Digest{}
+	for _, ref := range s.deleted.take() {
+		gone[ref.Repository()] = append(gone[ref.Repository()], ref.Digest)
+	}
+	s.cache.Delete(ctx, gone)
 }
 
 // DropUnused deletes a pin of unused content, and what belongs to that. It returns all deleted pins.
