@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,12 +27,16 @@ type Upload struct {
 	Session string
 	Began   func(session string)
 
-	refusals int // how often the registry has refused to continue it
+	refusals int   // how often the registry has refused to continue it
+	chunk    int64 // the most that one request may send, after a larger one got 413; 0: no limit is known
 }
 
 // uploadPiece is how much is sent by one request to continue an upload that broke off. A blob is sent by one request
 // otherwise: some registries take no parts, or only small ones. GitHub's takes 4 MiB.
 const uploadPiece = 4 << 20
+
+// minChunk is the smallest request with which a blob is tried after 413. nginx accepts 1 MiB by default.
+const minChunk = 64 << 10
 
 // PushBlob pushes a blob, or has the registry take it from another of its repositories. sent is the number of bytes that
 // were sent. The Config needs Push. Errors match content.ErrCorrupt if the registry found that the bytes do not match the
@@ -44,14 +49,28 @@ func (r *Registries) PushBlob(ctx context.Context, u Upload) (sent int64, err er
 	e := one.last()
 	from := r.mountable(e, u.From)
 	err = pushing.Do(ctx, func() (int64, error) {
-		n, err := one.pushBlob(waitingSince(ctx, time.Now()), e, &u, from)
-		sent += n
-		return 0, err // the registry may have kept nothing of what was sent
+		for {
+			n, err := one.pushBlob(waitingSince(ctx, time.Now()), e, &u, from)
+			sent += n
+			if faultOf(err).status != http.StatusRequestEntityTooLarge || !u.shrinkChunk() {
+				return 0, err // the registry may have kept nothing of what was sent
+			}
+		}
 	})
 	if err != nil {
 		return sent, fmt.Errorf("%s: %w", u.Ref, pushError(err))
 	}
 	return sent, nil
+}
+
+// shrinkChunk lowers the size of requests, because a proxy in front of the registry limits their bodies. It reports whether it could.
+func (u *Upload) shrinkChunk() bool {
+	refused := min(cmp.Or(u.chunk, u.Size), u.Size)
+	u.chunk = uploadPiece
+	for u.chunk >= refused && u.chunk > 0 {
+		u.chunk /= 2
+	}
+	return u.chunk >= minChunk
 }
 
 // pushing has the tries of a push. They take about 20 seconds, in which a registry restarts.
@@ -112,7 +131,7 @@ func (c *registryClient) pushBlob(ctx context.Context, e *endpoint, u *Upload, f
 	if u.Size > uploadPiece {
 		u.remember(at)
 	}
-	if at.off > 0 {
+	if at.off > 0 || u.chunk > 0 {
 		if sent, err = c.continueUpload(ctx, e, u, at); err != nil {
 			return sent, err
 		}
@@ -133,13 +152,13 @@ func (c *registryClient) pushBlob(ctx context.Context, e *endpoint, u *Upload, f
 // maxRefusals is how often a registry may refuse to continue an upload. After that the blob is sent as a whole again.
 const maxRefusals = 2
 
-// continueUpload sends what an upload that broke off lacks.
+// continueUpload sends the rest of an upload in chunks.
 func (c *registryClient) continueUpload(ctx context.Context, e *endpoint, u *Upload, at *upload) (sent int64, err error) {
 	for at.off < u.Size {
-		n := min(uploadPiece, u.Size-at.off)
+		n := min(cmp.Or(u.chunk, uploadPiece), u.Size-at.off)
 		end := at.off + n
 		r, err := c.write(ctx, e, u.Ref.Repo, http.MethodPatch, u.payload(at, n, fmt.Sprintf("%d-%d", at.off, end-1)))
-		if doubtful(err) && !errors.Is(err, content.ErrLimited) {
+		if doubtful(err) && !errors.Is(err, content.ErrLimited) && faultOf(err).status != http.StatusRequestEntityTooLarge {
 			u.refusals++
 			if faultOf(err).status != http.StatusRequestedRangeNotSatisfiable {
 				u.refusals = maxRefusals
