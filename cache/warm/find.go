@@ -2,6 +2,7 @@ package warm
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -26,6 +27,8 @@ type finder struct {
 	parts   []cache.Part
 	blobs   []wantedBlob
 	missing []string // parts that the registry does not have
+
+	embedded [][]byte // blobs that the manifests contain
 
 	bottomUp []content.Digest // the manifests, each after those that it lists
 }
@@ -106,7 +109,22 @@ func (f *finder) manifestAt(ctx context.Context, ref content.Ref) (doc content.M
 	if doc, err = content.ReadManifest(d.body); err != nil {
 		return doc, fmt.Errorf("%s: %w", ref, err)
 	}
+	f.noteEmbedded(d.body)
 	return doc, nil
+}
+
+// noteEmbedded records the blobs that a manifest has in the data fields of their descriptors. A registry need not have these.
+func (f *finder) noteEmbedded(manifest []byte) {
+	var doc struct {
+		Config struct{ Data []byte }
+		Layers []struct{ Data []byte }
+	}
+	_ = json.Unmarshal(manifest, &doc) // what cannot be read embeds nothing
+	for _, entry := range append(doc.Layers, doc.Config) {
+		if entry.Data != nil {
+			f.embedded = append(f.embedded, entry.Data)
+		}
+	}
 }
 
 // addBlob adds a blob of the manifest at ref to the blobs to fetch.

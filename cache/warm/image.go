@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -211,7 +212,7 @@ func (i *image) blob(ctx context.Context, x wantedBlob) error {
 	b, err := i.w.Store.Open(ctx, x.Ref, content.Whole)
 	err = i.goneIfRefused(err)
 	switch {
-	case errors.Is(err, content.ErrNotFound) && x.isForeign():
+	case errors.Is(err, content.ErrNotFound) && (x.isForeign() || slices.ContainsFunc(i.embedded, x.Digest.Names)):
 		return nil
 	case errors.Is(err, content.ErrNotFound):
 		i.mu.Lock()
@@ -231,11 +232,13 @@ func (i *image) blob(ctx context.Context, x wantedBlob) error {
 	switch {
 	case err != nil:
 		return err
-	case b.Size != x.Size:
-		return fmt.Errorf("%s has %d bytes, its manifest says %d", x.Ref, b.Size, x.Size)
 	// Content that this member does not store is stored by another one.
 	case !i.w.Store.Holds(x.Digest) && (i.o.Owner != "" || i.w.Store.Keeps(x.Ref)):
 		return fmt.Errorf("%s was fetched and cannot be stored: %w", x.Ref, content.ErrNoRoom)
+	case b.Size != x.Size:
+		i.w.log().Warn("a manifest gives a wrong size for a blob: docker and podman pull it, other clients may not",
+			zap.Stringer("blob", x.Ref), zap.Int64("bytes", b.Size), zap.Int64("manifest_says", x.Size))
+		x.Size = b.Size
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
