@@ -19,12 +19,19 @@ func lsCmd() *cobra.Command {
 contain TEXT: whether all of an image is there or which platforms, its size, whether it is pinned or was pushed, and when its tag
 was last asked for.
 
-Signatures, attestations and SBOMs belong to their images. To list their tags, write a part of them, as in sha256-.`,
-		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json",
+Signatures, attestations and SBOMs belong to their images. To list their tags, write a part of them, as in sha256-.
+
+--since lists what clients have pulled within that time instead, by tag or by digest, one image on a line with its digest. To find the
+images of a Helm chart or an operator, install it once through tidepool, and pass that list to tidepool export -f.`,
+		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json\n  tidepool ls --since 2h > images.txt",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	find, asJSON, here := adminClientFlag(cmd), output(cmd), hereFlag(cmd, onlyHere)
+	since := cmd.Flags().String("since", "", "`DURATION`, such as 2h: list the images that clients have pulled within it, for tidepool export -f")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("since") {
+			return listPulled(cmd, find, *since, strings.Join(args, ""), *here, *asJSON)
+		}
 		return show(cmd, find, pathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here), nil, *asJSON, showImages)
 	}
 	return cmd

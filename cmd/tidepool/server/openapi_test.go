@@ -146,6 +146,8 @@ func TestAnswersAsDescribed(t *testing.T) {
 		d.get("/v2/library/none/manifests/1", "X-Request-Id", "a-failed-one")
 		d.check(t, "GET", "/api/v1/images", "")
 		d.check(t, "GET", "/api/v1/images?limit=0", "")
+		d.check(t, "GET", "/api/v1/pulled?since=2h", "")
+		d.check(t, "GET", "/api/v1/replaced", "")
 		d.check(t, "GET", "/api/v1/days", "")
 		d.check(t, "GET", "/api/v1/downloads", "")
 		d.check(t, "GET", "/api/v1/setup", "")

@@ -24,7 +24,7 @@ type Tagged struct {
 
 // tag makes a tag stand for another stored digest, or releases it. In a cluster, the member that owns the tag does that.
 func (s *service) tag(ctx context.Context, o admin.TagOrder) (Tagged, error) {
-	ref, places, err := s.find(o.Image)
+	ref, places, err := feature.ImportedFinder(s.Live().Config)(o.Image)
 	if err != nil {
 		return Tagged{}, err
 	}
@@ -47,5 +47,5 @@ func (s *service) tag(ctx context.Context, o admin.TagOrder) (Tagged, error) {
 	}
 	tag := content.Ref{Registry: at.Registry, Repo: at.Repo, Kind: content.KindManifest, Tag: o.Tag}
 	desc, err := s.Store.Retag(ctx, tag, at.Digest)
-	return Tagged{Schema: feature.Schema, Image: tag.String(), Digest: desc.Digest.String(), Held: !s.Live().Config.Hosted(at.Registry)}, err
+	return Tagged{Schema: feature.Schema, Image: tag.String(), Digest: desc.Digest.String(), Held: !s.Live().Hosted(at.Registry)}, err
 }

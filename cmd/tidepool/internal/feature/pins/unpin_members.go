@@ -19,6 +19,14 @@ func (s *service) tellDeleted(p cache.Pin) {
 	if s.Cluster != nil && !s.Cluster.Claims.Decides(p.Ref.Registry) { // otherwise the members that keep it have deleted it already
 		s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
 	}
+	if l := s.Live(); s.Cluster != nil && !l.Hosted(p.Ref.Registry) && l.Registries.IsOffline(p.Ref.Registry) {
+		// The other members have cached it like an image of that registry, which cannot tell them that it is gone.
+		if p.Ref.Tag != "" {
+			s.Cluster.Tell(cluster.Event{Kind: cluster.Purged, Ref: p.Ref})
+		}
+		digests := p.Digests()
+		s.Cluster.Tell(cluster.Event{Kind: cluster.Dropped, Ref: p.Ref.Repository(), Digests: digests[:min(len(digests), maxDropped)]})
+	}
 }
 
 // heardUnpin removes pins that were removed at another member: those made by hand, and copies for that member's rules.

@@ -1,0 +1,62 @@
+# This part is added to proxy/admin/openapi.yaml.
+paths:
+  /api/v1/pulled:
+    get:
+      summary: The images that clients have pulled within a period, at any member, by tag or by digest
+      parameters:
+        - {name: since, in: query, required: true, schema: {type: string}, description: "A duration, such as 2h."}
+        - {name: search, in: query, schema: {type: string}, description: Only images whose names contain this text.}
+      responses:
+        "200":
+          description: Platforms and signatures are not listed, because they belong to their images.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [schema, images, more]
+                properties:
+                  schema: {type: integer}
+                  more: {type: boolean, description: Earlier pulls within the period are forgotten.}
+                  silent: {type: array, items: {type: string}, description: Members that did not answer.}
+                  images:
+                    type: array
+                    items:
+                      type: object
+                      additionalProperties: false
+                      required: [repository, digest, last_pull]
+                      properties:
+                        repository: {type: string}
+                        tag: {type: string}
+                        digest: {type: string}
+                        last_pull: {type: string, format: date-time}
+  /api/v1/replaced:
+    get:
+      summary: The pushed and imported images that are kept under their digests after a tag has moved, at any member
+      responses:
+        "200":
+          description: The oldest first, which is the order in which a full disk gives them up.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [schema, ids, images]
+                properties:
+                  schema: {type: integer}
+                  ids: {type: array, items: {type: string}, description: Of the servers that have answered.}
+                  silent: {type: array, items: {type: string}, description: Members that did not answer.}
+                  images:
+                    type: array
+                    items:
+                      type: object
+                      additionalProperties: false
+                      required: [image, since, imported, due, in_use, size_bytes, manifests]
+                      properties:
+                        image: {type: string}
+                        since: {type: string, format: date-time, description: "When it was replaced, or last pulled by its digest."}
+                        imported: {type: boolean, description: "An import has replaced it, so it does not expire."}
+                        due: {type: boolean, description: The time of push.replaced has passed.}
+                        in_use: {type: boolean, description: "Another tag, an index or a pin needs it."}
+                        size_bytes: {type: integer, format: int64, description: Of the parts that nothing else needs.}
+                        manifests: {type: array, items: {type: string}}

@@ -1,0 +1,86 @@
+package images
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+)
+
+// ReplacedPath is where tidepool import learns what it may remove, and what a full disk gives up first.
+const ReplacedPath = "/api/v1/replaced"
+
+// Replaced is the document GET /api/v1/replaced.
+type Replaced struct {
+	Schema int             `json:"schema"`
+	IDs    []string        `json:"ids"`              // of the servers that have answered
+	Images []ReplacedImage `json:"images"`           // the oldest first
+	Silent []string        `json:"silent,omitempty"` // members that did not answer
+}
+
+// ReplacedImage is a pushed image that is kept under its digest because a tag has moved away from it.
+type ReplacedImage struct {
+	Image     string           `json:"image"`
+	Since     time.Time        `json:"since"`      // when it was replaced, or last pulled by its digest
+	Imported  bool             `json:"imported"`   // an import has replaced it, so it does not expire
+	Due       bool             `json:"due"`        // push.replaced has passed
+	InUse     bool             `json:"in_use"`     // another tag, an index or a pin needs it
+	Size      int64            `json:"size_bytes"` // of the parts that nothing else needs
+	Manifests []content.Digest `json:"manifests"`
+}
+
+func (s *service) replaced(*http.Request) (Replaced, error) {
+	doc := Replaced{Schema: feature.Schema, IDs: s.IDs(), Images: []ReplacedImage{}}
+	pins := s.Store.Pins()
+	needed, neededIn := map[content.Digest]bool{}, map[content.Ref]bool{}
+	for _, p := range pins {
+		for _, part := range p.Parts {
+			if !p.IsUnused() {
+				needed[part.Digest], neededIn[part.Content()] = true, true
+			}
+		}
+	}
+	keep := s.Live().Config.Push.UnusedFor(cache.Replaced)
+	for _, p := range pins {
+		if p.Unused != cache.Replaced && p.Unused != cache.ReplacedByImport || p.Ref.Registry == content.ListsRegistry {
+			continue
+		}
+		image := ReplacedImage{Image: p.Ref.String(), Since: p.At.UTC(), Imported: p.Unused == cache.ReplacedByImport,
+			Due: s.Now().Sub(p.At) > keep, InUse: neededIn[p.Ref], Manifests: []content.Digest{}}
+		for _, part := range p.Parts {
+			if !needed[part.Digest] {
+				image.Size += part.Size
+			}
+			if part.Ref.Kind == content.KindManifest {
+				image.Manifests = append(image.Manifests, part.Digest)
+			}
+		}
+		doc.Images = append(doc.Images, image)
+	}
+	slices.SortFunc(doc.Images, longestUnusedFirst)
+	return doc, nil
+}
+
+func longestUnusedFirst(a, b ReplacedImage) int {
+	return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Image, b.Image))
+}
+
+// mergeReplaced lets the member with the latest pull of an image decide whether it is due.
+func mergeReplaced(doc *Replaced, others map[string]Replaced, silent []string) {
+	lists := [][]ReplacedImage{doc.Images}
+	for _, other := range others {
+		lists, doc.IDs = append(lists, other.Images), append(doc.IDs, other.IDs...)
+	}
+	doc.Images = feature.AddUp(func(i ReplacedImage) string { return i.Image }, func(to *ReplacedImage, from ReplacedImage) {
+		if from.Since.After(to.Since) {
+			to.Since = from.Since
+		}
+		to.Imported, to.InUse, to.Due = to.Imported || from.Imported, to.InUse || from.InUse, to.Due && from.Due
+	}, lists...)
+	doc.Silent = silent
+	slices.SortFunc(doc.Images, longestUnusedFirst)
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
+)
+
+// listPulled prints the images that clients have pulled within a period, as a list that export -f reads.
+func listPulled(cmd *cobra.Command, find adminFinder, since, search string, here, asJSON bool) error {
+	var period config.Duration
+	if err := period.UnmarshalText([]byte(since)); err != nil || period <= 0 {
+		return usageError{fmt.Errorf("--since: %q is not a duration: write 90m, 2h or 7d", since)}
+	}
+	path := pathFor(images.PulledPath+"?"+url.Values{"since": {time.Duration(period).String()}, "search": {search}}.Encode(), here)
+	doc, err := shown(cmd, find, path, nil, asJSON, func(out io.Writer, doc images.Pulled) error {
+		for _, i := range doc.Images {
+			if _, err := fmt.Fprintln(out, printable(i.Name())); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(doc.Silent) > 0:
+		return partlyError{fmt.Errorf("the list lacks what was pulled from %s, which did not answer", printable(strings.Join(doc.Silent, ", ")))}
+	case doc.More:
+		return partlyError{errors.New("the list lacks the earliest pulls, because the server remembers only the last few thousand: choose a shorter time")}
+	case len(doc.Images) == 0:
+		fmt.Fprintln(cmd.ErrOrStderr(), "no such image was pulled within", since)
+	}
+	return nil
+}
