@@ -105,6 +105,9 @@ func room(file string, need int64) error {
 func (p *Plan) head(o Output, before *List) (*List, []byte, error) {
 	l := &List{Schema: Schema, Created: o.Now.UTC().Truncate(time.Second), PartSize: o.PartSize, Images: p.images, Contents: p.contents,
 		Files: map[string]content.Digest{}, Recalls: o.Recalls, Deltas: p.deltas}
+	if want, ok := p.request.Have.(*Want); ok {
+		l.Completes = want.asOf
+	}
 	if len(l.Deltas) > 0 {
 		l.Schema = deltaSchema
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -65,16 +66,25 @@ func (f *files) read(name string) []byte {
 // scanTar finds the files of an archive. Links lead only to other files of it.
 func scanTar(f *os.File) (map[string]*io.SectionReader, error) {
 	all, links := map[string]*io.SectionReader{}, map[string]string{}
+	fi, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
 	for off := int64(0); ; {
 		h, n, err := readHeader(f, off)
-		if errors.Is(err, io.EOF) {
+		if errors.Is(err, io.EOF) && (off <= fi.Size() || !fi.Mode().IsRegular()) {
 			break
 		}
 		if err != nil && off == 0 {
 			return nil, errNoArchive
 		}
-		if err != nil || len(all) > maxFiles {
-			return nil, fmt.Errorf("it is damaged or cut at byte %d: %w", off, err)
+		switch {
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+			return nil, fmt.Errorf("it is truncated after %d bytes: copy it again, and check that the medium can hold a file of its size", fi.Size())
+		case err != nil:
+			return nil, fmt.Errorf("it is damaged at byte %d: %w", off, err)
+		case len(all) > maxFiles:
+			return nil, fmt.Errorf("it has more than %d files", maxFiles)
 		}
 		name := path.Clean("/" + h.Name)[1:]
 		switch h.Typeflag {
@@ -136,6 +146,29 @@ func (c *closedFile) ReadAt(b []byte, off int64) (int, error) {
 	}
 	n, err := f.ReadAt(b, off)
 	return n, errors.Join(err, f.Close())
+}
+
+// enterSoleArchive makes a directory the top if only it has an image layout or the files of docker save, as after tar cf app.tar app.
+func (f *files) enterSoleArchive() {
+	dirs := map[string]bool{}
+	for _, name := range slices.Concat(f.lookUp("oci-layout"), f.lookUp("repositories")) {
+		dirs[path.Dir(name)] = true
+	}
+	if len(dirs) != 1 || dirs["."] || f.all["index.json"] != nil || f.all["manifest.json"] != nil {
+		return
+	}
+	for dir := range dirs {
+		if f.all[dir+"/index.json"] == nil && f.all[dir+"/manifest.json"] == nil {
+			return
+		}
+		inside := map[string]*io.SectionReader{}
+		for name, r := range f.all {
+			if rest, ok := strings.CutPrefix(name, dir+"/"); ok {
+				inside[rest] = r
+			}
+		}
+		f.all = inside
+	}
 }
 
 // lookUp returns the names of files that end with a path.

@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
@@ -21,35 +22,50 @@ type Foreign struct {
 	*store
 	images  []Image
 	LeftOut []LeftOut // images that cannot be imported, or not whole
+	claims  []claim
 	files   *files
 	remove  func() error // of a temporary copy; nil: there is none
+
+	haulerSignatures []content.Descriptor // which are named after their images
 }
 
 var _ Archive = (*Foreign)(nil)
 
 var errNoArchive = errors.New("it is neither a file of tidepool export nor an archive of images that is known")
 
-// OpenArchive opens a bundle, or an archive of another tool, also if it is compressed. With trusted keys it must be a bundle
-// that is signed by one of them. faults is what is wrong with it.
+// OpenArchive opens a bundle, or an archive of another tool, also if it is compressed or a pipe; "-" is standard input. With trusted keys
+// it must be a bundle that is signed by one of them. faults is what is wrong with it.
 func OpenArchive(ctx context.Context, name string, names Names, trusted []ed25519.PublicKey) (a Archive, faults []error, err error) {
-	file, remove, err := unpack(ctx, name)
+	copied, err := unpack(ctx, name)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
-	a, faults, err = openArchive(ctx, file, names, trusted)
-	if remove == nil {
-		return a, faults, err
+	if copied == nil {
+		return openArchive(ctx, name, names, trusted)
 	}
+	a, faults, err = openArchive(ctx, copied.Name(), names, trusted)
 	switch a := a.(type) {
 	case *Bundle:
-		a.remove = remove
+		a.remove, a.files.name = copied.Discard, name // for messages: its file is open
 	case *Foreign:
-		a.remove = remove
+		a.remove = copied.Discard
 	default:
-		return nil, nil, errors.Join(err, remove())
+		return nil, nil, errors.Join(renamedError{err, copied.Name(), name}, copied.Discard())
 	}
+	copied.Unlink()
 	return a, faults, nil
 }
+
+// renamedError is an error about a temporary copy, with the name that the user knows.
+type renamedError struct {
+	error
+	copied, original string
+}
+
+func (e renamedError) Error() string {
+	return strings.ReplaceAll(e.error.Error(), e.copied, e.original)
+}
+func (e renamedError) Unwrap() error { return e.error }
 
 func openArchive(ctx context.Context, name string, names Names, trusted []ed25519.PublicKey) (a Archive, faults []error, err error) {
 	if fi, err := os.Stat(name); err != nil || !fi.IsDir() {
@@ -82,10 +98,11 @@ func OpenForeign(ctx context.Context, name string, names Names) (*Foreign, error
 	}
 	a := &Foreign{store: newStore(), files: f}
 	n := &naming{Names: names}
-	if err = a.read(f, n); err == nil && names.Base != "" && !n.used {
+	err = a.read(f, n)
+	if err == nil && names.Base != "" && !n.used {
 		err = a.rename(n)
 	}
-	if err == nil {
+	if err == nil && (len(a.tags) == 0 || len(n.local) > 0) { // otherwise images without a name are left out
 		err = n.err()
 	}
 	if err == nil {
@@ -97,22 +114,40 @@ func OpenForeign(ctx context.Context, name string, names Names) (*Foreign, error
 	return a, nil
 }
 
-// read finds out which tool wrote the archive, and takes its objects and names.
+// read takes the objects and the names of the archive.
 func (a *Foreign) read(f *files, n *naming) error {
+	f.enterSoleArchive()
+	if layouts := f.lookUp("oci-layout"); len(layouts) > 1 && f.get("index.json") == nil {
+		return fmt.Errorf("it has %d image layouts in directories: unpack it, and name each of them", len(layouts))
+	}
+	if err := a.readFormat(f, n); err != nil {
+		return err
+	}
+	if err := a.assignNames(n); err != nil {
+		return err
+	}
+	for _, signature := range a.haulerSignatures {
+		a.name(a.haulerTag(n.complete(layoutName(signature)), signature), signature)
+	}
+	return nil
+}
+
+// readFormat finds out which tool wrote the archive, and reads it accordingly.
+func (a *Foreign) readFormat(f *files, n *naming) error {
 	switch docs := f.read("manifest.json"); {
 	case f.get("index.json") != nil:
-		return a.readLayout(f, n)
+		return a.readLayout(f)
 	case docs != nil && isList(docs):
 		var images []dockerImage
 		if err := json.Unmarshal(docs, &images); err != nil || len(images) == 0 {
 			return errNoArchive
 		}
 		if images[0].Config == "" {
-			return a.readImgpkg(f, docs, n)
+			return a.readImgpkg(f, docs)
 		}
-		return a.readSaved(f, images, n)
+		return a.readSaved(f, images)
 	case len(f.lookUp("version")) > 0 && len(f.lookUp("manifest.json")) > 0:
-		return a.readSkopeo(f, n)
+		return a.readSkopeo(f)
 	default:
 		return a.readRegistry(f, n)
 	}
@@ -123,16 +158,22 @@ func isList(doc []byte) bool { return strings.HasPrefix(strings.TrimSpace(string
 // list finds all that belongs to each named image. A signature is a part of its image, if the archive has that.
 func (a *Foreign) list(ctx context.Context) error {
 	r := Request{Source: a.store}
+	var signatures []content.Ref
 	for _, name := range slices.Sorted(maps.Keys(a.tags)) {
 		ref, err := parseName(name)
 		if err != nil {
 			return err
 		}
-		if subject, _ := content.AttachedTo(ref.Tag); a.objects[subject] == nil {
+		switch subject, _ := content.AttachedTo(ref.Tag); {
+		case a.objects[subject] != nil:
+			signatures = append(signatures, ref)
+		case explainMismatch(ref, a.tags[name]) != "":
+			a.LeftOut = append(a.LeftOut, LeftOut{name, explainMismatch(ref, a.tags[name])})
+		default:
 			r.Images = append(r.Images, Wanted{Name: ref})
 		}
 	}
-	if len(r.Images) == 0 {
+	if len(r.Images)+len(a.LeftOut)+len(signatures) == 0 {
 		return errors.New("it has no image")
 	}
 	p, err := NewPlan(ctx, r)
@@ -142,8 +183,30 @@ func (a *Foreign) list(ctx context.Context) error {
 	for n := range p.images {
 		p.images[n].foreign = true
 	}
-	a.images, a.LeftOut = p.images, p.LeftOut
+	for d, body := range p.bodies {
+		if a.objects[d] == nil { // only its manifest has this blob
+			a.objects[d] = io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body)))
+		}
+	}
+	a.images, a.LeftOut = p.images, append(a.LeftOut, p.LeftOut...)
+	a.reportUnattached(signatures)
 	return nil
+}
+
+// reportUnattached adds to LeftOut the signature tags that no image has taken along.
+func (a *Foreign) reportUnattached(signatures []content.Ref) {
+	carried := map[content.Digest]bool{}
+	for _, i := range a.images {
+		for _, m := range i.Manifests {
+			carried[m.Digest] = true
+		}
+	}
+	for _, ref := range signatures {
+		// A tag without a suffix is a list of referrers, which the registry makes anew.
+		if strings.Contains(ref.Tag, ".") && !carried[a.tags[ref.String()]] {
+			a.LeftOut = append(a.LeftOut, LeftOut{ref.String(), "it is incomplete, or its image is not imported into the same repository"})
+		}
+	}
 }
 
 // Held implements Archive.

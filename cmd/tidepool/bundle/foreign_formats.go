@@ -8,6 +8,7 @@ import (
 	"io"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -23,7 +24,7 @@ func (a *Foreign) take(f *files, digest func(name string) string) {
 }
 
 // readLayout reads an OCI image layout.
-func (a *Foreign) readLayout(f *files, n *naming) error {
+func (a *Foreign) readLayout(f *files) error {
 	a.take(f, func(name string) string { return strings.Replace(strings.TrimPrefix(name, "blobs/"), "/", ":", 1) })
 	doc := f.read("hauler-index.json") // which has what hauler leaves out of the other one
 	if doc == nil {
@@ -33,24 +34,39 @@ func (a *Foreign) readLayout(f *files, n *naming) error {
 	if err != nil {
 		return fmt.Errorf("its index.json cannot be read: %w", err)
 	}
-	var signatures []content.Descriptor
 	parts := a.partsOf(index.Manifests)
 	for _, d := range index.Manifests {
 		switch {
 		case d.Digest.IsZero():
 			return fmt.Errorf("its index.json cannot be read: %.80q is no digest that tidepool supports", d.DigestText)
 		case haulerEnd(d) != "":
-			signatures = append(signatures, d)
+			a.haulerSignatures = append(a.haulerSignatures, d)
 		case a.refers(d), layoutName(d) == "" && parts[d.Digest]:
 			a.name("", d)
 		default:
-			a.name(n.complete(layoutName(d)), d)
+			a.claim(layoutName(d), d)
 		}
 	}
-	for _, d := range signatures {
-		a.name(a.haulerTag(n.complete(layoutName(d)), d), d)
+	return a.readSaved(f, a.onlySaved(f, index))
+}
+
+// onlySaved returns the images of manifest.json that the index lacks. docker 25 and later write both files, and list an image that was
+// saved by its digest or its ID only in manifest.json.
+func (a *Foreign) onlySaved(f *files, index content.Manifest) (images []dockerImage) {
+	if json.Unmarshal(f.read("manifest.json"), &images) != nil {
+		return nil
 	}
-	return nil
+	configs, seen := map[content.Digest]bool{}, map[content.Digest]bool{}
+	for todo := slices.Clone(index.Manifests); len(todo) > 0; todo = todo[1:] {
+		if d := todo[0].Digest; !seen[d] {
+			m := a.fields(d)
+			seen[d], configs[m.Config.Digest], todo = true, true, append(todo, m.Manifests...)
+		}
+	}
+	return slices.DeleteFunc(images, func(i dockerImage) bool {
+		config := f.read(path.Clean(i.Config))
+		return config == nil || configs[content.Sum(config)]
+	})
 }
 
 // partsOf returns the manifests that others name, as those of an image's platforms. oras lists them too.
@@ -102,7 +118,7 @@ func (a *Foreign) haulerTag(image string, d content.Descriptor) string {
 
 // readSaved reads what docker save wrote before version 25, and podman save. It has no manifests, so the images get new
 // ones.
-func (a *Foreign) readSaved(f *files, images []dockerImage, n *naming) error {
+func (a *Foreign) readSaved(f *files, images []dockerImage) error {
 	for _, i := range images {
 		config := f.read(path.Clean(i.Config))
 		var doc struct {
@@ -129,7 +145,7 @@ func (a *Foreign) readSaved(f *files, images []dockerImage, n *naming) error {
 			i.RepoTags = []string{""}
 		}
 		for _, text := range i.RepoTags {
-			a.name(n.complete(text), d)
+			a.claim(text, d)
 		}
 	}
 	return nil
@@ -140,8 +156,11 @@ var layerEnds = map[string]string{"gzip": "+gzip", "zstd": "+zstd"}
 
 // savedLayer adds a layer. Of one that is not compressed, the config has the digest.
 func (a *Foreign) savedLayer(r *io.SectionReader, diff content.Digest) (content.Descriptor, error) {
-	if r == nil || diff.IsZero() {
-		return content.Descriptor{}, errors.New("it is not in the archive")
+	switch {
+	case diff.IsZero():
+		return content.Descriptor{}, errors.New("the config has no digest for it")
+	case r == nil: // its image is left out
+		return content.Descriptor{MediaType: typeLayer, Digest: diff}, nil
 	}
 	d := content.Descriptor{MediaType: typeLayer, Digest: diff, Size: r.Size()}
 	first := make([]byte, 8)
@@ -166,7 +185,7 @@ func (a *Foreign) savedLayer(r *io.SectionReader, diff content.Digest) (content.
 }
 
 // readSkopeo reads the directories that skopeo writes for dir: and by sync: one for each image, named after it by sync.
-func (a *Foreign) readSkopeo(f *files, n *naming) error {
+func (a *Foreign) readSkopeo(f *files) error {
 	a.take(f, func(name string) string {
 		hex, _, _ := strings.Cut(path.Base(name), ".")
 		return "sha256:" + hex
@@ -179,7 +198,7 @@ func (a *Foreign) readSkopeo(f *files, n *naming) error {
 		}
 		d := content.Descriptor{Digest: a.put(body), Size: int64(len(body))}
 		d.MediaType = a.mediaType(d.Digest, body)
-		a.name(n.complete(strings.TrimPrefix(dir, ".")), d)
+		a.claim(strings.TrimPrefix(dir, "."), d)
 	}
 	return nil
 }
@@ -205,7 +224,7 @@ type imgpkgIndex struct {
 }
 
 // readImgpkg reads what imgpkg copy --to-tar writes.
-func (a *Foreign) readImgpkg(f *files, docs []byte, n *naming) error {
+func (a *Foreign) readImgpkg(f *files, docs []byte) error {
 	var images []imgpkgImage
 	if err := json.Unmarshal(docs, &images); err != nil {
 		return fmt.Errorf("its manifest.json cannot be read: %w", err)
@@ -217,9 +236,9 @@ func (a *Foreign) readImgpkg(f *files, docs []byte, n *naming) error {
 	for _, i := range images {
 		switch {
 		case i.Image != nil:
-			a.imgpkgNames(a.imgpkgManifest(*i.Image), i.Image.Refs, i.Image.Tag, n)
+			a.imgpkgNames(a.imgpkgManifest(*i.Image), i.Image.Refs, i.Image.Tag)
 		case i.ImageIndex != nil:
-			a.imgpkgNames(a.imgpkgIndex(*i.ImageIndex), i.ImageIndex.Refs, i.ImageIndex.Tag, n)
+			a.imgpkgNames(a.imgpkgIndex(*i.ImageIndex), i.ImageIndex.Refs, i.ImageIndex.Tag)
 		default:
 			return errNoArchive
 		}
@@ -243,7 +262,7 @@ func (a *Foreign) imgpkgIndex(i imgpkgIndex) content.Descriptor {
 }
 
 // imgpkgNames names an image by its references, which have digests, and its tag.
-func (a *Foreign) imgpkgNames(d content.Descriptor, refs []string, tag string, n *naming) {
+func (a *Foreign) imgpkgNames(d content.Descriptor, refs []string, tag string) {
 	if len(refs) == 0 {
 		refs = []string{""}
 	}
@@ -251,7 +270,7 @@ func (a *Foreign) imgpkgNames(d content.Descriptor, refs []string, tag string, n
 		if repo, _, ok := strings.Cut(ref, "@"); ok && tag != "" {
 			ref = repo + ":" + tag
 		}
-		a.name(n.complete(ref), d)
+		a.claim(ref, d)
 	}
 }
 
@@ -287,7 +306,7 @@ func (a *Foreign) readRegistry(f *files, n *naming) error {
 		if first, _, _ := strings.Cut(repo, "/"); !strings.ContainsAny(first, ".:") && n.Base != "" {
 			repo = strings.TrimSuffix(n.Base, "/") + "/" + repo // the registry that they came from
 		}
-		a.name(n.place(dockerName(repo))+":"+tag, content.Descriptor{Digest: d, MediaType: a.mediaType(d, body), Size: int64(len(body))})
+		a.claim(dockerName(repo)+":"+tag, content.Descriptor{Digest: d, MediaType: a.mediaType(d, body), Size: int64(len(body))})
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (im *Importer) Run(ctx context.Context, report func(Result)) {
 	im.each(ctx, func(i Image) { report(im.image(ctx, i)) })
 }
 
-// each calls do for each image once.
+// each calls do for each image once. If archives have different platforms or signatures of an image, it is imported from each of them.
 func (im *Importer) each(ctx context.Context, do func(Image)) {
 	var all []Image
 	for _, a := range im.From {
@@ -80,7 +80,7 @@ func (im *Importer) each(ctx context.Context, do func(Image)) {
 	slices.SortStableFunc(all, oldestFirst)
 	done := map[string]bool{}
 	for _, i := range all {
-		if key := i.Name + i.Digest.String(); !done[key] && ctx.Err() == nil {
+		if key := fmt.Sprint(i.Name, i.Digest, i.Manifests); !done[key] && ctx.Err() == nil {
 			done[key] = true
 			do(i)
 		}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"syscall"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/scratch"
 )
 
 // applied is how a layer of which an archive has a delta came into a repository.
@@ -91,7 +91,7 @@ func (im *Importer) applyDelta(ctx context.Context, o Object, lacking []content.
 		}
 		return
 	}
-	defer layer.remove()
+	defer func() { _ = layer.Discard() }()
 	saved := d.Saved()
 	for _, ref := range lacking {
 		sent, err := im.push(ctx, ref, o, layer)
@@ -112,7 +112,7 @@ func (im *Importer) takeApplied(ref content.Ref) applied {
 
 // rebuild writes the layer of a delta into a temporary file, and verifies it. An old layer may be a delta in another archive, so there
 // may be a chain of as many deltas as there are archives.
-func (im *Importer) rebuild(ctx context.Context, d Delta, a Archive, chain int) (*tempFile, error) {
+func (im *Importer) rebuild(ctx context.Context, d Delta, a Archive, chain int) (*scratch.File, error) {
 	if err := a.Check(d.Delta.Digest, func(int) {}); err != nil {
 		return nil, err
 	}
@@ -126,10 +126,10 @@ func (im *Importer) rebuild(ctx context.Context, d Delta, a Archive, chain int) 
 		if err != nil {
 			return nil, err
 		}
-		defer f.remove()
+		defer func() { _ = f.Discard() }()
 		old = append(old, cache.DeltaLayer{ReaderAt: f, Size: o.Size})
 	}
-	return writeTemp(func(w io.Writer) error {
+	return writeTemp(ctx, func(w io.Writer) error {
 		sum, target := d.Layer.Digest.Hash(), cache.DeltaTarget{Digest: d.Layer.Digest, Size: d.Layer.Size}
 		err := cache.ApplyDelta(ctx, io.MultiWriter(w, sum), a.Object(d.Delta.Digest), target, old)
 		if errors.Is(err, cache.ErrDeltaDamaged) || errors.Is(err, cache.ErrDeltaUnfit) || err == nil && !d.Layer.Digest.Matches(sum) {
@@ -155,7 +155,7 @@ func (im *Importer) findOld(ctx context.Context, d Delta, old Object, chain int)
 }
 
 // oldLayer writes an old layer into a temporary file, because a delta reads it in any order.
-func (im *Importer) oldLayer(ctx context.Context, d Delta, old Object, chain int) (*tempFile, error) {
+func (im *Importer) oldLayer(ctx context.Context, d Delta, old Object, chain int) (*scratch.File, error) {
 	ref, its, a, err := im.findOld(ctx, d, old, chain)
 	switch {
 	case err != nil:
@@ -165,7 +165,7 @@ func (im *Importer) oldLayer(ctx context.Context, d Delta, old Object, chain int
 	}
 	open := func(want content.Want) (content.Answer, error) { return im.To.Open(ctx, ref, want) }
 	from := download{name: ref, open: open, size: old.Size, moved: func() {}}
-	f, err := writeTemp(func(w io.Writer) error { return from.copyTo(ctx, w) })
+	f, err := writeTemp(ctx, func(w io.Writer) error { return from.copyTo(ctx, w) })
 	if content.IsAbsent(err) || errors.Is(err, content.ErrCorrupt) {
 		return nil, lacksOld(d, old)
 	}
@@ -189,29 +189,19 @@ func (im *Importer) checkOld(ctx context.Context, d Delta, chain int) error {
 	return nil
 }
 
-// tempFile is a layer in $TMPDIR.
-type tempFile struct{ *os.File }
-
-// writeTemp returns a file with what write has written.
-func writeTemp(write func(io.Writer) error) (*tempFile, error) {
-	const advice = "%w: a delta needs room for its old layers and its new one; $TMPDIR says where"
-	file, err := os.CreateTemp("", "tidepool-layer-")
+// writeTemp returns a temporary file with what write has written.
+func writeTemp(ctx context.Context, write func(io.Writer) error) (*scratch.File, error) {
+	f, err := scratch.Create(ctx, "tidepool-layer-")
 	if err != nil {
-		return nil, fmt.Errorf(advice, err)
+		return nil, err
 	}
-	f := &tempFile{file}
-	_ = os.Remove(f.Name()) // so that a killed import leaves nothing, where open files can be removed
+	f.Unlink()
 	if err = write(f); err == nil {
 		return f, nil
 	}
-	f.remove()
 	if errors.Is(err, syscall.ENOSPC) {
-		err = fmt.Errorf(advice, err)
+		err = fmt.Errorf("%w: a delta needs room for its old layers and its new one; $TMPDIR says where", err)
 	}
+	_ = f.Discard()
 	return nil, err
-}
-
-func (f *tempFile) remove() {
-	_ = f.Close()
-	_ = os.Remove(f.Name())
 }

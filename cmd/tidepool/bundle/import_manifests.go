@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -21,6 +22,9 @@ func (im *Importer) manifests(ctx context.Context, name content.Ref, i Image) er
 		bodies[m.Digest], types[m.Digest] = body, m.Type
 	}
 	for _, m := range i.Manifests {
+		if m.Digest != i.Digest && slices.ContainsFunc(i.Tags, func(t Tag) bool { return t.Digest == m.Digest }) {
+			continue // without its tag, which an interruption would leave out, nothing would ever delete it
+		}
 		err := im.To.PushManifest(ctx, name.At(m.Digest), m.Type, bodies[m.Digest])
 		if only, ok := i.onlyPlatform(bodies); ok && m.Digest == i.Digest && isIncomplete(err) {
 			i.Digest = only

@@ -33,6 +33,9 @@ type List struct {
 	Images   []Image                   `json:"images"`
 	Contents []Object                  `json:"contents"` // what the bundle has, in this order
 	Deltas   []Delta                   `json:"deltas,omitempty"`
+
+	// Completes is the date, as 20261231235959, of the bundle whose images this one completes by a Want. Its tags are as old as that one.
+	Completes int64 `json:"completes,omitempty"`
 }
 
 // Image is an image with all that belongs to it, whether the bundle has it or the receiver is said to have it already.

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -63,11 +65,14 @@ func (n *naming) complete(text string) string {
 // innerRegistry matches a part of a repository's name that is a registry. A dot is not enough: users are named john.doe.
 var innerRegistry = regexp.MustCompile(`:\d+$|\.(io|com|org|net|dev|aws|cloud|corp|internal|lan|local|test)$`)
 
+// publicRegistry matches registries that do not serve others under their names. In gcr.io/google.com/app, google.com is a part of the project.
+var publicRegistry = regexp.MustCompile(`(^|\.)(gcr\.io|pkg\.dev|docker\.io|ghcr\.io|quay\.io|gitlab\.com|k8s\.io)$`)
+
 // place puts a complete name under the registry that is meant.
 func (n *naming) place(name string) string {
 	registry, repo, _ := strings.Cut(name, "/")
 	inside, _, hasMore := strings.Cut(repo, "/")
-	nested := hasMore && (innerRegistry.MatchString(inside) || isThisMachine(registry) && strings.Contains(inside, "."))
+	nested := hasMore && !publicRegistry.MatchString(registry) && (innerRegistry.MatchString(inside) || isThisMachine(registry) && strings.Contains(inside, "."))
 	switch {
 	case name == "":
 		return ""
@@ -96,17 +101,17 @@ func isThisMachine(registry string) bool {
 
 // rename gives the only image of an archive another name than the archive does.
 func (a *Foreign) rename(n *naming) error {
-	if len(a.tags) != 1 {
+	images := slices.SortedFunc(maps.Values(a.tags), func(x, y content.Digest) int { return strings.Compare(x.String(), y.String()) })
+	tagged := slices.DeleteFunc(slices.Collect(maps.Keys(a.tags)), func(name string) bool { return strings.Contains(name, "@") })
+	if len(slices.Compact(images)) != 1 || len(tagged) > 1 {
 		return errors.New("its images have names, and --name is for one image: leave it out, or say --registry NAME for all of them")
 	}
 	n.local = nil
-	for old, d := range a.tags {
-		name := n.place(dockerName(n.Base))
-		if at := strings.IndexAny(path.Base(old), ":@"); at >= 0 && !strings.Contains(path.Base(name), ":") {
-			name += path.Base(old)[at:]
-		}
-		a.tags = map[string]content.Digest{name: d}
+	old, name := append(tagged, slices.Sorted(maps.Keys(a.tags))...)[0], n.place(dockerName(n.Base))
+	if at := strings.IndexAny(path.Base(old), ":@"); at >= 0 && !strings.Contains(path.Base(name), ":") {
+		name += path.Base(old)[at:]
 	}
+	a.tags = map[string]content.Digest{name: images[0]}
 	return nil
 }
 

@@ -3,10 +3,9 @@ package bundle
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -60,7 +59,7 @@ type Plan struct {
 	absent    []string // names of images that are left out
 	contents  []Object
 	origin    map[content.Digest]content.Ref // where to read a blob
-	bodies    map[content.Digest][]byte      // of manifests
+	bodies    map[content.Digest][]byte      // of manifests, and of the blobs that these embed
 	referrers []Object
 	listed    map[content.Digest]bool // what contents has
 
@@ -87,7 +86,7 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 	g.SetLimit(planImages)
 	for n, w := range r.Images {
 		g.Go(func() error {
-			found[n] = r.find(content.WithAsking(ctx), w, lost)
+			found[n] = r.forImage(w).find(content.WithAsking(ctx), w, lost)
 			return nil
 		})
 	}
@@ -98,7 +97,7 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 		p.absent = append(p.absent, x.Image)
 	}
 	for n, f := range found {
-		p.add(r, r.Images[n], f)
+		p.add(r.forImage(r.Images[n]), r.Images[n], f)
 	}
 	isBlob := func(o Object) bool { return o.Type == "" }
 	blobs := slices.DeleteFunc(slices.Clone(p.contents), func(o Object) bool { return !isBlob(o) })
@@ -116,7 +115,8 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 type found struct {
 	warm.Contents
 	platforms []warm.Platform
-	lacks     map[content.Digest]bool // blobs that the source does not have
+	lacks     map[content.Digest]bool   // blobs that the source does not have
+	embedded  map[content.Digest][]byte // blobs that only their manifests have
 	err       error
 }
 
@@ -126,40 +126,15 @@ func (r Request) find(ctx context.Context, w Wanted, lost map[content.Digest]err
 	if !w.Digest.IsZero() {
 		name = name.At(w.Digest)
 	}
-	f := &found{lacks: map[content.Digest]bool{}, platforms: r.Platforms}
+	f := &found{lacks: map[content.Digest]bool{}, embedded: map[content.Digest][]byte{}, platforms: r.Platforms}
 	if w.platforms != nil {
 		f.platforms = w.platforms
 	}
 	c, err := warm.ContentsOf(ctx, r.Source, name, f.platforms)
 	f.Contents, f.err = c, err
-	if err != nil {
-		return f
+	if err == nil {
+		f.err = r.findBlobs(ctx, name, f, lost)
 	}
-	var mu sync.Mutex // guards f.lacks
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(planBlobs)
-	for _, b := range c.Blobs {
-		g.Go(func() error {
-			if _, ok := r.has(b.Digest); ok {
-				return nil
-			}
-			ref, a, err := name.Blob(b.Digest), content.Answer{}, lost[b.Digest]
-			if err == nil {
-				a, err = r.Source.Resolve(ctx, ref, content.Whole)
-			}
-			switch {
-			case errors.Is(err, content.ErrNotFound), b.Foreign && content.IsAbsent(err):
-				mu.Lock()
-				defer mu.Unlock()
-				f.lacks[b.Digest] = true
-				return nil
-			case err == nil && a.Size >= 0 && a.Size != b.Size:
-				return fmt.Errorf("%s has %d bytes, its manifest says %d", ref, a.Size, b.Size)
-			}
-			return err
-		})
-	}
-	f.err = g.Wait()
 	return f
 }
 
@@ -214,6 +189,7 @@ func (p *Plan) add(r Request, w Wanted, f *found) {
 			i.Blobs = append(i.Blobs, p.blob(r, name, b.Desc))
 		}
 	}
+	maps.Copy(p.bodies, f.embedded)
 	for _, t := range f.Tags {
 		if isWhole(t.Digest) {
 			i.Tags = append(i.Tags, Tag{t.Name, t.Digest})

@@ -155,9 +155,9 @@ func (b *Bundle) Check(d content.Digest, moved func(n int)) error {
 }
 
 // verify reads an object, and reports whether it has its digest.
-func verify(r io.Reader, d content.Digest, moved func(n int)) (isRight bool, err error) {
+func verify(r *io.SectionReader, d content.Digest, moved func(n int)) (isRight bool, err error) {
 	sum := d.Hash()
-	for buffer := make([]byte, copyBuffer); err == nil; {
+	for buffer := make([]byte, min(r.Size()+1, copyBuffer)); err == nil; {
 		var n int
 		n, err = r.Read(buffer)
 		_, _ = sum.Write(buffer[:n])

@@ -1,7 +1,7 @@
 package bundle
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
 	"compress/bzip2"
 	"compress/gzip"
@@ -15,6 +15,8 @@ import (
 	"syscall"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/scratch"
 )
 
 // packings are the beginnings of compressed files, and what reads them.
@@ -23,78 +25,94 @@ var packings = []struct {
 	open        func(io.Reader) (io.Reader, error) // nil: it cannot be read here
 }{
 	{"\x1f\x8b", "gzip", func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) }},
-	{"\x28\xb5\x2f\xfd", "zstd", func(r io.Reader) (io.Reader, error) {
-		return zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxWindow), zstd.WithDecoderConcurrency(1))
-	}},
+	{"\x28\xb5\x2f\xfd", "zstd", openZstd},
+	{"\x50\x2a\x4d\x18", "zstd", openZstd}, // pzstd begins with a skippable frame
 	{"BZh", "bzip2", func(r io.Reader) (io.Reader, error) { return bzip2.NewReader(r), nil }},
 	{"\xfd7zXZ", "xz", nil},
+	{"\x04\x22\x4d\x18", "lz4", nil},
+	{"\x02\x21\x4c\x18", "lz4", nil},
+	{"PK\x03\x04", "zip", nil},
 }
 
-// maxWindow is the memory that a zstd archive may need, in bytes: that of zstd --ultra.
-const maxWindow = 128 << 20
+// maxWindow is the memory that a zstd archive may ask for, in bytes: that of zstd --long=31.
+const maxWindow = 2 << 30
+
+func openZstd(r io.Reader) (io.Reader, error) {
+	return zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxWindow), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderConcurrency(1))
+}
 
 // packing returns the index in packings for a file that begins so; -1: it is not compressed.
 func packing(first []byte) int {
 	for i, p := range packings {
-		if bytes.HasPrefix(first, []byte(p.magic)) {
+		if strings.HasPrefix(string(first), p.magic) {
 			return i
 		}
 	}
 	return -1
 }
 
-// unpack returns the name of an uncompressed copy of a file, or name itself if it is not compressed. An archive is read in any order,
-// which compressed files do not allow.
-func unpack(ctx context.Context, name string) (copied string, remove func() error, err error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return name, nil, nil // it is reported where it is opened
-	}
-	defer func() { _ = f.Close() }()
-	first := make([]byte, 8)
-	n, _ := io.ReadFull(f, first) // a directory, or a short file, is not compressed
-	i := packing(first[:n])
-	if i < 0 {
-		return name, nil, nil
-	}
-	if packings[i].open == nil {
-		return "", nil, fmt.Errorf("it is compressed by %s, which import cannot read: run un%[1]s first", packings[i].name)
-	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return "", nil, err
-	}
-	dir, err := os.MkdirTemp("", "tidepool-import-")
-	if err != nil {
-		return "", nil, err
-	}
-	remove = func() error { return os.RemoveAll(dir) }
-	copied = filepath.Join(dir, strings.TrimSuffix(filepath.Base(name), filepath.Ext(name)))
-	if err := unpackTo(ctx, copied, f, packings[i].open); err != nil {
-		if errors.Is(err, syscall.ENOSPC) {
-			err = fmt.Errorf("there is no room to unpack it in %s: set TMPDIR to a directory on a larger disk", os.TempDir())
+// stdinName is the name of the archive on standard input.
+const stdinName = "-"
+
+// unpack returns an uncompressed copy of a file, or nil if the file can be read where it lies. An archive is read in any order, which
+// neither compressed files nor pipes allow.
+func unpack(ctx context.Context, name string) (*scratch.File, error) {
+	f := os.Stdin
+	if name != stdinName {
+		var err error
+		if f, err = os.Open(name); err != nil {
+			return nil, nil // it is reported where it is opened
 		}
-		return "", nil, errors.Join(err, remove())
+		defer func() { _ = f.Close() }()
 	}
-	return copied, remove, nil
+	fi, err := f.Stat()
+	if err != nil || fi.IsDir() {
+		return nil, err
+	}
+	if name == stdinName && fi.Mode()&os.ModeCharDevice != 0 {
+		return nil, errors.New("nothing is piped to standard input: name a file, or write docker save IMAGE | tidepool import -")
+	}
+	buffered := bufio.NewReader(f)
+	first, _ := buffered.Peek(8) // a short file is not compressed
+	switch i := packing(first); {
+	case i < 0 && name != stdinName && fi.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0:
+		return nil, nil
+	case i < 0:
+		return copyOf(ctx, buffered)
+	case packings[i].open == nil:
+		return nil, fmt.Errorf("it is compressed by %s, which import cannot read: run un%[1]s first", packings[i].name)
+	default:
+		return decompress(ctx, buffered, packings[i].open)
+	}
 }
 
-func unpackTo(ctx context.Context, name string, packed io.Reader, open func(io.Reader) (io.Reader, error)) error {
+func decompress(ctx context.Context, packed io.Reader, open func(io.Reader) (io.Reader, error)) (copied *scratch.File, err error) {
 	r, err := open(packed)
+	if err == nil {
+		if closer, ok := r.(interface{ Close() }); ok { // that of zstd
+			defer closer.Close()
+		}
+		copied, err = copyOf(ctx, r)
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errors.New("it is truncated in the middle of its compressed data: copy it again")
+	}
+	return copied, err
+}
+
+func copyOf(ctx context.Context, r io.Reader) (*scratch.File, error) {
+	to, err := scratch.Create(ctx, "tidepool-import-")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if closer, ok := r.(interface{ Close() }); ok { // that of zstd
-		defer closer.Close()
+	for ; err == nil; err = cmp.Or(err, context.Cause(ctx)) {
+		_, err = io.CopyN(to, r, copyBuffer)
 	}
-	to, err := os.Create(name)
-	if err != nil {
-		return err
+	switch {
+	case errors.Is(err, io.EOF):
+		return to, nil
+	case errors.Is(err, syscall.ENOSPC):
+		err = fmt.Errorf("there is no room to unpack it in %s: set TMPDIR to a directory on a larger disk", filepath.Dir(to.Name()))
 	}
-	for b := make([]byte, copyBuffer); err == nil; err = cmp.Or(err, context.Cause(ctx)) {
-		_, err = io.CopyN(to, r, int64(len(b)))
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return errors.Join(err, to.Close())
+	return nil, errors.Join(err, to.Discard())
 }

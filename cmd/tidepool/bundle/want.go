@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -11,16 +13,28 @@ import (
 )
 
 // Want is what a site lacks of images that it has in part. It is a text file of images, each with its digest its
-// platforms if they were chosen, and followed by the digests of the blobs to bring.
+// platforms if they were chosen, and followed by the digests of the blobs to bring. The image's own digest among these stands for all of them.
 type Want struct {
 	Images []Wanted
 	blobs  map[content.Digest]bool
+	asOf   int64 // see List.Completes; 0: the file does not say
 }
+
+// asOfLine matches the comment with which tidepool import ends the file.
+var asOfLine = regexp.MustCompile(`#\pZ*as of:\pZ*(\d{1,18})`)
 
 var _ Holdings = (*Want)(nil)
 
 // Has implements Holdings: the site has all other blobs of these images, and in the right repositories.
 func (w *Want) Has(d content.Digest) (repository string, ok bool) { return "", !w.blobs[d] }
+
+// forImage returns the request for one of its images.
+func (r Request) forImage(w Wanted) Request {
+	if want, ok := r.Have.(*Want); ok && want.blobs[w.Digest] {
+		r.Have = nil
+	}
+	return r
+}
 
 // Add adds the image of a failed import, if bringing something again helps.
 func (w *Want) Add(r Result) {
@@ -60,6 +74,9 @@ func ReadWant(r io.Reader) (*Want, error) {
 	text, err := readText(r)
 	if err != nil {
 		return nil, err
+	}
+	if m := asOfLine.FindSubmatch(text); m != nil {
+		w.asOf, _ = strconv.ParseInt(string(m[1]), 10, 64) // it has only digits
 	}
 	err = readSections(text, func(line string) error {
 		words := strings.Fields(line)
