@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -132,6 +132,9 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	x.addRecalls(cmd)
+	if x.want != "" && x.out.Key == nil {
+		warn(cmd, []string{"the bundle is not signed, so import --verify-key will reject it: add --sign-key FILE if the site checks signatures"})
+	}
 	if err := x.write(cmd, cfg, plan); err != nil {
 		return err
 	}
@@ -221,7 +224,7 @@ func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []stri
 		}
 		r.Platforms = append(r.Platforms, p)
 	}
-	has, err := x.holdings()
+	has, err := x.holdings(cmd)
 	if err != nil {
 		return r, usageError{err}
 	}
@@ -295,7 +298,7 @@ type exported struct {
 func (x *exporting) write(cmd *cobra.Command, cfg config.Loaded, plan *bundle.Plan) error {
 	bars := newBars(cmd.ErrOrStderr())
 	var bar *mpb.Bar
-	x.out.Now = time.Now()
+	x.out.Now = currentTime(cmd.Context())
 	x.out.Progress = func(done, total int64) {
 		if bar == nil {
 			bar = bars.add(x.out.File, total)
@@ -319,6 +322,11 @@ func (x *exporting) write(cmd *cobra.Command, cfg config.Loaded, plan *bundle.Pl
 	}
 	if err != nil {
 		return err
+	}
+	rememberList(cmd, l)
+	if b, err := bundle.Open(x.out.File, nil); err == nil {
+		warn(cmd, airgap.WrongSizes(b))
+		_ = b.Close()
 	}
 	r := exported{Schema: server.Schema, File: x.out.File, Images: len(l.Images), Objects: len(l.Contents), Bytes: size, Kept: kept,
 		Deltas: len(l.Deltas), Saved: l.Saved(), LeftOut: append([]bundle.LeftOut{}, plan.LeftOut...)}

@@ -262,7 +262,7 @@ func TestSigned(t *testing.T) {
 	if code != partlyDone || !strings.Contains(out, "1 imported") || changes.Load() == 0 {
 		t.Errorf("%d %s %s", code, out, errs)
 	}
-	if code, out, errs := says(t.Context(), "export", "--from", from, "-o", "rest.tar", "--want", "want.txt", "--output", "json"); code != 0 || !strings.Contains(out, `"objects": 2,`) {
+	if code, out, errs := says(t.Context(), "export", "--from", from, "-o", "rest.tar", "--want", "want.txt", "--output", "json"); code != 0 || !strings.Contains(out, `"objects": 3,`) {
 		t.Errorf("%d %s %s", code, out, errs)
 	}
 	if code, out, errs := says(t.Context(), "import", "--to", to.URL, "rest.tar"); code != 0 || !strings.Contains(out, "1 imported") {

@@ -6,13 +6,16 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -24,7 +27,8 @@ type importing struct {
 	want      string
 	names     bundle.Names
 	dryRun    bool
-	remove    bool // images that are on no list any more
+	remove    bool // images that are on no list any more, or were replaced long ago
+	asNewest  bool
 	yes       bool
 	receipt   receiptFlags
 	asJSON    *bool
@@ -33,25 +37,28 @@ type importing struct {
 	cfg        config.Loaded
 	archives   []bundle.Archive
 	registries []string // that the images of the archives are named after
-	lists      *site.Import
+	servers    []string // the IDs of the tidepool that gets the images; none: it is another registry
+	lists      *airgap.Import
+	importer   *bundle.Importer
 	to         *upstream.Registries // has the images of the archives, and those of earlier lists
 }
 
 func importCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "import FILE|DIRECTORY…",
+		Use:   "import FILE|DIRECTORY|-…",
 		Short: "Push the images of a file into a registry",
 		Long: `Push the images of files of tidepool export into a registry: this machine's tidepool, or another one. Each image is there
-under its full name, as docker.io/library/alpine:3. A tag moves when its new image is complete.
+under its full name, as docker.io/library/alpine:3. A tag moves when its new image is complete, and never back to an older bundle's image.
 
 If the file has a list (tidepool export --list), the images that earlier lists of the same signer have brought and that are on no list
-any more are shown, and deleted with --remove. What was pushed here stays, and an older list deletes nothing.
+any more are shown, and deleted with --remove. What was pushed here stays, and an older list deletes nothing. An image whose tag has
+moved can be pulled by its digest until a later --remove finds that push.replaced has passed, or the disk is full.
 
 What was recalled where a signed file was written is recalled here too, by the admin listener.
 
 It also reads the files of other tools: docker save, podman save, skopeo (oci:, oci-archive:, dir: and sync), ctr images export,
-oras backup, crane pull, hauler store save, imgpkg copy --to-tar, oc-mirror, and the storage of a registry. Compressed ones are
-unpacked into $TMPDIR. Images of localhost get the name of the default registry if it is tidepool's own; --registry names another.
+oras backup, crane pull, hauler store save, imgpkg copy --to-tar, oc-mirror, and the storage of a registry. Compressed ones and
+pipes (- is standard input) are unpacked into $TMPDIR. Images of localhost get the name of the default registry if it is tidepool's own; --registry names another.
 
 If the command is interrupted, run it again: it does not send again what the registry has.
 
@@ -62,11 +69,11 @@ Layers that a file has as deltas are put together first, in $TMPDIR, from the ol
 
 Files that leave out what the site has may come in any order. What is missing for an image is written to --want.
 
-The exit code is 3 if some images could not be imported, and 1 if none could.`,
+The exit code is 3 if some images could not be imported or are incomplete, and 1 if none could.`,
 		Example: "  tidepool import /media/usb/site.tar --verify-key site.pub\n" +
 			"  tidepool import /media/usb/site.tar --remove --receipt /media/usb/receipt.txt --sign-key site.key\n" +
 			"  tidepool import site.tar --to https://harbor.corp/v2/mirror\n" +
-			"  docker save -o app.tar app:1 && tidepool import app.tar",
+			"  docker save app:1 | tidepool import -",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("say which file of tidepool export")
@@ -81,17 +88,21 @@ The exit code is 3 if some images could not be imported, and 1 if none could.`,
 	cmd.Flags().StringVar(&x.names.Registry, "registry", "",
 		"`NAME` of the registry under which all images of other tools' archives are imported, in place of their own")
 	cmd.Flags().BoolVar(&x.keepGoing, "keep-going", false, "with --verify-key, import what is right although a part is damaged")
-	cmd.Flags().StringVar(&x.want, "want", "want.txt", "`FILE` to write what must still be brought, if anything; tidepool export --want reads it")
+	cmd.Flags().StringVar(&x.want, "want", "want.txt", "`FILE` to write what must still be brought, if anything; tidepool export --want reads it; "+
+		"with --receipt it is beside the receipt by default")
 	cmd.Flags().BoolVar(&x.dryRun, "dry-run", false, "only show what would be imported and deleted")
-	cmd.Flags().BoolVar(&x.remove, "remove", false, "delete the images that earlier lists have brought and that are on no list any more")
+	cmd.Flags().BoolVar(&x.remove, "remove", false, "delete the images that are on no list any more, and those replaced longer ago than push.replaced")
+	cmd.Flags().BoolVar(&x.asNewest, "as-newest", false, "take the bundle for the newest one whatever its date: after a wrong clock, or to roll back")
 	cmd.Flags().BoolVar(&x.yes, "yes", false, "do not ask for confirmation")
 	x.receipt.add(cmd.Flags())
 	cmd.RunE = x.run
 	return cmd
 }
 
+var errInterrupted = errors.New("interrupted: run the command again, it goes on from there")
+
 func (x *importing) run(cmd *cobra.Command, args []string) error {
-	if err := x.check(cmd); err != nil {
+	if err := x.check(cmd, args); err != nil {
 		return usageError{err}
 	}
 	defer x.close()
@@ -102,21 +113,23 @@ func (x *importing) run(cmd *cobra.Command, args []string) error {
 	for _, e := range recalls {
 		e.say(cmd.ErrOrStderr(), x.dryRun)
 	}
-	im, need, err := x.prepare(cmd.Context())
+	need, err := x.prepare(cmd.Context())
 	if err != nil {
 		x.warnRegistry(cmd)
 		return fmt.Errorf("%w; nothing was imported", err)
 	}
-	unstored := x.lists.Begin(cmd.Context(), im.From)
+	atRisk, err := x.checkRoom(cmd, need)
+	if err != nil {
+		return err
+	}
+	unstored := x.lists.Begin(cmd.Context())
 	if unstored != nil && x.remove {
 		return fmt.Errorf("the list cannot be stored: %w; nothing was imported", unstored)
 	}
-	r, want := x.push(cmd, im, need)
+	r, err := x.push(cmd, need)
+	x.sayEvicted(cmd, atRisk, r)
 	if cmd.Context().Err() != nil {
-		return errors.New("interrupted: run the command again, it goes on from there")
-	}
-	if err := x.writeWant(cmd, want); err != nil {
-		return err
+		return errInterrupted
 	}
 	if r.Failed > 0 {
 		x.registry.warnCertificate(cmd, x.cfg)
@@ -125,46 +138,83 @@ func (x *importing) run(cmd *cobra.Command, args []string) error {
 	r.Lists, r.Recalls = listsOf(x.archives, x.lists), recalls
 	if unstored != nil {
 		warn(cmd, []string{printable(fmt.Sprintf("the list cannot be stored, so later ones will not delete what this one has brought: %v", unstored))})
-	} else {
+	} else if err == nil {
 		err = x.follow(cmd, r)
 	}
+	err = errors.Join(err, x.writeWant(cmd, r))
 	if x.receipt.file != "" && !x.dryRun {
-		err = errors.Join(err, x.receipt.write(cmd.Context(), r, x.lists, x.to, x.registry.about(cmd.Context(), x.cfg, "").IDs))
+		err = errors.Join(err, x.receipt.write(cmd.Context(), r, x.lists, x.to, x.servers))
 	}
-	return cmp.Or(errors.Join(err, r.end(cmd, *x.asJSON)), unrecalled)
+	return cmp.Or(errors.Join(err, r.end(cmd, *x.asJSON, x.deleteCommand)), unrecalled)
 }
 
 // check reads the flags.
-func (x *importing) check(cmd *cobra.Command) error {
-	if x.remove && !x.yes && !x.dryRun && !canAnswer(cmd.InOrStdin()) {
+func (x *importing) check(cmd *cobra.Command, files []string) error {
+	switch {
+	case x.remove && !x.yes && !x.dryRun && !canAnswer(cmd.InOrStdin()):
 		return errors.New("this is not a terminal: pass --yes to confirm --remove, or --dry-run to see what would go")
+	case x.asNewest && len(files) > 1:
+		return errors.New("--as-newest: only one bundle can be the newest: import the others first")
+	case x.receipt.file != "" && !cmd.Flags().Changed("want"): // both travel back on the medium
+		x.want = filepath.Join(filepath.Dir(x.receipt.file), x.want)
 	}
 	return x.receipt.check()
 }
 
 // push imports all images and shows the progress. In a dry run it only says what would be imported.
-func (x *importing) push(cmd *cobra.Command, im *bundle.Importer, need int64) (*imported, *bundle.Want) {
-	r, want := newImported(), &bundle.Want{}
+func (x *importing) push(cmd *cobra.Command, need int64) (*imported, error) {
+	r := newImported()
 	r.DryRun = x.dryRun
 	bars := newBars(cmd.ErrOrStderr())
 	bar := bars.add("import", need)
-	im.Moved = bar.IncrBy
-	run := im.Run
+	x.importer.Moved = bar.IncrBy
+	run := x.importer.Run
 	if x.dryRun {
-		run = im.Preview
+		run = x.importer.Preview
 	}
-	run(cmd.Context(), func(i bundle.Result) {
-		r.add(i)
-		want.Add(i)
+	report := func(o airgap.Outcome) {
+		r.add(o)
 		bars.say("%s", printable(r.line(len(r.Results)-1)))
-	})
+	}
+	err := x.lists.Run(cmd.Context(), func(archives []bundle.Archive, done func(bundle.Result)) {
+		x.importer.From = archives
+		run(cmd.Context(), done)
+	}, report)
+	for _, s := range x.lists.Skipped {
+		if s.Conflict {
+			report(leftOut(s.Image, s.Why))
+		} else {
+			r.Superseded = append(r.Superseded, s)
+			bars.say("%s", printable(s.Image+": "+s.Why))
+		}
+	}
+	for _, l := range leftOutOf(x.archives) {
+		report(leftOut(l.Image, l.Error))
+	}
 	remove(bar)
 	bars.all.Wait()
-	return r, want
+	return r, err
+}
+
+func leftOut(image, why string) airgap.Outcome {
+	return airgap.Outcome{Result: bundle.Result{Image: bundle.Image{Name: image}, Err: errors.New(strings.TrimPrefix(why, image+": "))}}
+}
+
+// leftOutOf returns the images of other tools' archives of which nothing can be imported.
+func leftOutOf(archives []bundle.Archive) (all []bundle.LeftOut) {
+	for _, a := range archives {
+		if f, ok := a.(*bundle.Foreign); ok {
+			all = append(all, slices.DeleteFunc(slices.Clone(f.LeftOut), func(l bundle.LeftOut) bool {
+				return slices.ContainsFunc(f.Held(), func(i bundle.Image) bool { return i.Name == l.Image })
+			})...)
+		}
+	}
+	return all
 }
 
 // writeWant writes what the site lacks, if anything.
-func (x *importing) writeWant(cmd *cobra.Command, w *bundle.Want) error {
+func (x *importing) writeWant(cmd *cobra.Command, r *imported) error {
+	w, asOf := r.want()
 	if len(w.Images) == 0 || x.dryRun {
 		return nil
 	}
@@ -172,6 +222,7 @@ func (x *importing) writeWant(cmd *cobra.Command, w *bundle.Want) error {
 	if err := w.Write(&text); err != nil {
 		return err
 	}
+	fmt.Fprintln(&text, "# as of:", asOf) // so that the bundle which completes these images moves no tag back
 	if err := system.ReplaceFile(x.want, text.Bytes(), 0o644, nil); err != nil {
 		return fmt.Errorf("--want: %w", err)
 	}

@@ -22,11 +22,12 @@ func (g *airGap) newSite() {
 	g.site = running(g.t, origintest.Dead(g.t), "access: {open: true}\noffline: true\n")
 }
 
-// bringWanted exports and imports what want.txt names. These must be whole layers.
+// bringWanted exports and imports what want.txt names. These must be whole layers, also those that did arrive: without a manifest, the site
+// keeps them for a day only.
 func (g *airGap) bringWanted(layers int) {
 	g.t.Helper()
-	if l, _ := g.exportOf(0, "rest.tar", "--want", g.file("want.txt")); len(l.Deltas) > 0 || len(l.Contents) != 1+layers {
-		g.t.Errorf("want the manifest and %d layers: %+v", layers, l)
+	if l, _ := g.exportOf(0, "rest.tar", "--want", g.file("want.txt")); len(l.Deltas) > 0 || len(l.Contents) != 2+layers {
+		g.t.Errorf("want the manifest, the config and %d layers: %+v", layers, l)
 	}
 	g.load(0, "rest.tar")
 }
@@ -45,7 +46,7 @@ func TestOldLayerIsGone(t *testing.T) {
 	}
 	g.has(true, tool+":1")
 	g.has(false, app+":2")
-	g.bringWanted(1)
+	g.bringWanted(2)
 	pull(t, g.site, "2", next)
 }
 
@@ -77,7 +78,7 @@ func TestDamagedDelta(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	g.has(false, app+":2")
-	g.bringWanted(1)
+	g.bringWanted(2)
 	pull(t, g.site, "2", next)
 }
 

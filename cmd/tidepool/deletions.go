@@ -218,6 +218,8 @@ func (p *deletions) show(out io.Writer) error {
 			also = "the image stays as a part of another one"
 		case x.Recalled:
 			also = "it is recalled"
+		case slices.Equal(x.Kept, []string{x.Digest}):
+			also = "the image stays under its digest"
 		case len(x.Kept) > 0:
 			also = "the image stays for " + strings.Join(x.Kept, ", ")
 		case x.Attached > 0:

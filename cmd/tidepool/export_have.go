@@ -54,7 +54,7 @@ func (x *exporting) wantsDeltas(cmd *cobra.Command, has siteHas) bool {
 
 // holdings returns what a site has, by its inventories and receipts and by files that it got. The number of the list that is exported
 // becomes higher than those of this list that they name.
-func (x *exporting) holdings() (has siteHas, err error) {
+func (x *exporting) holdings(cmd *cobra.Command) (has siteHas, err error) {
 	trusted, err := x.keys()
 	if err != nil || len(x.have)+len(x.since) == 0 {
 		return has, err
@@ -67,6 +67,7 @@ func (x *exporting) holdings() (has siteHas, err error) {
 		if err != nil {
 			return has, fmt.Errorf("--have: %s: %w", name, err)
 		}
+		x.distrustOutdated(cmd, name, r)
 		all, has.useDeltas = append(all, &r.Have), has.useDeltas && r.Deltas
 		if r.Signer != nil {
 			sites, has.deliveries = append(sites, r.Signer), append(has.deliveries, delivery{r.Received, r.There})

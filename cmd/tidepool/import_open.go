@@ -4,19 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/scratch"
 )
 
 // open reads the configuration and the files, and opens the registry.
@@ -33,16 +33,19 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.registry.address == "" && x.cfg.Hosted(x.cfg.DefaultUpstream) {
 		x.names.Own = x.cfg.DefaultUpstream
 	}
+	cmd.SetContext(scratch.WithFallbacks(cmd.Context(), scratchDirs(x.cfg, files)...))
 	if err = x.openArchives(cmd, files); err != nil {
 		return err
 	}
 	if x.registries, err = registriesOf(x.archives); err != nil {
 		return err
 	}
+	x.servers = x.registry.about(cmd.Context(), x.cfg, "").IDs
 	if x.lists, err = x.readLists(cmd.Context()); err != nil {
 		return fmt.Errorf("%w; nothing was imported", err)
 	}
-	x.to, err = x.registry.open(x.cfg, slices.Concat(x.registries, x.lists.Registries(), recalledIn(x.archives), []string{content.ListsRegistry}), true)
+	others := slices.Concat(x.lists.Registries(), recalledIn(x.archives), x.replacedImages(cmd.Context()).registries())
+	x.to, err = x.registry.open(x.cfg, slices.Concat(x.registries, others, []string{content.ListsRegistry}), true)
 	return err
 }
 
@@ -76,9 +79,16 @@ func (x *importing) openArchives(cmd *cobra.Command, files []string) error {
 				return fmt.Errorf("%w; nothing was imported: --keep-going imports the rest", errors.Join(faults...))
 			}
 		}
-		for _, f := range faults {
-			warn(cmd, []string{printable(f.Error())})
+		if b, ok := a.(*bundle.Bundle); ok && airgap.IsInFuture(b.Created, currentTime(cmd.Context())) {
+			warn(cmd, []string{fmt.Sprintf("%s is dated %s, which is in the future, so bundles that are written before then will count as older: "+
+				"check the clocks of this host and of the one that exports", name, b.Created.Format(time.DateOnly))})
 		}
+		if _, isForeign := a.(*bundle.Foreign); !isForeign { // its images report their faults
+			for _, f := range faults {
+				warn(cmd, []string{printable(f.Error())})
+			}
+		}
+		warn(cmd, airgap.WrongSizes(a))
 	}
 	return nil
 }
@@ -98,34 +108,19 @@ func registriesOf(archives []bundle.Archive) (names []string, err error) {
 }
 
 // prepare finds out which images to import, and how many bytes the registry needs for them.
-func (x *importing) prepare(ctx context.Context) (im *bundle.Importer, need int64, err error) {
+func (x *importing) prepare(ctx context.Context) (need int64, err error) {
 	x.lists.At, x.lists.DryRun = x.to, x.dryRun
-	chosen, err := x.lists.Prepare(ctx, x.archives)
-	if err != nil {
-		return nil, 0, err
+	if err := x.lists.Plan(ctx); err != nil {
+		return 0, err
 	}
-	im = &bundle.Importer{To: x.to, From: chosen, Sessions: sessions()}
-	if need, err = im.Need(ctx); err == nil && x.registry.address == "" {
-		err = checkRoom(ctx, x.cfg, need)
-	}
-	return im, need, err
+	x.importer = &bundle.Importer{To: x.to, From: x.lists.Select(x.archives), Sessions: sessions()}
+	return x.importer.Need(ctx)
 }
 
-// checkRoom returns an error if this machine's tidepool cannot keep so many more bytes. What is pushed is not evicted.
-func checkRoom(ctx context.Context, cfg config.Loaded, need int64) error {
-	if cfg.Admin == config.Off {
-		return nil // it refuses what it has no room for
-	}
-	var s server.Status
-	if _, err := at("http://"+server.Reachable(string(cfg.Admin))).call(
-		ctx, http.MethodGet, "/api/v1/status", nil, &s); err != nil || s.Disk.Pinned == nil {
-		return nil
-	}
-	if free := s.Disk.Budget - *s.Disk.Pinned; need > free {
-		return fmt.Errorf("the images need %s, and tidepool has room for %s more: give it more (disk), or unpin something",
-			humanize.Bytes(positive(need)), humanize.Bytes(positive(free)))
-	}
-	return nil
+// scratchDirs returns where temporary files go if the system's directory is read-only, as in a container.
+func scratchDirs(cfg config.Loaded, files []string) []string {
+	cache, _ := os.UserCacheDir()
+	return []string{cfg.Data, "/var/tmp", cache, filepath.Dir(files[0]), "/dev/shm"}
 }
 
 // sessions returns the directory that remembers unfinished uploads.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
@@ -44,33 +44,40 @@ func (f *receiptFlags) check() (err error) {
 	return nil
 }
 
-// write writes what the site has now: the images of the files, and those of newer lists that came before.
-func (f *receiptFlags) write(ctx context.Context, r *imported, lists *site.Import, at content.Source, servers []string) error {
-	doc := site.Receipt{Received: time.Now(), Deltas: true, Have: bundle.Inventory{Servers: servers}}
-	for _, l := range r.Lists {
-		l.Number = max(l.Number, l.Newest)
-		if !slices.Contains(doc.Lists, l.ListNumber) {
-			doc.Lists = append(doc.Lists, l.ListNumber)
-		}
-	}
-	images := r.done
-	for _, i := range lists.Listed() {
-		if !slices.ContainsFunc(r.done, func(d bundle.Result) bool { return d.Name == i.Name && d.Digest == i.Digest }) {
-			images = append(images, stored(ctx, at, i))
-		}
-	}
-	for _, i := range images {
+// write writes what the site has now: the images of the files, and all that the lists of their signers have there.
+func (f *receiptFlags) write(ctx context.Context, r *imported, lists *airgap.Import, at content.Source, servers []string) error {
+	doc := site.Receipt{Received: currentTime(ctx), Deltas: true, Have: bundle.Inventory{Servers: servers}}
+	lists.Lists(func(signer, name string, l airgap.List) {
+		doc.Lists = append(doc.Lists, site.ListNumber{Name: name, Number: l.Number, Signer: fingerprintOf(signer)})
+	})
+	seen := map[string]bool{}
+	add := func(i bundle.Result) {
 		name := i.NameAndDigest()
+		seen[name] = true
 		if i.Err != nil {
 			doc.Lacks = append(doc.Lacks, name)
-			continue
+			return
 		}
 		doc.There = append(doc.There, name)
 		doc.Have.AddBundle(&bundle.List{Images: []bundle.Image{i.Image}})
 	}
-	if r.Unlisted != nil && !r.Unlisted.DryRun {
-		for _, x := range r.Unlisted.Images {
-			doc.Removed = append(doc.Removed, x.names()...)
+	for _, o := range r.done {
+		if !o.Digest.IsZero() && (o.HasName || o.Err != nil) {
+			add(o.Result)
+		}
+	}
+	listed, err := lists.Holdings(ctx)
+	if err != nil {
+		return fmt.Errorf("--receipt: %w", err)
+	}
+	for _, i := range listed {
+		if !seen[i.NameAndDigest()] {
+			add(stored(ctx, at, i))
+		}
+	}
+	for _, deleted := range []*deletions{r.Unlisted, r.Replaced} {
+		for n := 0; deleted != nil && !deleted.DryRun && n < len(deleted.Images); n++ {
+			doc.Removed = append(doc.Removed, deleted.Images[n].names()...)
 		}
 	}
 	text, err := doc.Text(f.key)

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -26,7 +28,13 @@ type imported struct {
 	Lists    []listEvent   `json:"lists"`
 	Unlisted *deletions    `json:"unlisted,omitempty"` // images that are on no list any more
 	Recalls  []recallEvent `json:"recalls,omitempty"`
-	done     []bundle.Result
+
+	Superseded  []airgap.Skipped `json:"superseded,omitempty"`   // images that are not imported because the site has or gets newer ones
+	Replaced    *deletions       `json:"replaced,omitempty"`     // images whose tags imports moved longer ago than push.replaced
+	Evicted     []string         `json:"evicted,omitempty"`      // replaced images that a full disk has given up
+	NeverListed []string         `json:"never_listed,omitempty"` // what the signer has brought without a list
+
+	done []airgap.Outcome
 }
 
 // importEvent is how the import of an image ended.
@@ -37,6 +45,8 @@ type importEvent struct {
 	Error  string   `json:"error,omitempty"`
 	Lacks  []string `json:"lacks,omitempty"`
 
+	DroppedPlatforms []string `json:"dropped_platforms,omitempty"` // that the tag had before, and that its new image comes without
+
 	Recalled bool `json:"recalled,omitempty"` // the registry refuses it as harmful; images that are on no list any more are deleted all the same
 }
 
@@ -44,8 +54,8 @@ func newImported() *imported {
 	return &imported{Schema: server.Schema, Results: []importEvent{}, Lists: []listEvent{}}
 }
 
-func (r *imported) add(i bundle.Result) {
-	e := importEvent{Image: i.Name, Digest: i.Digest.String(), Bytes: i.Sent, Recalled: i.Recalled}
+func (r *imported) add(i airgap.Outcome) {
+	e := importEvent{Image: i.Name, Digest: i.Digest.String(), Bytes: i.Sent, Recalled: i.Recalled, DroppedPlatforms: i.Dropped}
 	if i.Err != nil {
 		e.Error = i.Err.Error()
 		r.Failed++
@@ -57,10 +67,51 @@ func (r *imported) add(i bundle.Result) {
 	r.Images, r.Bytes, r.Results, r.done = r.Images+1, r.Bytes+i.Sent, append(r.Results, e), append(r.done, i)
 }
 
+// isWaiting reports whether an image is missing that another bundle can bring. One that is damaged at its source or recalled may never come.
+func (r *imported) isWaiting() bool {
+	return slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Err != nil && !o.Recalled && !o.Damaged })
+}
+
+// want returns what the next bundle must bring, and the date of the oldest bundle that it completes.
+func (r *imported) want() (w *bundle.Want, asOf int64) {
+	w = &bundle.Want{}
+	for _, o := range r.done {
+		o.Lacks = o.Bring
+		w.Add(o.Result)
+		if o.Incomplete && (asOf == 0 || o.AsOf != 0 && o.AsOf < asOf) {
+			asOf = o.AsOf
+		}
+	}
+	return w, asOf
+}
+
+// setRemoval adds what --remove has deleted, or would.
+func (r *imported) setRemoval(plan removal, dryRun bool) {
+	plan.unlisted.DryRun, plan.replaced.DryRun = dryRun, dryRun
+	if len(plan.unlisted.Images) > 0 {
+		r.Unlisted = plan.unlisted
+	}
+	if len(plan.replaced.Images) > 0 {
+		r.Replaced = plan.replaced
+	}
+	for _, i := range plan.found.Extra {
+		r.NeverListed = append(r.NeverListed, i.Name)
+	}
+}
+
 // line says how the import of an image ended, or would end.
 func (r *imported) line(n int) string {
+	if dropped := r.Results[n].DroppedPlatforms; len(dropped) > 0 {
+		return r.state(n) + "; unlike the image that it replaces, it has no " + strings.Join(dropped, ", ")
+	}
+	return r.state(n)
+}
+
+func (r *imported) state(n int) string {
 	e := r.Results[n]
 	switch {
+	case r.done[n].Damaged:
+		return e.Image + ": incomplete: " + e.Error
 	case r.DryRun && e.Error != "":
 		return e.Image + ": cannot be imported: " + e.Error
 	case r.DryRun && e.Bytes == 0:
@@ -69,6 +120,8 @@ func (r *imported) line(n int) string {
 		return e.Image + ": to be imported, " + humanize.Bytes(positive(e.Bytes)) + " to send"
 	case e.Error != "":
 		return e.Image + ": not imported: " + e.Error
+	case e.Bytes == 0 && !r.done[n].Replaced.IsZero():
+		return e.Image + ": moved to an image that was there"
 	case e.Bytes == 0:
 		return e.Image + ": all of it was there"
 	}
@@ -76,7 +129,7 @@ func (r *imported) line(n int) string {
 }
 
 // end prints the result, and returns the error for images that failed.
-func (r *imported) end(cmd *cobra.Command, asJSON bool) (err error) {
+func (r *imported) end(cmd *cobra.Command, asJSON bool, deleteCommand func(names []string) string) (err error) {
 	if asJSON {
 		err = printJSON(cmd.OutOrStdout(), r)
 	} else {
@@ -90,11 +143,33 @@ func (r *imported) end(cmd *cobra.Command, asJSON bool) (err error) {
 			fmt.Fprintf(cmd.OutOrStdout(), "deltas saved %s on the medium\n", humanize.Bytes(positive(r.Saved)))
 		}
 		err = errors.Join(err, r.sayLists(cmd.OutOrStdout()))
+		if len(r.NeverListed) > 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "brought without a list, so --remove keeps them; this command deletes them:\n  %s\n",
+				printable(deleteCommand(r.NeverListed)))
+		}
 	}
 	if err != nil {
 		return err
 	}
-	return someFailed(r.Failed, r.Images, "imported")
+	err = someFailed(r.Failed, r.Images, "imported")
+	if r.Failed == r.Images && slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Damaged }) {
+		err = partlyError{fmt.Errorf("%s could not be imported completely", counting(r.Failed, "image"))}
+	}
+	return errors.Join(err, r.misdated())
+}
+
+// misdated returns an error if a bundle counts as old only because the site has one that is dated in the future.
+func (r *imported) misdated() error {
+	if !slices.ContainsFunc(r.Lists, func(l listEvent) bool { return l.state.Misdated }) &&
+		!slices.ContainsFunc(r.Superseded, func(s airgap.Skipped) bool { return s.Misdated }) {
+		return nil
+	}
+	what := counting(len(r.Superseded), "image") + " not imported"
+	if !slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Sent > 0 || !o.Replaced.IsZero() }) {
+		what = "nothing was imported"
+	}
+	return partlyError{fmt.Errorf("%s: the site has a bundle that is dated in the future, so this one counts as older. If this one is the newest, "+
+		"import it alone with --as-newest, and export the next ones with --have and the receipt of that import", what)}
 }
 
 // sayLists prints the lists of the files, and what is on none any more.
@@ -102,14 +177,20 @@ func (r *imported) sayLists(out io.Writer) error {
 	for _, l := range r.Lists {
 		l.say(out)
 	}
-	isDone := func(x deletion) bool { return x.Error == "" }
+	return errors.Join(
+		sayDeleted(out, r.Unlisted, "on no list any more, and deleted with --remove:", "deleted, because they are on no list any more:"),
+		sayDeleted(out, r.Replaced, "replaced longer ago than push.replaced, and deleted with --remove:",
+			"deleted, because they were replaced longer ago than push.replaced:"))
+}
+
+func sayDeleted(out io.Writer, d *deletions, planned, done string) error {
 	switch {
-	case r.Unlisted == nil || !slices.ContainsFunc(r.Unlisted.Images, isDone):
+	case d == nil || d.isEmpty():
 		return nil
-	case r.Unlisted.DryRun:
-		fmt.Fprintln(out, "on no list any more, and deleted with --remove:")
+	case d.DryRun:
+		fmt.Fprintln(out, planned)
 	default:
-		fmt.Fprintln(out, "deleted, because they are on no list any more:")
+		fmt.Fprintln(out, done)
 	}
-	return r.Unlisted.show(out)
+	return d.show(out)
 }

@@ -125,6 +125,7 @@ func newManualShell(t *testing.T, files fileTexts) *manualShell {
 			t.Fatal(err)
 		}
 	}
+	write(t, filepath.Join(w.root, "media/usb/want.txt"), "docker.io/library/alpine:3@"+alpine.Top.Digest.String()+"\n")
 	if err := os.Symlink("media/usb/site.tar", filepath.Join(w.root, "site.tar")); err != nil {
 		t.Fatal(err)
 	}

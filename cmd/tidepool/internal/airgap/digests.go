@@ -1,13 +1,15 @@
-package site
+package airgap
 
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 )
 
 // resolveAtOnce is how many names a registry is asked for at the same time.
@@ -39,3 +41,27 @@ func Digests(ctx context.Context, at content.Source, names []content.Ref, mayRef
 	}
 	return found, requests.Wait()
 }
+
+// lookUp returns what a registry has under complete names. What it refuses, such as a recalled image, is there with a zero digest.
+func lookUp(ctx context.Context, at content.Source, names []string) (map[string]content.Digest, error) {
+	refs := make([]content.Ref, len(names))
+	for n, name := range names {
+		refs[n] = refOf(name)
+	}
+	refs = slices.DeleteFunc(refs, func(ref content.Ref) bool { return ref.Check() != nil }) // a record may have been edited
+	found, err := Digests(content.WithAsking(ctx), at, refs, content.IsAbsent)
+	byName := make(map[string]content.Digest, len(found))
+	for ref, d := range found {
+		byName[ref.String()] = d
+	}
+	return byName, err
+}
+
+// refOf parses a complete name. Those of archives were checked when these were opened.
+func refOf(name string) content.Ref {
+	ref, _ := bundle.Image{Name: name}.Ref()
+	return ref
+}
+
+// digestName returns the name of an image by a digest, in the repository of another name.
+func digestName(name string, d content.Digest) string { return refOf(name).At(d).String() }

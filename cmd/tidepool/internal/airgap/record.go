@@ -1,6 +1,9 @@
-// Package site knows which images a site should have by the lists that it got, and which of its images earlier lists have brought.
-// The site's registry stores this as an artifact, so all members of a cluster have it, and any registry can.
-package site
+// Package airgap decides what an import changes at a site. The site's registry stores a record of the lists and versions that it has
+// been offered as an artifact, so all members of a cluster have it, and any registry can.
+//
+// Each tag follows the newest bundle that has it, whenever that arrives. The record only grows by merging, and is written before a tag
+// moves, so neither the order of imports nor an interruption changes the result.
+package airgap
 
 import (
 	"bytes"
@@ -31,11 +34,14 @@ const (
 // Record is what a site knows of the lists of one signer.
 type Record struct {
 	Schema  int                       `json:"schema"`
-	Signer  string                    `json:"signer"`  // as in bundle.List
+	Signer  string                    `json:"signer"`  // as in bundle.List; "": the record of all unsigned archives
 	Lists   map[string]List           `json:"lists"`   // the newest of each name
 	Brought map[string]content.Digest `json:"brought"` // images that files of this signer have brought, by their complete names
 
 	Recalls map[string]bundle.Recall `json:"recalls,omitempty"` // the latest that files of this signer had, by their digests
+
+	// Versions has what the signer's bundles have offered under each complete name, the oldest first. Earlier releases know only Brought.
+	Versions map[string][]*version `json:"versions,omitempty"`
 }
 
 // List is a list that a site got.
@@ -44,6 +50,8 @@ type List struct {
 	Images map[string]content.Digest `json:"images"`           // by their complete names; zero: it could not be exported
 	Lacks  []string                  `json:"lacks"`            // those that the site does not have yet
 	Ranges []string                  `json:"ranges,omitempty"` // of tags, for which no image could be exported
+
+	Written int64 `json:"written,omitempty"` // see stamp; 0: an earlier release has recorded the list
 }
 
 // names reports whether any list has an image, or a range with it that could not be exported.
@@ -105,7 +113,7 @@ func readRecord(ctx context.Context, from content.Source, ref content.Ref) (*Rec
 func parseRecord(ctx context.Context, from content.Source, ref content.Ref, body []byte) (*Record, error) {
 	m, err := content.ReadManifest(body)
 	if err != nil || len(m.Layers) != 1 || m.Layers[0].MediaType != recordType {
-		return &Record{}, nil
+		return newRecord(""), nil
 	}
 	d, err := content.ParseDigest(m.Layers[0].DigestText)
 	if err != nil {
@@ -122,6 +130,7 @@ func parseRecord(ctx context.Context, from content.Source, ref content.Ref, body
 	if r.Schema != schema {
 		return nil, fmt.Errorf("%s is of schema %d, and this tidepool reads %d: use the version that wrote it, or a newer one", ref, r.Schema, schema)
 	}
+	r.upgrade()
 	return r, nil
 }
 
@@ -189,5 +198,6 @@ func changeOnce(ctx context.Context, at Registry, signer string, do func(*Record
 }
 
 func newRecord(signer string) *Record {
-	return &Record{Schema: schema, Signer: signer, Lists: map[string]List{}, Brought: map[string]content.Digest{}}
+	return &Record{Schema: schema, Signer: signer, Lists: map[string]List{}, Brought: map[string]content.Digest{},
+		Versions: map[string][]*version{}}
 }

@@ -1,6 +1,7 @@
-package site
+package airgap
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
@@ -10,14 +11,15 @@ import (
 // one may have had later ones. One that was taken back has the reason of the recall that a file brought before it, or none. So a recall
 // that was made at the site can be told from it, and stays.
 func Recalls(ctx context.Context, at Registry, b *bundle.Bundle, dryRun bool) (latest []bundle.Recall, err error) {
-	x := &Import{At: at, DryRun: dryRun, records: map[string]*Record{}}
-	if dryRun {
-		if x.records, err = readRecords(ctx, at); err != nil {
-			return nil, err
-		}
+	if !dryRun {
+		_, err = change(ctx, at, b.Signer, func(r *Record) { latest = r.addRecalls(b.Recalls) })
+		return latest, err
 	}
-	err = x.change(ctx, b.Signer, func(r *Record) { latest = r.addRecalls(b.Recalls) })
-	return latest, err
+	records, err := readRecords(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	return cmp.Or(records[b.Signer], newRecord(b.Signer)).addRecalls(b.Recalls), nil
 }
 
 func (r *Record) addRecalls(all []bundle.Recall) (latest []bundle.Recall) {

@@ -1,0 +1,230 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/airgap"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+)
+
+// replacedImages are those that a site keeps under their digests after their tags have moved.
+type replacedImages struct {
+	all     []images.ReplacedImage
+	unknown error // why the site has not said which they are
+
+	only   map[content.Ref]bool // their manifests, if nothing else keeps the image
+	notDue map[content.Ref]bool // their manifests, if push.replaced has not passed
+}
+
+// replacedImages asks the admin listener. Only the server knows when an image was last pulled by its digest.
+func (x *importing) replacedImages(ctx context.Context) replacedImages {
+	ctx, cancel := context.WithTimeout(ctx, orderTime)
+	defer cancel()
+	var doc images.Replaced
+	t, err := x.siteAdmin()
+	if err == nil {
+		var status int
+		var body []byte
+		if status, body, err = t.askFor(ctx, http.MethodGet, images.ReplacedPath, nil, maxInventory); err == nil {
+			_, err = t.read(images.ReplacedPath, status, body, &doc)
+		}
+	}
+	switch {
+	case err != nil:
+		return replacedImages{unknown: err}
+	case !slices.ContainsFunc(doc.IDs, func(id string) bool { return slices.Contains(x.servers, id) }):
+		return replacedImages{unknown: fmt.Errorf("%s is the admin listener of another server: name the right one with --server URL", t.url)}
+	case len(doc.Silent) > 0:
+		return replacedImages{unknown: fmt.Errorf("%s did not answer", strings.Join(doc.Silent, ", "))}
+	}
+	r := replacedImages{all: doc.Images, only: map[content.Ref]bool{}, notDue: map[content.Ref]bool{}}
+	for _, i := range doc.Images {
+		for _, ref := range manifestRefs(i) {
+			r.only[ref], r.notDue[ref] = r.only[ref] || !i.InUse, r.notDue[ref] || !i.Due
+		}
+	}
+	return r
+}
+
+// siteAdmin returns the client for the admin listener of the tidepool that gets the images.
+func (x *importing) siteAdmin() (*adminClient, error) {
+	if len(x.servers) == 0 {
+		return nil, errors.New("the registry is no tidepool")
+	}
+	t, err := x.registry.admin()
+	if err != nil || x.registry.address != "" || x.cfg.Admin == config.Off {
+		return t, err
+	}
+	local := localAdmin(x.cfg.Config) // the registry is that of the configuration, whatever $TIDEPOOL_SERVER names
+	local.token = t.token
+	return local, nil
+}
+
+func (r replacedImages) registries() (names []string) {
+	for ref := range r.only {
+		names = append(names, ref.Registry)
+	}
+	return names
+}
+
+func manifestRefs(i images.ReplacedImage) (refs []content.Ref) {
+	if image, err := (bundle.Image{Name: i.Image}).Ref(); err == nil {
+		for _, d := range i.Manifests {
+			refs = append(refs, image.At(d))
+		}
+	}
+	return refs
+}
+
+// removal is what --remove deletes.
+type removal struct {
+	found    airgap.Unlisted
+	unlisted *deletions // images that are on no list any more
+	replaced *deletions // images that imports replaced longer ago than push.replaced
+	unknown  error      // why replaced images are not known
+}
+
+func (r removal) isEmpty() bool { return r.unlisted.isEmpty() && r.replaced.isEmpty() }
+
+// planRemoval finds out what --remove would delete now.
+func (x *importing) planRemoval(ctx context.Context) (r removal, err error) {
+	replaced := x.replacedImages(ctx)
+	if r.found, err = x.lists.Unlisted(ctx, func(ref content.Ref) bool { return replaced.only[ref] }); err != nil {
+		return r, err
+	}
+	staysByDigest := replaced.notDue
+	if replaced.unknown != nil { // any earlier image of a tag may have been replaced a moment ago, and any leftover may be a part of one
+		staysByDigest, r.found = x.lists.EarlierDigests(), r.found.WithoutLeftovers()
+	}
+	r.unlisted, r.unknown = x.unlistedOf(ctx, slices.Concat(r.found.Gone, r.found.Leftovers), staysByDigest), replaced.unknown
+	r.unlisted.markPinned(x.registry.pins(ctx, x.cfg))
+
+	r.replaced = &deletions{Schema: server.Schema, Images: []deletion{}}
+	wanted := x.lists.WantedDigests()
+	for _, i := range replaced.all {
+		ref, err := bundle.Image{Name: i.Image}.Ref()
+		if err == nil && i.Imported && !i.InUse && !replaced.notDue[ref] && !wanted[ref] && !slices.ContainsFunc(manifestRefs(i), x.lists.Names) {
+			r.replaced.Images = append(r.replaced.Images, deletion{Image: ref.Registry + "/" + ref.Repo, Digest: ref.Digest.String(), Tags: []string{}, ref: ref})
+		}
+	}
+	return r, nil
+}
+
+// unlistedOf returns what has to be deleted of images that are on no list any more. Only their tags go if an image has another tag, if a
+// list names it by its digest, or if it stays as a replaced image.
+func (x *importing) unlistedOf(ctx context.Context, gone []bundle.Image, staysByDigest map[content.Ref]bool) *deletions {
+	var refs []content.Ref
+	for _, i := range gone {
+		if ref, err := i.Ref(); err == nil {
+			refs = append(refs, ref)
+		}
+	}
+	plan := deletionsOf(ctx, x.to, refs)
+	for i := range plan.Images {
+		d := &plan.Images[i]
+		if d.Error != "" || d.Recalled {
+			continue
+		}
+		isOthers := func(tag string) bool { return !slices.Contains(refs, d.ref.Tagged(tag)) }
+		for _, tag := range d.Tags {
+			if isOthers(tag) {
+				d.Kept = append(d.Kept, tag)
+			}
+		}
+		d.Tags = slices.DeleteFunc(d.Tags, isOthers)
+		if x.lists.Names(d.ref) || staysByDigest[d.ref] && len(d.Kept) == 0 {
+			d.Kept, d.Attached = append(d.Kept, d.Digest), 0
+		}
+	}
+	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion) bool { return d.Error == "" && len(d.Tags) == 0 && len(d.Kept) > 0 })
+	return plan
+}
+
+// follow deletes or shows what the site does not need any more.
+func (x *importing) follow(cmd *cobra.Command, r *imported) error {
+	ctx := cmd.Context()
+	if r.isWaiting() { // the old images may have layers that the missing ones need, or do their work meanwhile
+		if x.remove {
+			return errors.New("nothing was deleted: that is done when all images of the list are there")
+		}
+		return nil
+	}
+	if err := x.lists.Refresh(ctx); err != nil || !x.lists.MayRemove() {
+		return err
+	}
+	plan, err := x.planRemoval(ctx)
+	if err != nil {
+		return err
+	}
+	if x.remove && plan.unknown != nil && len(x.servers) > 0 {
+		warn(cmd, []string{printable(fmt.Sprintf("images that imports have replaced are not deleted: %v", plan.unknown))})
+	}
+	deletes := x.remove && !x.dryRun
+	if deletes && !x.yes && !plan.isEmpty() {
+		if err := errors.Join(plan.unlisted.show(cmd.ErrOrStderr()), plan.replaced.show(cmd.ErrOrStderr())); err != nil {
+			return err
+		}
+		if deletes, err = agrees(cmd, "Delete this?"); err == nil && deletes { // an image may have got another tag meanwhile, or be on a new list
+			if err = x.lists.Refresh(ctx); err == nil {
+				plan, err = x.planRemoval(ctx)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if deletes {
+		err = x.carryOut(ctx, plan)
+	}
+	r.setRemoval(plan, !deletes)
+	failure := errors.Join(plan.unlisted.failure(cmd.ErrOrStderr()), plan.replaced.failure(cmd.ErrOrStderr()))
+	if failure != nil && !deletes {
+		warn(cmd, []string{failure.Error()})
+		return nil
+	}
+	return errors.Join(err, failure)
+}
+
+// carryOut deletes what a removal has, and records that.
+func (x *importing) carryOut(ctx context.Context, plan removal) error {
+	for i := range plan.unlisted.Images {
+		if d := &plan.unlisted.Images[i]; d.Error == "" && x.lists.Names(d.ref) {
+			d.failed(x.keepByDigest(ctx, d.ref))
+		}
+	}
+	plan.replaced.carryOut(ctx, x.to)
+	plan.unlisted.carryOut(ctx, x.to)
+	if ctx.Err() != nil {
+		return errInterrupted
+	}
+	plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d deletion) bool { // another index needs this leftover
+		return d.Error != "" && len(d.Tags) == 0 && slices.ContainsFunc(plan.found.Leftovers, func(i bundle.Image) bool { return i.Name == d.ref.String() })
+	})
+	deleted := slices.DeleteFunc(plan.found.Gone, func(i bundle.Image) bool {
+		ref, _ := i.Ref()
+		return !slices.ContainsFunc(plan.unlisted.Images, func(d deletion) bool {
+			return d.Error == "" && d.ref == ref.At(i.Digest) && (ref.Tag != "" || len(d.Kept) == 0)
+		})
+	})
+	return x.lists.Forget(ctx, plan.found, deleted)
+}
+
+// keepByDigest pushes a manifest under its digest, so that it stays when its last tag is deleted.
+func (x *importing) keepByDigest(ctx context.Context, image content.Ref) error {
+	a, body, err := content.ReadAll(ctx, x.to, image, content.MaxManifest)
+	if err != nil {
+		return err
+	}
+	return x.to.PushManifest(ctx, image, a.MediaType, body)
+}

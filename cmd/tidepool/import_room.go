@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+)
+
+// checkRoom returns an error if the site cannot keep so many more bytes. Cached, deleted and replaced images give way to an import, and
+// nothing else does. It names the replaced images that may go, and returns them.
+func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
+	ctx := cmd.Context()
+	var s server.Status
+	t, err := x.siteAdmin()
+	if err == nil {
+		_, err = t.call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
+	}
+	if err != nil || s.Disk.Pinned == nil {
+		return nil, nil // the server rejects what it has no room for
+	}
+	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Deleted
+	if need <= free {
+		return nil, nil
+	}
+	replaced := x.replacedImages(ctx)
+	if replaced.unknown != nil && x.registry.address != "" {
+		return nil, nil // that may be the status of another server
+	}
+	peak, moving := x.peakNeed(ctx)
+	if room := free + s.Disk.Replaced; peak > room {
+		return nil, fmt.Errorf("the images need %s, and tidepool has room for %s more, so nothing was imported: %s",
+			humanize.Bytes(positive(peak)), humanize.Bytes(positive(room)), x.adviseOnRoom(ctx))
+	}
+	var candidates []sizedImage
+	for _, i := range replaced.all {
+		if !i.InUse {
+			candidates = append(candidates, sizedImage{i.Image, i.Size})
+		}
+	}
+	candidates = append(candidates, moving...)
+	for _, i := range candidates {
+		if free < need {
+			warn(cmd, []string{printable(fmt.Sprintf("the disk is full, so the replaced image %s will go", i))})
+		}
+		free, atRisk = free+i.bytes, append(atRisk, i.name)
+	}
+	return atRisk, nil
+}
+
+// sizedImage is an image with the bytes that its deletion frees.
+type sizedImage struct {
+	name  string
+	bytes int64
+}
+
+func (i sizedImage) String() string {
+	return fmt.Sprintf("%s (%s)", i.name, humanize.Bytes(positive(i.bytes)))
+}
+
+// peakNeed returns the most room that the import needs at one time, and the images that it replaces: each of these can give way to the
+// images after it.
+func (x *importing) peakNeed(ctx context.Context) (peak int64, replaced []sizedImage) {
+	counted := x.blobsOfArchives()
+	var need int64
+	im := &bundle.Importer{To: x.to, From: x.lists.Select(x.archives)}
+	im.Preview(ctx, func(r bundle.Result) {
+		need += r.Sent
+		peak = max(peak, need)
+		if old := x.lists.Current(r.Name); r.Err == nil && !old.IsZero() && old != r.Digest {
+			ref, _ := r.Ref()
+			if image := x.sized(ctx, ref.At(old), counted); image.bytes > 0 && !x.keepsATag(ctx, ref.At(old)) {
+				need, replaced = need-image.bytes, append(replaced, image)
+			}
+		}
+	})
+	return peak, replaced
+}
+
+// keepsATag reports whether an image has a tag at the site that the archives do not move.
+func (x *importing) keepsATag(ctx context.Context, image content.Ref) bool {
+	tags, err := digestsOfTags(ctx, x.to, image.Repository())
+	if err != nil {
+		return true
+	}
+	for _, a := range x.lists.Select(x.archives) {
+		for _, i := range a.Held() {
+			if ref, _ := i.Ref(); ref.Repository() == image.Repository() && ref.Tag != "" {
+				tags[ref.Tag] = i.Digest
+			}
+		}
+	}
+	return slices.Contains(slices.Collect(maps.Values(tags)), image.Digest)
+}
+
+func (x *importing) blobsOfArchives() map[content.Digest]bool {
+	blobs := map[content.Digest]bool{}
+	for _, a := range x.lists.Select(x.archives) {
+		for _, i := range a.Held() {
+			for _, b := range i.Blobs {
+				blobs[b.Digest] = true
+			}
+		}
+	}
+	return blobs
+}
+
+// sized returns an image of the site with the size of its blobs that are not counted yet, and counts them.
+func (x *importing) sized(ctx context.Context, image content.Ref, counted map[content.Digest]bool) sizedImage {
+	sized := sizedImage{name: image.String()}
+	for _, b := range stored(ctx, x.to, bundle.Image{Name: sized.name, Digest: image.Digest}).Blobs {
+		if !counted[b.Digest] {
+			counted[b.Digest], sized.bytes = true, sized.bytes+b.Size
+		}
+	}
+	return sized
+}
+
+// adviseOnRoom says how to make room. --remove cannot, because it deletes nothing before all new images are there.
+func (x *importing) adviseOnRoom(ctx context.Context) string {
+	const raise = "raise disk in its configuration"
+	plan, err := x.planRemoval(ctx)
+	if err != nil {
+		return raise
+	}
+	var table, names []string
+	counted := x.blobsOfArchives()
+	for _, i := range slices.Concat(plan.found.Gone, plan.found.Extra) {
+		ref, _ := i.Ref()
+		if ref.Tag == "" && x.keepsATag(ctx, ref) {
+			continue // tidepool delete would take that tag too
+		}
+		image := sizedImage{name: i.Name}
+		if !x.lists.WantedDigests()[ref.At(i.Digest)] {
+			image.bytes = x.sized(ctx, ref.At(i.Digest), counted).bytes
+		}
+		if !x.lists.Names(ref.At(i.Digest)) {
+			table, names = append(table, "  "+printable(image.String())), append(names, printable(i.Name))
+		}
+	}
+	if len(names) == 0 {
+		return raise + ", or delete or unpin images (tidepool ls shows them)"
+	}
+	return fmt.Sprintf("%s, or delete what is on no list:\n%s\nwith this command, and import again:\n  %s", raise, strings.Join(table, "\n"),
+		x.deleteCommand(names))
+}
+
+// deleteCommand returns the command that deletes images at the registry of this import.
+func (x *importing) deleteCommand(names []string) string {
+	if x.registry.address != "" {
+		names = append([]string{"--from", x.registry.address}, names...)
+	}
+	return "tidepool delete " + strings.Join(names, " ")
+}
+
+// sayEvicted names the replaced images that a full disk has given up during the import.
+func (x *importing) sayEvicted(cmd *cobra.Command, atRisk []string, r *imported) {
+	if len(atRisk) == 0 || x.dryRun {
+		return
+	}
+	kept := x.replacedImages(context.WithoutCancel(cmd.Context()))
+	for _, name := range atRisk {
+		ref, _ := bundle.Image{Name: name}.Ref()
+		if _, isKept := kept.only[ref]; kept.unknown == nil && !isKept && !exists(context.WithoutCancel(cmd.Context()), x.to, ref) {
+			r.Evicted = append(r.Evicted, name)
+			warn(cmd, []string{printable("the disk was full, so the replaced image " + name + " was deleted")})
+		}
+	}
+}
