@@ -36,7 +36,10 @@ type deletion struct {
 	ref content.Ref // with the digest
 }
 
-const usePurge = "it is a copy of another registry's image: tidepool purge removes it"
+const (
+	usePurge    = "it is a copy of another registry's image: tidepool purge removes it"
+	noSuchImage = "there is no such image"
+)
 
 // deletionsOf finds out what has to be deleted, by image.
 func deletionsOf(ctx context.Context, src content.Source, refs []content.Ref) *deletions {
@@ -60,7 +63,7 @@ func deletionsOf(ctx context.Context, src content.Source, refs []content.Ref) *d
 			continue
 		}
 		if err == nil && (at.Digest.IsZero() || ref.Tag == "" && !exists(ctx, src, ref)) {
-			err = errors.New("there is no such image")
+			err = errors.New(noSuchImage)
 		}
 		if err != nil {
 			plan.Images = append(plan.Images, deletion{Image: ref.String(), Tags: []string{}, Error: err.Error()})

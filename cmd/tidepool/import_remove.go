@@ -131,6 +131,7 @@ func (x *importing) unlistedOf(ctx context.Context, gone []bundle.Image, staysBy
 		}
 	}
 	plan := deletionsOf(ctx, x.to, refs)
+	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion) bool { return d.Error == noSuchImage }) // a member had only cached it
 	for i := range plan.Images {
 		d := &plan.Images[i]
 		if d.Error != "" || d.Recalled {

@@ -16,7 +16,8 @@ import (
 
 // drops collects the content that other members have purged.
 type drops struct {
-	mu   sync.Mutex // guards all
+	mu   sync.Mutex      // guards all and tags
+	tags []cluster.Event // that were deleted at this member, which does not hear its own events
 	all  map[dropped][]content.Digest
 	wake chan struct{} // wakes dropAll when there is some
 }
@@ -69,6 +70,18 @@ func (h *drops) gather(_ context.Context, e cluster.Event) {
 	}
 	at := dropped{e.Ref, upTo}
 	h.all[at] = append(h.all[at], e.Digests...)
+	h.signal()
+}
+
+// gatherTag collects a tag to purge.
+func (h *drops) gatherTag(e cluster.Event) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tags = append(h.tags, e)
+	h.signal()
+}
+
+func (h *drops) signal() {
 	select {
 	case h.wake <- struct{}{}:
 	default:
@@ -86,9 +99,12 @@ func (s *service) dropAll(ctx context.Context) {
 			return
 		}
 		h.mu.Lock()
-		all := h.all
-		h.all = nil
+		all, tags := h.all, h.tags
+		h.all, h.tags = nil, nil
 		h.mu.Unlock()
+		for _, e := range tags {
+			s.heardPurge(ctx, e)
+		}
 		for at, digests := range all {
 			if _, err := s.Store.Drop(ctx, at.repo, digests, at.upTo); err != nil {
 				return // ctx has ended

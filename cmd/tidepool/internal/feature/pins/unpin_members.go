@@ -20,9 +20,10 @@ func (s *service) tellDeleted(p cache.Pin) {
 		s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
 	}
 	if l := s.Live(); s.Cluster != nil && !l.Hosted(p.Ref.Registry) && l.Registries.IsOffline(p.Ref.Registry) {
-		// The other members have cached it like an image of that registry, which cannot tell them that it is gone.
+		// Members have cached it like an image of that registry, which cannot tell them that it is gone.
 		if p.Ref.Tag != "" {
 			s.Cluster.Tell(cluster.Event{Kind: cluster.Purged, Ref: p.Ref})
+			s.drops.gatherTag(cluster.Event{Ref: p.Ref, At: s.Now(), From: s.Cluster.Self()})
 		}
 		digests := p.Digests()
 		s.Cluster.Tell(cluster.Event{Kind: cluster.Dropped, Ref: p.Ref.Repository(), Digests: digests[:min(len(digests), maxDropped)]})
