@@ -84,7 +84,12 @@ func (c *Cache) pushedReferrers(ref Ref) (all []*manifest.Document) {
 func (c *Cache) openTags(ctx context.Context, req Request) (answer, error) {
 	a, err := c.openName(ctx, req)
 	if req.Caller == "" && c.o.Offline != nil && c.o.Offline(req.Ref.Registry) {
-		if tags := c.storedTags(req); err == nil || len(tags) > 0 {
+		tags := c.storedTags(req)
+		var owners content.TagList // the member that owns the repository has the pushed tags
+		if err == nil && a.via != "" && json.Unmarshal(a.doc.Data, &owners) == nil {
+			tags = append(tags, owners.Tags...)
+		}
+		if err == nil || len(tags) > 0 {
 			return ownList(Found{Aged: Unconfirmed}, req.Ref, content.TagList{Name: req.Ref.Repo, Tags: append([]string{}, tags...)})
 		}
 		return a, err

@@ -368,6 +368,21 @@ func TestClusterImportsImagesThatShareALayer(t *testing.T) {
 	})
 }
 
+// TestOfflineClusterListsAllTags checks what --remove relies on before it deletes an image by its digest: that it knows all its tags.
+func TestOfflineClusterListsAllTags(t *testing.T) {
+	ownCache(t)
+	playStory(t, "configured registry", "1GiB", func(s *story) {
+		s.site = s.years.newSite(3, "1GiB", 0)
+		s.upstream.publish(simApp, bothPlatforms, "1", "2")
+		s.carry(0, simApp+":1", simApp+":2")
+		for n, m := range s.site.members {
+			if _, list := s.site.request(http.MethodGet, "http://"+m.Addr.String()+"/v2/"+simApp+"/tags/list", nil); !strings.Contains(string(list), `["1","2"]`) {
+				s.t.Errorf("member %d lists %s, want the tags 1 and 2", n, list)
+			}
+		}
+	})
+}
+
 // TestUpgradedSiteKeepsWhatItKept imports over a record that an earlier release wrote, which has no versions.
 func TestUpgradedSiteKeepsWhatItKept(t *testing.T) {
 	ownCache(t)
