@@ -58,7 +58,8 @@ What was recalled where a signed file was written is recalled here too, by the a
 
 It also reads the files of other tools: docker save, podman save, skopeo (oci:, oci-archive:, dir: and sync), ctr images export,
 oras backup, crane pull, hauler store save, imgpkg copy --to-tar, oc-mirror, and the storage of a registry. Compressed ones and
-pipes (- is standard input) are unpacked into $TMPDIR. Images of localhost get the name of the default registry if it is tidepool's own; --registry names another.
+pipes (- is standard input) are unpacked into $TMPDIR. Images of localhost get the name of the default registry if it is tidepool's own;
+--registry names another.
 
 If the command is interrupted, run it again: it does not send again what the registry has.
 

@@ -115,7 +115,8 @@ func (x *importing) planRemoval(ctx context.Context) (r removal, err error) {
 	for _, i := range replaced.all {
 		ref, err := bundle.Image{Name: i.Image}.Ref()
 		if err == nil && i.Imported && !i.InUse && !replaced.notDue[ref] && !wanted[ref] && !slices.ContainsFunc(manifestRefs(i), x.lists.Names) {
-			r.replaced.Images = append(r.replaced.Images, deletion{Image: ref.Registry + "/" + ref.Repo, Digest: ref.Digest.String(), Tags: []string{}, ref: ref})
+			due := deletion{Image: ref.Registry + "/" + ref.Repo, Digest: ref.Digest.String(), Tags: []string{}, ref: ref}
+			r.replaced.Images = append(r.replaced.Images, due)
 		}
 	}
 	return r, nil

@@ -376,7 +376,8 @@ func TestOfflineClusterListsAllTags(t *testing.T) {
 		s.upstream.publish(simApp, bothPlatforms, "1", "2")
 		s.carry(0, simApp+":1", simApp+":2")
 		for n, m := range s.site.members {
-			if _, list := s.site.request(http.MethodGet, "http://"+m.Addr.String()+"/v2/"+simApp+"/tags/list", nil); !strings.Contains(string(list), `["1","2"]`) {
+			_, list := s.site.request(http.MethodGet, "http://"+m.Addr.String()+"/v2/"+simApp+"/tags/list", nil)
+			if !strings.Contains(string(list), `["1","2"]`) {
 				s.t.Errorf("member %d lists %s, want the tags 1 and 2", n, list)
 			}
 		}
@@ -397,8 +398,9 @@ func TestUpgradedSiteKeepsWhatItKept(t *testing.T) {
 		defer b.Close()
 		tag := content.Sum([]byte(b.Signer)).Hex()
 		m, _ := s.site.pulls(content.ListsRegistry+"/lists", tag)
+		list := map[string]any{"number": b.Site.Number + 1, "images": map[string]string{simApp + ":1": ""}, "lacks": []string{}}
 		record, err := json.Marshal(map[string]any{"schema": 1, "signer": b.Signer,
-			"lists":   map[string]any{"plant": map[string]any{"number": b.Site.Number + 1, "images": map[string]string{simApp + ":1": ""}, "lacks": []string{}}},
+			"lists":   map[string]any{"plant": list},
 			"brought": map[string]content.Digest{simApp + ":1": current.top.Digest, simApp + ":brought": current.top.Digest}})
 		s.site.must(err)
 		m.Layers[0].Digest, m.Layers[0].Size = content.Sum(record), int64(len(record))

@@ -360,17 +360,25 @@ func (y *years) deliver(s *watchedSite, removes bool, disks ...*simDisk) importR
 // deliverWith imports disks, and follows the advice that import gives.
 func (y *years) deliverWith(s *watchedSite, removes bool, flags []string, disks ...*simDisk) importRun {
 	run := y.load(y.t.Context(), s, removes, flags, disks...)
-	if _, advice, ok := strings.Cut(run.output, "  tidepool delete "); ok && run.code == failed {
-		images, _, _ := strings.Cut(advice, "\n")
-		code, output := commandAt(y.t.Context(), s.now, slices.Concat([]string{"delete", "--yes"}, s.flags(0)[:2], strings.Fields(images))...)
-		y.tell("delete %s: exit %d\n%s", images, code, output)
-		s.view = y.look(s, nil)
+	if run.code == failed && y.deleteAsAdvised(s, run) {
 		run = y.load(y.t.Context(), s, removes, flags, disks...)
 	}
 	if run.code != 0 && run.names("--as-newest") && s == y.site && disks[0] == y.disks[len(y.disks)-1] {
 		run = y.load(y.t.Context(), s, removes, append(flags, "--as-newest"), disks...)
 	}
 	return run
+}
+
+// deleteAsAdvised runs the tidepool delete that an import has printed, and reports whether there was one.
+func (y *years) deleteAsAdvised(s *watchedSite, run importRun) bool {
+	_, advice, ok := strings.Cut(run.output, "  tidepool delete ")
+	if ok {
+		images, _, _ := strings.Cut(advice, "\n")
+		code, output := commandAt(y.t.Context(), s.now, slices.Concat([]string{"delete", "--yes"}, s.flags(0)[:2], strings.Fields(images))...)
+		y.tell("delete %s: exit %d\n%s", images, code, output)
+		s.view = y.look(s, nil)
+	}
+	return ok
 }
 
 // load runs tidepool import, and checks the site afterwards.
@@ -422,8 +430,12 @@ func (y *years) completeVisit() {
 	y.tell("--- complete visit")
 	y.upstream.repair()
 	d := y.exportList(y.calendar.now)
-	for range 2 {
-		if run := y.deliver(y.site, true, d); run.code != 0 {
+	for n := range 2 {
+		run := y.deliver(y.site, true, d)
+		if n == 1 { // a copy of the first disk, which has no list, may have brought an image back
+			y.deleteAsAdvised(y.site, run)
+		}
+		if run.code != 0 {
 			y.violated(staysBounded, "a complete visit exits with %d", run.code)
 		}
 		y.calendar.skip(31 * simDay)

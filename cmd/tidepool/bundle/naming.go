@@ -72,7 +72,8 @@ var publicRegistry = regexp.MustCompile(`(^|\.)(gcr\.io|pkg\.dev|docker\.io|ghcr
 func (n *naming) place(name string) string {
 	registry, repo, _ := strings.Cut(name, "/")
 	inside, _, hasMore := strings.Cut(repo, "/")
-	nested := hasMore && !publicRegistry.MatchString(registry) && (innerRegistry.MatchString(inside) || isThisMachine(registry) && strings.Contains(inside, "."))
+	nested := hasMore && !publicRegistry.MatchString(registry) &&
+		(innerRegistry.MatchString(inside) || isThisMachine(registry) && strings.Contains(inside, "."))
 	switch {
 	case name == "":
 		return ""

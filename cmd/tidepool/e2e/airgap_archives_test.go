@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,7 +43,7 @@ func (w *workshop) shell(t *testing.T, code int, says, script string) {
 	cmd.Dir = w.dir
 	cmd.Env = []string{"HOME=" + w.dir, "PATH=" + w.dir + ":" + os.Getenv("PATH"), "TIDEPOOL_LISTEN=" + w.site.addr, "TIDEPOOL_ADMIN=" + w.site.admin}
 	out, err := cmd.CombinedOutput()
-	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited || cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), says) {
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), says) {
 		t.Errorf("%s\nwant exit code %d and %q: %v\n%s", script, code, says, err, out)
 	}
 }
