@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -52,15 +51,8 @@ func (c *Cache) stillValid(registry string, at time.Time) bool {
 
 // hasAccess reports whether the registry has allowed req recently enough.
 func (c *Cache) hasAccess(req Request) bool {
-	return c.isPinned(req) || !c.isHosted(req.Ref.Registry) && c.isCallerAllowed(req) && c.isInRepository(req) || c.isPartOfKept(req)
-}
-
-// isPartOfKept reports whether content belongs to a vanished tag that a rule keeps. The refusal of its registry may have ended the
-// permission to read it.
-func (c *Cache) isPartOfKept(req Request) bool {
-	ref := req.Ref
-	isKept := func(tag Ref) bool { return tag.Registry == ref.Registry && tag.Repo == ref.Repo && c.aging(tag).Keep }
-	return slices.ContainsFunc(c.vanished.view.Load().tagsOf[ref.Digest], isKept) && !c.private(ref.Registry) && c.provenBy(ref.Registry, ref.Digest)
+	return c.isPinned(req) || !c.isHosted(req.Ref.Registry) && c.isCallerAllowed(req) && c.isInRepository(req) ||
+		c.resolver.IsPartOfKept(req.Ref) && c.provenBy(req.Ref.Registry, req.Ref.Digest)
 }
 
 // byCaller reports whether a registry is asked with its callers' own logins.
@@ -127,7 +119,7 @@ func (c *Cache) revoke(req Request) {
 		return // ask has recorded the refusal; these records are shared by all callers
 	}
 	var gone []string
-	kept := c.keptContent(req.Ref)
+	kept := c.resolver.KeptContent(req.Ref)
 	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, _ []byte) bool {
 		if ref, caller, _ := parseAccessKey(key); caller == req.Caller && !kept[ref.Digest] {
 			gone = append(gone, key)
@@ -137,24 +129,6 @@ func (c *Cache) revoke(req Request) {
 	for _, key := range gone {
 		c.metadata.Put(key, nil)
 	}
-}
-
-// keptContent returns the content of a repository's tags that are served when their registry refuses them, see outlives.
-func (c *Cache) keptContent(repo Ref) map[Digest]bool {
-	var images []Digest
-	c.eachTag(tagKey(Request{Ref: repo.Repository()}), func(tag Ref, n tagRecord) {
-		if c.aging(tag).Keep && !c.private(tag.Registry) {
-			images = append(images, n.Digest)
-		}
-	})
-	kept := map[Digest]bool{}
-	for _, image := range images {
-		manifests, blobs := c.contents(image)
-		for _, d := range slices.Concat(manifests, blobs, []Digest{image}) {
-			kept[d] = true
-		}
-	}
-	return kept
 }
 
 // HasServed reports whether a registry is known to have content in a repository.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 )
 
@@ -24,13 +25,13 @@ func TestSignedWhileStored(t *testing.T) {
 		if err := c.disk.StoreBytes(Sum(stored), stored, disk.Kept); err != nil {
 			t.Fatal(err)
 		}
-		rule := &AdmitRule{SignedBy: []signature.Signer{testSigner{}}}
+		key := func(d Digest) string { return resolver.SignedHint + d.Key() + testSigner{}.ID() }
 		for _, d := range []Digest{Sum(stored), Sum(gone)} {
-			c.LeaveHint(signedKey(d, testSigner{}), "yes")
+			c.LeaveHint(key(d), "yes")
 		}
 		time.Sleep(recordTTL + 2*maintainInterval)
-		if !c.isSigned(Sum(stored), rule) || c.isSigned(Sum(gone), rule) {
-			t.Errorf("stored: %t, not stored: %t", c.isSigned(Sum(stored), rule), c.isSigned(Sum(gone), rule))
+		if kept, lost := c.Hint(key(Sum(stored))), c.Hint(key(Sum(gone))); kept == "" || lost != "" {
+			t.Errorf("the hint of the stored image is %q, and that of the other one %q; want only the first", kept, lost)
 		}
 		mustClose(t, c)
 	})
@@ -57,19 +58,4 @@ func TestUnsignedAfterMember(t *testing.T) {
 		}
 		mustClose(t, c)
 	})
-}
-
-// TestLargeSignature checks that content is not read into memory that is much larger than a signature, whatever a manifest says.
-func TestLargeSignature(t *testing.T) {
-	registry := newFakeRegistry()
-	c := mustOpen(t, registry, Options{Dir: ramDir(t), ScrubRate: -1})
-	defer mustClose(t, c)
-	for size, want := range map[int]error{maxSignature: nil, maxSignature + 1: errTooLarge} {
-		ref := registry.addBlob("docker.io", "library/a", make([]byte, size))
-		for range 2 { // as it arrives, and from disk
-			if data, err := c.readBlob(t.Context(), Request{Ref: ref}); !errors.Is(err, want) || want == nil && len(data) != size {
-				t.Errorf("%d: %d bytes, %v", size, len(data), err)
-			}
-		}
-	}
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
-	"github.com/tidepool-oci/tidepool/cache/internal/recall"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 )
 
 // Options configures a Cache. Only Dir is required.
@@ -139,14 +139,7 @@ type Cache struct {
 	metadata      *metadata.DB
 	hosted        *hosted.Store // what clients have pushed, and all pins
 	moving        atomic.Pointer[Moving]
-	recalls       *recall.List               // images that clients must not get any more
-	admissions    *admissions                // since when images are known
-	unsigned      pauses                     // images without a signature
-	cleared       *lru.Cache[Ref, clearance] // digests that clients get by a rule
-	announced     pauses                     // digests without a tag of which Options.Held was told
-	told          *lru.Cache[Ref, Found]     // answers of other members for tags, if they have a reason
-	vanished      *vanishedTags              // tags that their registries have deleted
-	pulls         *lastPulls
+	resolver      *resolver.Resolver // decides which digests are served and retained
 	downloads     *download.Downloads
 	invalidations *invalidations
 	stats         counters
@@ -163,7 +156,6 @@ type Cache struct {
 	recent         [256]atomic.Pointer[recentManifest] // by the hash of the request; the newer of two replaces the older
 	recentSeed     maphash.Seed
 	pulled         pauses // tags whose last pull was recorded recently
-	unused         pauses // blobs of recalled images that no other image needs, as other members have said
 	missing        pauses // what the source does not have, as it said a moment ago
 	retryAfter     pauses // tags and registries that are not requested again yet, because the source failed
 
@@ -195,32 +187,21 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	c := &Cache{
 		o: o, source: src, callers: newCallerAnswers(), saved: newSavedPermissions(), log: o.Log, disk: d, memory: m,
 		invalidations: newInvalidations(), recentSeed: maphash.MakeSeed(),
-		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(), unused: newPauses(), unsigned: newPauses(),
+		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(),
 		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),
 		metadata: metadata.Open(d.In("facts.db"), o.Log),
 	}
-	c.recalls = c.openRecalls()
-	c.admissions, c.cleared = c.openAdmissions(), newLRU[Ref, clearance](maxCleared)
-	c.announced, c.told = newPauses(), newLRU[Ref, Found](maxTold)
-	c.vanished, c.pulls = c.openVanished(), newLastPulls()
 	c.downloads = download.New(cacheForDownloads{c}, download.Options{
 		Source: cacheForDownloads{c}, Disk: d, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges,
 	})
+	c.resolver = c.openResolver()
 	c.hosted = c.openHosted()
 	ctx, c.stop = context.WithCancel(ctx)
-	if o.KeepVanished != nil {
-		c.pinVanished() // before anything is evicted
-		c.background.Go(func() { c.followVanished(ctx) })
-		c.background.Go(func() { c.checkTagsDaily(ctx) })
-	}
+	c.resolver.Start(ctx, c.hosted, &c.background) // before anything is evicted
 	c.background.Go(func() { c.disk.Commit(ctx) })
 	c.background.Go(func() { c.maintain(ctx) })
 	c.background.Go(func() { c.metadata.Run(ctx) })
 	c.background.Go(func() { c.hosted.CleanUp(ctx) })
-	c.background.Go(func() { c.saveAdmissions(ctx) })
-	if o.Admit != nil {
-		c.background.Go(func() { c.followTags(ctx) })
-	}
 	if o.Bucket != nil {
 		c.background.Go(func() { c.moveToBucket(ctx) })
 		c.background.Go(func() { c.o.Bucket.CleanUp(ctx, cacheForBucket{c}) })
@@ -245,7 +226,7 @@ func (c *Cache) Close() error {
 		return nil
 	}
 	c.downloads.Stop()
-	c.admissions.listings.Close()
+	c.resolver.Close()
 	c.tagLookups.Close()
 	c.documents.Close()
 	c.headRequests.Close()

@@ -7,22 +7,16 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 )
 
 // document is small content that is complete in memory: a manifest, a list or a small blob.
-type document struct {
-	manifest.Document
-	touched    atomic.Int64 // when the children were last marked as used, in Unix seconds
-	judged     lastJudgement
-	remembered atomic.Bool // its children are in the metadata
-}
+type document = resolver.Manifest
 
 // answer is what a Ref stands for, and its content.
 type answer struct {
@@ -41,10 +35,7 @@ func (a answer) with(b answer) answer {
 }
 
 // parse reads data as a document of this kind.
-func parse(kind Kind, data []byte) (*document, error) {
-	doc, err := manifest.Parse(kind, data)
-	return &document{Document: doc}, err
-}
+func parse(kind Kind, data []byte) (*document, error) { return resolver.ParseManifest(kind, data) }
 
 // maxList is enough for a hundred thousand long tags. No known repository has so many referrers.
 const maxList = 16 << 20
@@ -57,8 +48,8 @@ func (c *Cache) openDocument(ctx context.Context, req Request) (*Blob, error) {
 	}
 	a, err := open(ctx, req)
 	if err == nil && isForClient(req) {
-		err = c.checkDocument(req.Ref, a.doc)
-		c.rememberChildren(req.Ref, a.doc)
+		err = c.resolver.CheckManifest(req.Ref, a.doc)
+		c.resolver.RememberChildren(req.Ref, a.doc)
 	}
 	if err != nil {
 		return nil, err
@@ -222,8 +213,7 @@ const (
 
 // changes returns a number that is greater after each change of a tag, a permission, a pin or an invalidation.
 func (c *Cache) changes() uint64 {
-	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.recalls.Change() + c.admissions.history.Change() +
-		c.vanished.changes.Load()
+	return c.metadata.Changes() + c.hosted.Changes() + c.invalidations.changes.Load() + c.resolver.Changes()
 }
 
 // openManifest opens a manifest by its tag or digest.
@@ -236,8 +226,8 @@ func (c *Cache) openManifest(ctx context.Context, req Request) (answer, error) {
 			return r.answer, nil
 		}
 	}
-	if rule := c.admitRule(req.Ref); rule != nil && forClient && !req.Ref.Mutable() { // for a tag, findManifest chooses a digest that clients get
-		if err := c.checkAdmitted(ctx, req, rule); err != nil {
+	if forClient && !req.Ref.Mutable() { // for a tag, findManifest chooses a digest that clients get
+		if err := c.resolver.CheckAdmitted(ctx, req); err != nil {
 			return answer{}, err
 		}
 	}

@@ -119,7 +119,7 @@ func (c *Cache) Upload(id string) *Upload { return c.hosted.Upload(id) }
 // Push has returned nil, neither a crash nor a power failure loses any of it. If the manifest is not valid, the error is
 // ErrUnsupported; if its digest is wrong, it is ErrCorrupt.
 func (c *Cache) Push(ctx context.Context, p Push) (Pushed, error) {
-	if err := c.checkPushed(p); err != nil {
+	if err := c.resolver.CheckPush(p); err != nil {
 		return Pushed{}, err
 	}
 	if c.inBucket(p.Ref.Registry) {
@@ -147,12 +147,8 @@ func (c *Cache) DeletePushed(ctx context.Context, ref Ref) error {
 // Mount makes a stored blob of another repository a part of the repository to. The caller must be allowed to read it there.
 // The error is ErrNotHeld if it is not stored.
 func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
-	if rule := c.admitRule(from); rule != nil && rule.HasExceptions { // what a scanner has pulled is stored, and still held back
-		req := content.RequestOf(ctx, from)
-		req.Exempt = false
-		if err := c.checkAdmitted(ctx, req, rule); err != nil {
-			return err
-		}
+	if err := c.resolver.CheckMount(ctx, content.RequestOf(ctx, from)); err != nil {
+		return err
 	}
 	if c.inBucket(to.Registry) {
 		return c.mountInBucket(ctx, from, to)

@@ -25,7 +25,7 @@ type StoredObject struct {
 func (c *Cache) Inventory(skip, n int) (objects []StoredObject, more bool) {
 	entries, more := c.disk.Recent(skip, n)
 	if skip == 0 {
-		entries = append(c.keptObjects(), entries...)
+		entries = append(c.resolver.KeptObjects(), entries...)
 	}
 	found := make(map[Digest]*StoredObject, len(entries))
 	for _, e := range entries {

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 )
 
 // Stat returns the description of ref without fetching its content. It uses stored content if there is any, and
@@ -30,13 +31,16 @@ func (c *Cache) Stat(ctx context.Context, ref Ref) (Found, error) {
 func (c *Cache) stat(ctx context.Context, req Request) (Found, error) {
 	ref := req.Ref
 	if err := c.checkHosted(req); err != nil {
+		if recalled := c.Recalled(ref); recalled != nil { // another member may have it, and must not serve it either
+			err = fmt.Errorf("%w; %w", err, recalled)
+		}
 		return Found{}, err
 	}
 	if ref.Mutable() {
 		return c.statName(ctx, req)
 	}
 	if isForClient(req) {
-		err := c.checkClient(ctx, req, true)
+		err := c.resolver.Check(ctx, req)
 		if errors.Is(err, content.ErrRecalled) && ref.Kind == KindBlob && (c.isHosted(ref.Registry) || c.inBucket(ref.Registry)) {
 			err = fmt.Errorf("%w, so it is %w", err, ErrNotFound) // a push of an image that needs it sends it
 		}
@@ -73,46 +77,12 @@ func (c *Cache) statName(ctx context.Context, req Request) (Found, error) {
 		}
 	}
 	if err == nil && req.Ref.Kind == KindManifest && isForClient(req) {
-		err = c.checkClient(ctx, req.At(found.Digest), false)
+		err = c.resolver.CheckRecalled(ctx, req.At(found.Digest))
 	}
 	return found, err
 }
 
-// isForClient reports whether a client gets the content. Other members and pushes also get what is recalled or new: what is done
-// with it is checked there.
-func isForClient(req Request) bool {
-	return !req.HeldOnly && !req.Direct() && (!req.Keep || req.Urgency() == Warming)
-}
-
-// checkClient returns an error if clients do not get the content of a digest, because it is recalled. With rules it is also an
-// error if a rule for new images does not admit it.
-func (c *Cache) checkClient(ctx context.Context, req Request, rules bool) error {
-	if req.Ref.Digest.IsZero() {
-		return nil
-	}
-	if recalled := c.recalls.Current.Load(); recalled != nil {
-		if err := c.checkRecalled(ctx, recalled, req); err != nil {
-			return err
-		}
-	}
-	if !rules {
-		return nil
-	}
-	if rule := c.admitRule(req.Ref); rule != nil {
-		return c.checkAdmitted(ctx, req, rule)
-	}
-	return nil
-}
-
-// admitRule returns the rule for the images of a repository; nil: all are served.
-func (c *Cache) admitRule(ref Ref) *AdmitRule { return c.ruleOf(ref, c.o.Admit) }
-
-func (c *Cache) ruleOf(ref Ref, rules func(Ref) *AdmitRule) *AdmitRule {
-	if rules == nil || ref.Kind != KindManifest && ref.Kind != KindBlob || c.isHosted(ref.Registry) || c.inBucket(ref.Registry) {
-		return nil
-	}
-	return rules(ref.Repository())
-}
+func isForClient(req Request) bool { return resolver.IsForClient(req) }
 
 // isNotStored reports whether err means that the content is not stored, or that ref's registry has not proven that it
 // has it.
@@ -135,7 +105,11 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 		}
 	}
 	if isForClient(req) {
-		if err := c.checkClient(ctx, req, ref.Kind == KindBlob); err != nil { // openManifest has the rules for manifests
+		check := c.resolver.Check
+		if ref.Kind != KindBlob {
+			check = c.resolver.CheckRecalled // openManifest applies the admit rules
+		}
+		if err := check(ctx, req); err != nil {
 			return nil, err
 		}
 	}

@@ -110,6 +110,20 @@ func (c *Cache) addDeleted(p *purge, deleted []Pin, dry bool) {
 	}
 }
 
+// addVanished adds the images of vanished tags to a purge, and ends their records.
+func (c *Cache) addVanished(p *purge, dry bool) {
+	for _, x := range c.resolver.VanishedIn(p.scope, p.upTo) {
+		p.add(x.Digest, false)
+		if !dry {
+			c.resolver.EndVanished(x.VanishedRecord)
+		} else if x.State == VanishedKept {
+			for _, d := range x.Parts() {
+				p.unpinned[d]++
+			}
+		}
+	}
+}
+
 // Drop deletes content of a repository under the same conditions as Purge. Another member has purged the tag and has
 // found out which content belongs to it.
 func (c *Cache) Drop(ctx context.Context, repo Ref, digests []Digest, upTo time.Time) (Purged, error) {

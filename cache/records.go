@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 )
 
 // The records of the metadata. The first byte of the key is the type of the record.
@@ -172,7 +173,7 @@ func subject(key string, value []byte) (d Digest, at time.Time, ok bool) {
 		return last.Digest, last.Since, true
 	case hintPrefix:
 		at, ok := hintTime(value)
-		if signed, isSigned := strings.CutPrefix(rest, signedHint); isSigned {
+		if signed, isSigned := strings.CutPrefix(rest, resolver.SignedHint); isSigned {
 			d, _, _ = content.CutDigest(signed)
 		}
 		return d, at, ok
@@ -198,10 +199,7 @@ const maxVersions = 20
 
 // TagVersion is an earlier digest of a tag. Since is when the registry first reported it to this cache. The tag may have
 // changed before that.
-type TagVersion struct {
-	Digest Digest
-	Since  time.Time
-}
+type TagVersion = resolver.TagVersion
 
 // History returns the known digests of a tag, the newest first. It has nothing for registries that are asked with their
 // callers' own logins.
@@ -228,7 +226,7 @@ func (c *Cache) recordHistory(req Request, n tagRecord) {
 	if len(all) > 0 && all[len(all)-1].Digest == n.Digest {
 		return
 	}
-	all = append(all, TagVersion{n.Digest, n.asOf})
+	all = append(all, TagVersion{Digest: n.Digest, Since: n.asOf})
 	c.metadata.Put(key, encodeHistory(all[max(0, len(all)-maxVersions):]))
 }
 

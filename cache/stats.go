@@ -10,7 +10,6 @@ import (
 type counters struct {
 	opened                                             [5]atomic.Uint64
 	sent, fetched, stored, corrupt, revalidated, stale atomic.Uint64
-	refusedNew, refusedUnsigned                        [2]atomic.Uint64 // the second: by rules with dry_run
 }
 
 // Served returns how many responses did not come from another member of the cluster.
@@ -35,29 +34,13 @@ func (c *Cache) Stats() Stats {
 	for i := range s.Opened {
 		s.Opened[i] = c.stats.opened[i].Load()
 	}
-	for _, dryRun := range []int{0, 1} {
-		s.RefusedNew[dryRun], s.RefusedUnsigned[dryRun] = c.stats.refusedNew[dryRun].Load(), c.stats.refusedUnsigned[dryRun].Load()
-	}
-	s.HeldTags, s.RefusedTags = c.countWithheld()
+	s.RefusedNew, s.RefusedUnsigned = c.resolver.CountRefused()
+	s.HeldTags, s.RefusedTags = c.resolver.CountWithheld()
 	d := c.disk.Sums()
 	s.DiskBytes, s.DiskBudget, s.DiskEntries, s.Evicted = d.Used, d.Budget, d.Entries, d.Evicted
 	s.PinnedBytes, s.HotCopyBytes = d.Pinned, d.HotCopies
 	s.Flights, s.DiskFailedSince = c.downloads.Running(), c.disk.FailedSince()
 	return s
-}
-
-// countWithheld returns how many tags give an earlier digest than their registries name, and how many give none. Each is counted by one member.
-func (c *Cache) countWithheld() (earlier, none int) {
-	for _, x := range c.HeldTags() {
-		switch {
-		case x.DryRun || !c.Keeps(x.Ref):
-		case x.Served.IsZero():
-			none++
-		default:
-			earlier++
-		}
-	}
-	return earlier, none
 }
 
 // Health returns nil if the disk can be used. Otherwise it returns the problem. Content is served in both cases.

@@ -108,7 +108,7 @@ func (c *Cache) documentBlob(req Request, a answer) *Blob {
 // and this member is to store it, touch writes it to disk. It does so at most once a second.
 func (c *Cache) touch(ref Ref, doc *document) {
 	now := time.Now().Unix()
-	if doc.touched.Swap(now) == now {
+	if doc.Touched.Swap(now) == now {
 		return
 	}
 	if ref.Kind == KindManifest && !c.disk.Holds(doc.Digest) && c.Keeps(ref) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -66,53 +67,23 @@ func (c *Cache) openName(ctx context.Context, req Request) (answer, error) {
 	return a.with(doc), err
 }
 
-// askAgain is how often the registry of a tag is asked whether it has another digest, if the known one is recalled and there is no
-// earlier one.
-const askAgain = time.Minute
+var setHere = &content.Reason{Cause: content.TagSetHere}
 
-// current finds what a tag or a list stands for, see latest. If that is not admitted yet, it is the last digest before it that is. If it
-// is recalled, it is the last one that is not, and that is stored.
+// current finds what a tag or a list stands for: what its registry names (see latest), unless the resolver chooses another digest.
 func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 	a, err := c.latest(ctx, req)
 	if err != nil || req.Ref.Kind != KindManifest {
 		return a, err
 	}
-	if a, err = c.admitted(ctx, req, c.withToldReason(req.Ref, a)); err != nil {
-		return a, err
-	}
-	return c.withVanishedReason(req.Ref, c.notRecalled(ctx, req, a)), nil
-}
-
-// notRecalled returns a, or what its tag gives in place of it if it is recalled.
-func (c *Cache) notRecalled(ctx context.Context, req Request, a answer) answer {
-	set := c.recalls.Current.Load()
-	if set == nil {
-		return a
-	}
-	if a.doc == nil && isForClient(req) { // only its content says whether something in it is recalled
-		if doc, err := c.document(ctx, req.At(a.Digest)); err == nil {
-			a = a.with(doc)
+	chosen, err := c.resolver.Resolve(ctx, req, a.brief())
+	if err == nil && c.resolver.IsWorthAskingAgain(req, chosen) {
+		req.Asking = true
+		if again, err := c.current(ctx, req); err == nil {
+			return again, nil
 		}
 	}
-	isRecalled := c.judgeDigest(set, req.Ref, a.Digest) != nil
-	if a.doc != nil {
-		isRecalled = c.judge(set, a.doc) != nil
-	}
-	if !isRecalled {
-		return a
-	}
-	if good := c.lastGood(ctx, set, req); good.doc != nil {
-		a.Reason = c.whyEarlier(req.Ref, a.Digest, time.Time{})
-		return a.with(good)
-	}
-	if req.HeldOnly || req.Asking || !a.AsOf.Before(set.Since) && c.o.Now().Sub(a.AsOf) < askAgain {
-		return a // whoever sends it to a client refuses it
-	}
-	req.Asking = true
-	if again, err := c.latest(ctx, req); err == nil {
-		return again
-	}
-	return a
+	a.Desc, a.doc, a.From, a.Reason = chosen.Desc, chosen.Doc, Tier(chosen.Tier), chosen.Reason
+	return a, err
 }
 
 // latest finds what a tag or a list stands for. It uses the known record while that is fresh. Otherwise it asks the source. If
@@ -128,7 +99,8 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 	}
 	known := c.lookupTag(req)
 	if !known.exists() {
-		known = c.keptVanished(req)
+		kept := c.resolver.KeptVanished(req)
+		known.Desc, known.AsOf = kept.Desc, kept.AsOf
 	}
 	state := unusable
 	if known.exists() {
@@ -253,7 +225,7 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		req.Spare = true
 	}
 	a, err := c.updateTag(ctx, req, known)
-	c.recordIfVanished(req, known, err)
+	c.resolver.RecordIfVanished(req, known.brief(), err)
 	switch {
 	case errors.Is(err, ErrCorrupt) && a.via != "" && req.Doubts == 0:
 		req.Doubts = 1
@@ -262,12 +234,11 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		c.retryAfter.end(req)
 		c.retryAfter.end(wholeRegistry(req))
 		if a.via != "" {
-			c.rememberReason(req.Ref, a)
+			c.resolver.RememberReason(req.Ref, a.brief())
 			return a, nil
 		}
 		if a.Aged != Unconfirmed {
-			c.recordReturned(req.Ref)
-			c.recordNamed(req.Ref, a.Digest)
+			c.resolver.Confirmed(req.Ref, a.Digest)
 		}
 		if c.o.Named != nil && req.Caller == "" && req.Ref.Kind == KindManifest {
 			c.o.Named(req.Ref, a.Desc, a.AsOf)
@@ -276,10 +247,10 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 			c.notifyTagChanged(req, known.Digest, a.Digest, a.AsOf)
 		}
 		return a, nil
-	case known.exists() && c.outlives(req, known, err):
+	case known.exists() && c.resolver.Outlives(req, known.brief(), err):
 		c.retryAfter.begin(req, errorBackoff)
 		c.log.Info("tag is deleted upstream and kept here", zap.Stringer("ref", req.Ref), zap.Time("as_of", known.AsOf))
-		known.Reason = whyVanished(errors.Is(err, ErrDenied), time.Time{})
+		known.Reason = resolver.WhyVanished(errors.Is(err, ErrDenied), time.Time{})
 		return known.unconfirmed(), nil
 	case content.IsAbsent(err) && known.exists() && c.isPushed(req):
 		known.Reason = setHere
@@ -302,15 +273,6 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		return known.unconfirmed(), nil
 	}
 	return answer{}, err
-}
-
-// outlives reports whether a known tag is served although its registry says that it is gone: somebody has pinned it, or a rule keeps it.
-func (c *Cache) outlives(req Request, known answer, err error) bool {
-	if !c.saysGone(req.Ref.Registry, err) {
-		return false
-	}
-	_, pinned := c.pinnedName(req)
-	return pinned && !c.isPushed(req) || c.aging(req.Ref).Keep && c.stillValid(req.Ref.Registry, known.AsOf)
 }
 
 // updateTag fetches a tag, and records it.

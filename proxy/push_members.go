@@ -164,18 +164,27 @@ func (h *Handler) passTo(a *response, member string, withheld func(status int) b
 
 // checkRecalled returns an error if another member answers a pull with content that is recalled here.
 func (h *Handler) checkRecalled(a *response, status int) error {
-	store, ok := h.Store.(interface{ Recalled(content.Ref) error })
-	if !ok || status >= http.StatusBadRequest || a.r.Method != http.MethodGet && a.r.Method != http.MethodHead {
+	if status >= http.StatusBadRequest || a.r.Method != http.MethodGet && a.r.Method != http.MethodHead {
 		return nil
 	}
 	ref := a.ask.ref
 	if d, err := content.ParseDigest(a.w.Header().Get("Docker-Content-Digest")); err == nil && ref.Tag != "" {
 		ref.Digest = d
 	}
-	if ref.Kind != content.KindManifest && ref.Kind != content.KindBlob {
+	if ref.Kind != content.KindManifest && ref.Kind != content.KindBlob || ref.Digest.IsZero() {
 		return nil
 	}
-	return store.Recalled(ref)
+	if store, ok := h.Store.(interface{ Recalled(content.Ref) error }); ok {
+		return store.Recalled(ref)
+	}
+	// A wrapper hides that shortcut, but its Stat reports recalls too.
+	if _, err := h.Store.Stat(a.r.Context(), ref.At(ref.Digest)); errors.Is(err, content.ErrRecalled) {
+		if recalled, ok := errors.AsType[*content.RecalledError](err); ok {
+			return fmt.Errorf("%s: %w", ref, recalled) // without the ErrNotFound for content that is stored elsewhere
+		}
+		return err
+	}
+	return nil
 }
 
 // passedAnswer writes another member's answer as the own one.

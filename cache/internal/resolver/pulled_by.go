@@ -1,4 +1,4 @@
-package cache
+package resolver
 
 import (
 	"encoding/json"
@@ -30,14 +30,14 @@ func newLastPulls() *lastPulls {
 }
 
 // RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
-func (c *Cache) RecordPull(ref Ref, p Pull) {
+func (r *Resolver) RecordPull(ref Ref, p Pull) {
 	if ref.Tag != "" {
-		c.pulls.add(ref, p)
+		r.pulls.add(ref, p)
 		return
 	}
-	for _, tag := range c.vanished.view.Load().tagsOf[ref.Digest] {
+	for _, tag := range r.vanished.view.Load().tagsOf[ref.Digest] {
 		if tag.Repository() == ref.Repository() {
-			c.pulls.add(tag, p)
+			r.pulls.add(tag, p)
 		}
 	}
 }
@@ -51,30 +51,30 @@ func (l *lastPulls) add(tag Ref, p Pull) {
 		default:
 		}
 	}
-	if _, known := l.byTag[tag]; known || len(l.byTag) < maxPauses {
+	if _, known := l.byTag[tag]; known || len(l.byTag) < maxCooldowns {
 		l.byTag[tag] = p
 	}
 }
 
 // savePulls moves the pulls to the metadata.
-func (c *Cache) savePulls() {
-	c.pulls.mu.Lock()
-	defer c.pulls.mu.Unlock()
-	for tag, p := range c.pulls.byTag {
-		if text, err := json.Marshal(p); err == nil && c.canVanish(Request{Ref: tag}) {
-			c.LeaveHint(pullHint+tag.String(), string(text))
+func (r *Resolver) savePulls() {
+	r.pulls.mu.Lock()
+	defer r.pulls.mu.Unlock()
+	for tag, p := range r.pulls.byTag {
+		if text, err := json.Marshal(p); err == nil && r.canVanish(Request{Ref: tag}) {
+			r.store.LeaveHint(pullHint+tag.String(), string(text))
 		}
 	}
-	clear(c.pulls.byTag)
+	clear(r.pulls.byTag)
 }
 
 // lastPull returns the last pull of a tag at this member; zero: none is known.
-func (c *Cache) lastPull(tag Ref) Pull {
-	c.pulls.mu.Lock()
-	p, ok := c.pulls.byTag[tag]
-	c.pulls.mu.Unlock()
-	if !ok && json.Unmarshal([]byte(c.Hint(pullHint+tag.String())), &p) != nil {
-		p = Pull{At: c.Pulled(tag)} // earlier versions have recorded only that
+func (r *Resolver) lastPull(tag Ref) Pull {
+	r.pulls.mu.Lock()
+	p, ok := r.pulls.byTag[tag]
+	r.pulls.mu.Unlock()
+	if !ok && json.Unmarshal([]byte(r.store.Hint(pullHint+tag.String())), &p) != nil {
+		p = Pull{At: r.store.Pulled(tag)} // earlier versions have recorded only that
 	}
 	p.At = p.At.UTC()
 	return p

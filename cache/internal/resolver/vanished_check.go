@@ -1,4 +1,4 @@
-package cache
+package resolver
 
 import (
 	"context"
@@ -20,63 +20,63 @@ const (
 )
 
 // checkTagsDaily finds tags that have vanished while no client asked for them, and those that are back, until ctx ends.
-func (c *Cache) checkTagsDaily(ctx context.Context) {
+func (r *Resolver) checkTagsDaily(ctx context.Context) {
 	for system.Sleep(ctx, time.Hour) == nil {
-		last, _ := time.Parse(time.RFC3339, c.Hint(checkedHint)) // zero if there was none
-		if now := c.o.Now(); now.Sub(last).Abs() >= checkTagsEvery {
-			c.LeaveHint(checkedHint, now.UTC().Format(time.RFC3339))
-			c.checkTags(ctx)
+		last, _ := time.Parse(time.RFC3339, r.store.Hint(checkedHint)) // zero if there was none
+		if now := r.o.Now(); now.Sub(last).Abs() >= checkTagsEvery {
+			r.store.LeaveHint(checkedHint, now.UTC().Format(time.RFC3339))
+			r.checkTags(ctx)
 		}
 	}
 }
 
 // checkTags asks by HEAD, and changes no tag: a new digest would cost a pull.
-func (c *Cache) checkTags(ctx context.Context) {
+func (r *Resolver) checkTags(ctx context.Context) {
 	unreachable := map[string]bool{}
-	for _, tag := range c.tagsToCheck(ctx) {
+	for _, tag := range r.tagsToCheck(ctx) {
 		if unreachable[tag.Registry] || ctx.Err() != nil {
 			continue
 		}
-		req := Request{Ref: tag, Spare: true}.WithUrgency(Revalidation).WithDirect()
-		known := c.lookupTag(req)
-		got, err := c.askResolve(ctx, req, Want{N: -1, Known: known.Digest})
+		req := Request{Ref: tag, Spare: true}.WithUrgency(content.Revalidation).WithDirect()
+		known := r.store.Known(req)
+		got, err := r.store.Resolve(req.Context(ctx), tag, content.Want{N: -1, Known: known.Digest})
 		if err == nil && got.Body != nil {
 			_ = got.Body.Close() // it is not needed
 		}
-		if (err == nil || errors.Is(err, ErrUnchanged)) && !got.Stale {
-			c.recordReturned(tag)
+		if (err == nil || errors.Is(err, content.ErrUnchanged)) && !got.Stale {
+			r.recordReturned(tag)
 		}
-		c.recordIfVanished(req, known, err)
+		r.RecordIfVanished(req, known, err)
 		unreachable[tag.Registry] = content.IsUnreachable(err)
 	}
 }
 
 // tagsToCheck returns those tags of this member that have vanished, and those that are in use and were not confirmed for a day.
-func (c *Cache) tagsToCheck(ctx context.Context) (all []Ref) {
-	now, period, gone := c.o.Now(), c.vanishedPeriod(), c.vanished.view.Load().tags
+func (r *Resolver) tagsToCheck(ctx context.Context) (all []Ref) {
+	now, period, gone := r.o.Now(), r.vanishedPeriod(), r.vanished.view.Load().tags
 	var old []Ref
-	c.eachTag(tagPrefix, func(tag Ref, n tagRecord) {
-		if _, isGone := gone[tag]; !isGone && now.Sub(n.asOf) >= checkTagsEvery {
+	r.store.EachTag(Ref{}, func(tag Ref, n Answer) {
+		if _, isGone := gone[tag]; !isGone && now.Sub(n.AsOf) >= checkTagsEvery {
 			old = append(old, tag)
 		}
 	})
 	old = slices.DeleteFunc(old, func(tag Ref) bool {
-		return !c.canVanish(Request{Ref: tag}) || c.isPushed(Request{Ref: tag}) || !c.isOwner(tag)
+		return !r.canVanish(Request{Ref: tag}) || r.isPushed(Request{Ref: tag}) || !r.isOwner(tag)
 	})
 	for tags := range slices.Chunk(old, tagsAtOnce) {
-		pulled, err := c.pulledAnywhere(ctx, tags)
+		pulled, err := r.store.PulledAnywhere(ctx, tags)
 		for i, tag := range tags {
-			last := c.Pulled(tag)
+			last := r.store.Pulled(tag)
 			if err == nil {
 				last = pulled[i]
 			}
-			if _, pinned := c.pinnedName(Request{Ref: tag}); pinned || !last.IsZero() && now.Sub(last) <= period {
+			if _, pinned := r.pinnedName(Request{Ref: tag}); pinned || !last.IsZero() && now.Sub(last) <= period {
 				all = append(all, tag)
 			}
 		}
 	}
 	for tag := range gone {
-		if c.isOwner(tag) {
+		if r.isOwner(tag) {
 			all = append(all, tag)
 		}
 	}

@@ -1,4 +1,4 @@
-package cache
+package resolver
 
 import (
 	"context"
@@ -24,29 +24,29 @@ const (
 	maxSignatures = 1000
 	// maxParents is for how many images with a blob a signature is looked for, and maxSignature the size of one.
 	maxParents, maxSignature = 50, 4 << 20
-	signedHint               = "signed\x00"
+	SignedHint               = "signed\x00"
 )
 
 // checkSigned returns an error if a manifest or a blob has no signature that its rule asks for.
-func (c *Cache) checkSigned(ctx context.Context, req Request, rule *AdmitRule) error {
-	if len(rule.SignedBy) == 0 || c.hosted.IsFromHere(req.Ref) || c.isSigned(req.Ref.Digest, rule) {
+func (r *Resolver) checkSigned(ctx context.Context, req Request, rule *AdmitRule) error {
+	if len(rule.SignedBy) == 0 || r.hosted.IsFromHere(req.Ref) || r.isSigned(req.Ref.Digest, rule) {
 		return nil
 	}
 	images := []Digest{req.Ref.Digest}
-	if req.Ref.Kind == KindBlob {
+	if req.Ref.Kind == content.KindBlob {
 		images = nil
 	}
-	parents := c.parentsIn(req)
-	if slices.ContainsFunc(parents, func(d Digest) bool { return c.isSigned(d, rule) }) {
+	parents := r.parentsIn(req)
+	if slices.ContainsFunc(parents, func(d Digest) bool { return r.isSigned(d, rule) }) {
 		return nil
 	}
 	for _, d := range append(images, parents...) {
-		err := c.findSignature(ctx, req.For(req.Ref.Repository().At(d)), rule)
+		err := r.findSignature(ctx, req.For(req.Ref.Repository().At(d)), rule)
 		if !errors.Is(err, content.ErrUnsigned) {
 			return err // it has one, or nobody knows
 		}
 	}
-	if c.isAdmittedElsewhere(ctx, req.Ref) {
+	if r.isAdmittedElsewhere(ctx, req.Ref) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", req.Ref, unsignedError(rule))
@@ -61,21 +61,21 @@ func unsignedError(rule *AdmitRule) error {
 }
 
 // signedKey returns the key under which it is remembered that an image is signed, for as long as it is stored.
-func signedKey(d Digest, by signature.Signer) string { return signedHint + d.Key() + by.ID() }
+func signedKey(d Digest, by signature.Signer) string { return SignedHint + d.Key() + by.ID() }
 
-func (c *Cache) isSigned(d Digest, rule *AdmitRule) bool {
-	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return c.Hint(signedKey(d, s)) != "" })
+func (r *Resolver) isSigned(d Digest, rule *AdmitRule) bool {
+	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return r.store.Hint(signedKey(d, s)) != "" })
 }
 
 // parentsIn returns the manifests of a repository that need a manifest or a blob, those around them too.
-func (c *Cache) parentsIn(req Request) (all []Digest) {
+func (r *Resolver) parentsIn(req Request) (all []Digest) {
 	level := []Digest{req.Ref.Digest}
 	for range maxNesting {
 		var next []Digest
 		for _, d := range level {
-			for _, parent := range c.ParentsOf(d) {
+			for _, parent := range r.store.ParentsOf(d) {
 				at := req.Ref.Repository().At(parent)
-				if len(all) < maxParents && !slices.Contains(all, parent) && c.isInRepository(req.For(at)) {
+				if len(all) < maxParents && !slices.Contains(all, parent) && r.store.IsInRepository(req.For(at)) {
 					all, next = append(all, parent), append(next, parent)
 				}
 			}
@@ -86,9 +86,9 @@ func (c *Cache) parentsIn(req Request) (all []Digest) {
 }
 
 // findSignature looks for the signature of a manifest. The error is ErrUnsigned if there is none.
-func (c *Cache) findSignature(ctx context.Context, req Request, rule *AdmitRule) error {
+func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRule) error {
 	unsigned := fmt.Errorf("%s: %w", req.Ref, unsignedError(rule))
-	if c.unsigned.isActive(req) {
+	if r.unsigned.isActive(req) {
 		return unsigned
 	}
 	places := []Request{req}
@@ -101,9 +101,9 @@ func (c *Cache) findSignature(ctx context.Context, req Request, rule *AdmitRule)
 	}
 	var failed error
 	for _, place := range places {
-		by, err := c.findSigner(ctx, place, rule)
+		by, err := r.findSigner(ctx, place, rule)
 		if by != nil {
-			c.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
+			r.store.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
 			return nil
 		}
 		failed = errors.Join(failed, err)
@@ -111,30 +111,30 @@ func (c *Cache) findSignature(ctx context.Context, req Request, rule *AdmitRule)
 	if failed != nil {
 		return fmt.Errorf("%s: cannot find out whether it is signed: %w", req.Ref, failed)
 	}
-	c.unsigned.begin(req, unsignedFor)
+	r.unsigned.begin(req, unsignedFor)
 	return unsigned
 }
 
 // findSigner returns who has signed a digest, by what one repository has: under the tag of older versions of cosign, or in the list of what
 // refers to the digest, which may be under a tag too.
-func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (by signature.Signer, failed error) {
-	req.Asking = true // a new image was not signed a moment ago
+func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule) (by signature.Signer, failed error) {
+	req.Asking, req.Reads = true, true // a new image was not signed a moment ago
 	note := func(err error) {
-		if err != nil && !content.IsAbsent(err) && !errors.Is(err, ErrUnsupported) {
+		if err != nil && !content.IsAbsent(err) && !errors.Is(err, content.ErrUnsupported) {
 			failed = errors.Join(failed, err)
 		}
 	}
 	d := req.Ref.Digest
 	tag := func(ending string) Ref { return req.Ref.Tagged(d.Algorithm() + "-" + d.Hex() + ending) }
 	var listed []Digest
-	list := func(a answer, err error) {
+	list := func(a Answer, err error) {
 		note(err)
 		if err == nil {
-			listed = append(listed, listedIn(a.doc.Data)...)
+			listed = append(listed, listedIn(a.Doc.Data)...)
 		}
 	}
-	list(c.openList(ctx, req.For(req.Ref.Referrers(d))))
-	list(c.findManifest(ctx, req.For(tag(""))))
+	list(r.store.Find(ctx, req.For(req.Ref.Referrers(d))))
+	list(r.store.Find(ctx, req.For(tag(""))))
 	found := []Ref{tag(".sig")}
 	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest
 		next := i / 2
@@ -146,9 +146,9 @@ func (c *Cache) findSigner(ctx context.Context, req Request, rule *AdmitRule) (b
 		}
 	}
 	for _, at := range found {
-		a, err := c.findManifest(ctx, req.For(at))
+		a, err := r.store.Find(ctx, req.For(at))
 		if err == nil {
-			by, err = c.signerOf(ctx, req, a.doc, rule)
+			by, err = r.signerOf(ctx, req, a.Doc, rule)
 		}
 		note(err)
 		if by != nil {
@@ -173,7 +173,7 @@ func listedIn(index []byte) (all []Digest) {
 }
 
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
-func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *AdmitRule) (signature.Signer, error) {
+func (r *Resolver) signerOf(ctx context.Context, req Request, doc *Manifest, rule *AdmitRule) (signature.Signer, error) {
 	m := doc.Fields()
 	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
@@ -183,7 +183,7 @@ func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *
 		if !signature.IsSignature(layer.MediaType) || layer.Size > maxSignature || layer.Digest.IsZero() {
 			continue
 		}
-		data, err := c.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)))
+		data, err := r.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)))
 		if errors.Is(err, errTooLarge) {
 			continue
 		}
@@ -197,7 +197,7 @@ func (c *Cache) signerOf(ctx context.Context, req Request, doc *document, rule *
 			if err == nil {
 				return by, nil
 			}
-			c.log.Debug("a signature does not count", zap.Stringer("image", req.Ref), zap.Stringer("signer", by), zap.Error(err))
+			r.log.Debug("a signature does not count", zap.Stringer("image", req.Ref), zap.Stringer("signer", by), zap.Error(err))
 		}
 	}
 	return nil, failed
@@ -216,8 +216,8 @@ func (t *smallText) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (c *Cache) readBlob(ctx context.Context, req Request) ([]byte, error) {
-	b, err := c.openAny(ctx, req, Whole)
+func (r *Resolver) readBlob(ctx context.Context, req Request) ([]byte, error) {
+	b, err := r.store.Blob(ctx, req)
 	if err != nil {
 		return nil, err
 	}

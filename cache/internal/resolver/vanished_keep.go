@@ -1,4 +1,4 @@
-package cache
+package resolver
 
 import (
 	"cmp"
@@ -40,12 +40,12 @@ const (
 )
 
 // Vanished returns the vanished tags of which a copy is stored, the one that was pulled last first.
-func (c *Cache) Vanished() (all []VanishedTag) {
-	c.updateVanished()
-	for tag, x := range c.vanished.view.Load().tags {
-		if x.IsCopy() && c.Recalled(tag.At(x.Digest)) == nil {
-			rule := c.aging(tag)
-			x.Served = x.Pinned || (rule.Keep || rule.Fresh == Forever) && c.stillValid(tag.Registry, x.Confirmed)
+func (r *Resolver) Vanished() (all []VanishedTag) {
+	r.updateVanished()
+	for tag, x := range r.vanished.view.Load().tags {
+		if x.IsCopy() && r.Recalled(tag.At(x.Digest)) == nil {
+			rule := r.store.Policy(tag)
+			x.Served = x.Pinned || (rule.Keep || rule.Frozen) && r.store.StillValid(tag.Registry, x.Confirmed)
 			all = append(all, x)
 		}
 	}
@@ -58,13 +58,13 @@ func byLastPull(a, b VanishedRecord) int {
 }
 
 // followVanished acts on what other members record, and saves the records and the last pulls, until ctx ends.
-func (c *Cache) followVanished(ctx context.Context) {
+func (r *Resolver) followVanished(ctx context.Context) {
 	for {
-		changed, isLast := c.vanished.list.Changed(), ctx.Err() != nil
-		c.savePulls()
-		c.updateVanished()
-		if err := c.vanished.list.Save(); err != nil {
-			c.log.Error("cannot save which images their registries have deleted: after a restart, they may be evicted", zap.Error(err))
+		changed, isLast := r.vanished.list.Changed(), ctx.Err() != nil
+		r.savePulls()
+		r.updateVanished()
+		if err := r.vanished.list.Save(); err != nil {
+			r.log.Error("cannot save which images their registries have deleted: after a restart, they may be evicted", zap.Error(err))
 		}
 		if isLast {
 			return
@@ -73,7 +73,7 @@ func (c *Cache) followVanished(ctx context.Context) {
 		case <-changed:
 		case <-time.After(time.Hour):
 		case <-ctx.Done():
-		case <-c.pulls.waiting:
+		case <-r.pulls.waiting:
 			select {
 			case <-time.After(pullsSaved):
 			case <-changed:
@@ -84,70 +84,67 @@ func (c *Cache) followVanished(ctx context.Context) {
 }
 
 // updateVanished adds to the records what this member knows, and keeps their content.
-func (c *Cache) updateVanished() {
-	if c.vanished.list.Len() == 0 {
+func (r *Resolver) updateVanished() {
+	if r.vanished.list.Len() == 0 {
 		return
 	}
 	var updates []VanishedRecord
-	for _, r := range c.vanished.list.All() {
-		if !r.Ended {
-			updates = append(updates, c.withOwnFacts(r))
+	for _, rec := range r.vanished.list.All() {
+		if !rec.Ended {
+			updates = append(updates, r.withOwnFacts(rec))
 		}
 	}
-	_, _ = c.vanished.list.Merge(updates...) // the list has checked them
-	c.pinVanished()
+	_, _ = r.vanished.list.Merge(updates...) // the list has checked them
+	r.pinVanished()
 }
 
 // withOwnFacts returns a record with the parts that this member stores, its last pull here, and whether it is pinned.
-func (c *Cache) withOwnFacts(r VanishedRecord) VanishedRecord {
-	req, now := Request{Ref: r.Ref()}, c.o.Now().UTC()
-	if c.isPushed(req) {
-		return r.End()
+func (r *Resolver) withOwnFacts(rec VanishedRecord) VanishedRecord {
+	req, now := Request{Ref: rec.Ref()}, r.o.Now().UTC()
+	if r.isPushed(req) {
+		return rec.End()
 	}
-	stored := r.Stored
-	r.Stored = slices.DeleteFunc(r.Parts(), func(d Digest) bool { return !slices.Contains(stored, d) && !c.Holds(d) })
-	r.Pull = r.Pull.Later(c.lastPull(req.Ref))
-	if _, pinned := c.pinnedName(req); pinned != r.Pinned && c.isOwner(req.Ref) && now.Sub(r.PinnedAt) >= pinnedEvery {
-		r.Pinned, r.PinnedAt = pinned, now
+	stored := rec.Stored
+	rec.Stored = slices.DeleteFunc(rec.Parts(), func(d Digest) bool { return !slices.Contains(stored, d) && !r.disk.Holds(d) })
+	rec.Pull = rec.Pull.Later(r.lastPull(req.Ref))
+	if _, pinned := r.pinnedName(req); pinned != rec.Pinned && r.isOwner(req.Ref) && now.Sub(rec.PinnedAt) >= pinnedEvery {
+		rec.Pinned, rec.PinnedAt = pinned, now
 	}
-	return r
+	return rec
 }
 
 // pinVanished forgets old records, and keeps the images of the others from being evicted as far as there is room.
-func (c *Cache) pinVanished() {
-	v := c.vanished
+func (r *Resolver) pinVanished() {
+	v := r.vanished
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	period, now := c.vanishedPeriod(), c.o.Now()
-	isOld := func(r VanishedRecord) bool { return period == 0 || !r.Pinned && now.After(r.Until(period)) }
+	period, now := r.vanishedPeriod(), r.o.Now()
+	isOld := func(rec VanishedRecord) bool { return period == 0 || !rec.Pinned && now.After(rec.Until(period)) }
 	records := v.list.All()
 	content.SortBy(records, byLastPull)
 	next := &vanishedView{tags: map[Ref]VanishedTag{}, tagsOf: map[Digest][]Ref{}}
-	room := roomForImages{c.disk, c.disk.Sums().Budget / vanishedShare, map[Digest]bool{}}
-	for _, r := range records {
-		if isOld(r) {
-			v.list.ForgetIf(r.Key(), isOld)
+	room := roomForImages{r.disk, r.disk.Sums().Budget / vanishedShare, map[Digest]bool{}}
+	for _, rec := range records {
+		if isOld(rec) {
+			v.list.ForgetIf(rec.Key(), isOld)
 		}
-		if isOld(r) || r.Ended {
+		if isOld(rec) || rec.Ended {
 			continue
 		}
-		x, parts := VanishedTag{VanishedRecord: r, State: VanishedEvictable, Until: r.Until(period)}, r.Parts()
-		if r.Pinned {
+		x, parts := VanishedTag{VanishedRecord: rec, State: VanishedEvictable, Until: rec.Until(period)}, rec.Parts()
+		if rec.Pinned {
 			x.State, x.Until = VanishedPinned, time.Time{}
-		} else if r.WasInUse(period) && room.take(parts) {
+		} else if rec.WasInUse(period) && room.take(parts) {
 			x.State, next.pinned = VanishedKept, append(next.pinned, parts...)
 		}
-		next.tags[r.Ref()] = x
+		next.tags[rec.Ref()] = x
 		for _, d := range parts {
-			next.tagsOf[d] = append(next.tagsOf[d], r.Ref())
+			next.tagsOf[d] = append(next.tagsOf[d], rec.Ref())
 		}
 	}
-	was := v.view.Swap(next)
+	v.view.Store(next)
 	v.changes.Add(1)
-	if !slices.Equal(was.pinned, next.pinned) {
-		c.disk.Pin(next.pinned)
-		c.disk.Unpin(was.pinned)
-	}
+	r.retain(allVanished, next.pinned)
 }
 
 // roomForImages counts the bytes that images take on the disk, and layers that they share once.
@@ -175,12 +172,12 @@ func (r *roomForImages) take(parts []Digest) bool {
 	return true
 }
 
-// keptObjects returns the stored parts of the images that are kept.
-func (c *Cache) keptObjects() (all []disk.Object) {
+// KeptObjects returns the stored parts of the images that are kept.
+func (r *Resolver) KeptObjects() (all []disk.Object) {
 	seen := map[Digest]bool{}
-	for _, d := range c.vanished.view.Load().pinned {
-		if !seen[d] && c.Holds(d) {
-			all = append(all, disk.Object{Digest: d, Size: c.disk.SizeOf(disk.Key{Digest: d}), Keeping: disk.Kept})
+	for _, d := range r.vanished.view.Load().pinned {
+		if !seen[d] && r.disk.Holds(d) {
+			all = append(all, disk.Object{Digest: d, Size: r.disk.SizeOf(disk.Key{Digest: d}), Keeping: disk.Kept})
 		}
 		seen[d] = true
 	}

@@ -1,15 +1,16 @@
-package cache
+package resolver
 
 import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/internal/recall"
 )
@@ -21,51 +22,51 @@ import (
 type Recall = recall.Record
 
 // openRecalls reads the list of recalled images.
-func (c *Cache) openRecalls() *recall.List {
-	list, err := recall.Open(c.disk.In("recalls.jsonl"), c.o.Now, c.reportRecalledTags)
+func (r *Resolver) openRecalls() *recall.List {
+	list, err := recall.Open(r.disk.In("recalls.jsonl"), r.o.Now, r.reportRecalledTags)
 	if err != nil {
-		c.log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
+		r.log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
 	}
 	return list
 }
 
 // Recalls returns all records of recalled images, the newest first.
-func (c *Cache) Recalls() []Recall { return c.recalls.Records() }
+func (r *Resolver) Recalls() []Recall { return r.recalls.Records() }
 
 // RecallList returns the list of recalled images, for other members and for the bucket.
-func (c *Cache) RecallList() *KeyedList[Recall] { return c.recalls.List }
+func (r *Resolver) RecallList() *keyed.List[Recall] { return r.recalls.List }
 
 // AddRecalls merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
 // whether anything is new.
-func (c *Cache) AddRecalls(records ...Recall) (changed bool, err error) {
-	for _, r := range records {
-		if err := r.Check(); err != nil {
-			return false, fmt.Errorf("%q cannot be recalled: %w", content.OneLine(r.Digest), err)
+func (r *Resolver) AddRecalls(records ...Recall) (changed bool, err error) {
+	for _, rec := range records {
+		if err := rec.Check(); err != nil {
+			return false, fmt.Errorf("%q cannot be recalled: %w", content.OneLine(rec.Digest), err)
 		}
 	}
-	if changed, err = c.recalls.Add(records...); err != nil {
+	if changed, err = r.recalls.Add(records...); err != nil {
 		err = fmt.Errorf("the list of recalled images is not saved, so a restart would forget the change: %w", err)
 	}
 	return changed, err
 }
 
 // reportRecalledTags tells which tags give another digest, because an image was recalled or is not any more.
-func (c *Cache) reportRecalledTags(before, after *recall.Set) {
-	c.eachHistory(func(tag Ref, history []TagVersion) {
-		was, now := c.givenBy(before, tag, history), c.givenBy(after, tag, history)
-		if _, isPushed := c.hosted.Tag(tag); was != now && !now.IsZero() && (isPushed || c.lookupTag(Request{Ref: tag}).exists()) {
-			c.notifyTagChanged(Request{Ref: tag}, was, now, c.o.Now())
+func (r *Resolver) reportRecalledTags(before, after *recall.Set) {
+	r.store.EachHistory(func(tag Ref, history []TagVersion) {
+		was, now := r.givenBy(before, tag, history), r.givenBy(after, tag, history)
+		if _, isPushed := r.hosted.Tag(tag); was != now && !now.IsZero() && (isPushed || r.store.Known(Request{Ref: tag}).exists()) {
+			r.store.TagChanged(Request{Ref: tag}, was, now, r.o.Now())
 		}
 	})
 }
 
 // givenBy returns the digest that a tag gives by a list of recalled images, without a request; zero: none.
-func (c *Cache) givenBy(set *recall.Set, tag Ref, history []TagVersion) Digest {
-	if x := c.waiting(tag, set); x.Newest != x.Served && !x.DryRun {
+func (r *Resolver) givenBy(set *recall.Set, tag Ref, history []TagVersion) Digest {
+	if x := r.waiting(tag, set); x.Newest != x.Served && !x.DryRun {
 		return x.Served
 	}
 	for i, was := range slices.Backward(history) {
-		if (i == len(history)-1 || c.Holds(was.Digest)) && c.judgeDigest(set, tag, was.Digest) == nil {
+		if (i == len(history)-1 || r.disk.Holds(was.Digest)) && r.judgeDigest(set, tag, was.Digest) == nil {
 			return was.Digest
 		}
 	}
@@ -78,10 +79,8 @@ type judgement struct {
 	by  *Recall // nil: it is served
 }
 
-type lastJudgement = atomic.Pointer[judgement]
-
 // judge returns the record by which a manifest is refused: its own, or that of something in it; nil if there is none.
-func (c *Cache) judge(set *recall.Set, doc *document) *Recall {
+func (r *Resolver) judge(set *recall.Set, doc *Manifest) *Recall {
 	if set == nil {
 		return nil
 	}
@@ -93,17 +92,17 @@ func (c *Cache) judge(set *recall.Set, doc *document) *Recall {
 		by = nil
 	}
 	if by == nil && slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return set.Suspect(x.Digest) != nil }) {
-		c.recordChildren(doc) // so that these blobs are served
+		r.store.RecordParts(doc) // so that these blobs are served
 	}
 	doc.judged.Store(&judgement{set.ID, by})
 	return by
 }
 
-func refusedBy(set *recall.Set, doc *document) *Recall {
+func refusedBy(set *recall.Set, doc *Manifest) *Recall {
 	if by := set.Refused(doc.Digest); by != nil {
 		return by
 	}
-	if by := set.Refused(Sum(doc.Data)); doc.Digest.Algorithm() != Sum(nil).Algorithm() && by != nil {
+	if by := set.Refused(content.Sum(doc.Data)); doc.Digest.Algorithm() != content.Sum(nil).Algorithm() && by != nil {
 		return by // it was asked for by its sha512
 	}
 	for _, child := range doc.Children {
@@ -115,8 +114,8 @@ func refusedBy(set *recall.Set, doc *document) *Recall {
 }
 
 // hasOtherPlatforms reports whether an index is of use although something in it is recalled: only single platforms are, and not all.
-func hasOtherPlatforms(set *recall.Set, doc *document) bool {
-	if set.Refused(doc.Digest) != nil || set.Refused(Sum(doc.Data)) != nil {
+func hasOtherPlatforms(set *recall.Set, doc *Manifest) bool {
+	if set.Refused(doc.Digest) != nil || set.Refused(content.Sum(doc.Data)) != nil {
 		return false
 	}
 	platforms, others := doc.Platforms(), false
@@ -131,59 +130,59 @@ func hasOtherPlatforms(set *recall.Set, doc *document) bool {
 }
 
 // judgeDigest is judge for a manifest that may be stored.
-func (c *Cache) judgeDigest(set *recall.Set, ref Ref, d Digest) *Recall {
+func (r *Resolver) judgeDigest(set *recall.Set, ref Ref, d Digest) *Recall {
 	if set == nil {
 		return nil
 	}
 	if by := set.Refused(d); by != nil {
 		return by
 	}
-	if doc, _ := c.storedDocument(ref, d); doc != nil {
-		return c.judge(set, doc)
+	if doc := r.store.Stored(ref, d); doc != nil {
+		return r.judge(set, doc)
 	}
 	return nil
 }
 
 // checkRecalled returns an error if the content of a request's digest is recalled.
-func (c *Cache) checkRecalled(ctx context.Context, set *recall.Set, req Request) error {
+func (r *Resolver) checkRecalled(ctx context.Context, set *recall.Set, req Request) error {
 	d := req.Ref.Digest
 	by := set.Refused(d)
-	if by == nil && req.Ref.Kind == KindManifest {
-		by = c.judgeDigest(set, req.Ref, d)
+	if by == nil && req.Ref.Kind == content.KindManifest {
+		by = r.judgeDigest(set, req.Ref, d)
 	}
-	if suspect := set.Suspect(d); by == nil && suspect != nil && req.Ref.Kind == KindBlob && !c.isUsed(ctx, set, d) {
+	if suspect := set.Suspect(d); by == nil && suspect != nil && req.Ref.Kind == content.KindBlob && !r.isUsed(ctx, set, d) {
 		by = suspect
 	}
 	return recalled(req.Ref, by)
 }
 
 // Recalled returns an error if the list names the digest of a Ref, as an image or as a platform of one. It needs no content.
-func (c *Cache) Recalled(ref Ref) error {
-	if set := c.recalls.Current.Load(); set != nil {
+func (r *Resolver) Recalled(ref Ref) error {
+	if set := r.recalls.Current.Load(); set != nil {
 		return recalled(ref, set.Refused(ref.Digest))
 	}
 	return nil
 }
 
-// checkDocument returns an error if a manifest that was found for a client is recalled.
-func (c *Cache) checkDocument(ref Ref, doc *document) error {
-	if ref.Kind != KindManifest {
+// CheckManifest returns an error if a manifest that was found for a client is recalled.
+func (r *Resolver) CheckManifest(ref Ref, doc *Manifest) error {
+	if ref.Kind != content.KindManifest {
 		return nil
 	}
-	return recalled(ref, c.judge(c.recalls.Current.Load(), doc))
+	return recalled(ref, r.judge(r.recalls.Current.Load(), doc))
 }
 
-// checkPushed returns an error if a manifest that is pushed is recalled, or something in it.
-func (c *Cache) checkPushed(p Push) error {
-	set := c.recalls.Current.Load()
+// CheckPush returns an error if a manifest that is pushed is recalled, or something in it.
+func (r *Resolver) CheckPush(p hosted.Push) error {
+	set := r.recalls.Current.Load()
 	if set == nil {
 		return nil
 	}
-	doc, err := parse(KindManifest, p.Data)
+	doc, err := ParseManifest(content.KindManifest, p.Data)
 	if err != nil {
 		return nil // Push says what is wrong with it
 	}
-	doc.Digest = Sum(p.Data)
+	doc.Digest = content.Sum(p.Data)
 	if by := set.Refused(p.Ref.Digest); by != nil {
 		return recalled(p.Ref, by)
 	}
@@ -199,20 +198,20 @@ func recalled(ref Ref, by *Recall) error {
 }
 
 // isUsed reports whether an image needs a blob that is not recalled, as far as this member or another one knows.
-func (c *Cache) isUsed(ctx context.Context, set *recall.Set, blob Digest) bool {
-	if !c.UserOf(blob).IsZero() {
+func (r *Resolver) isUsed(ctx context.Context, set *recall.Set, blob Digest) bool {
+	if !r.UserOf(blob).IsZero() {
 		return true
 	}
-	asked := Request{Ref: Ref{Kind: KindBlob, Digest: blob}} // at any registry
-	if c.o.UserElsewhere == nil || c.unused.isActive(asked) {
+	asked := Request{Ref: Ref{Kind: content.KindBlob, Digest: blob}} // at any registry
+	if r.o.UserElsewhere == nil || r.unused.isActive(asked) {
 		return false
 	}
-	user := c.o.UserElsewhere(ctx, blob)
+	user := r.o.UserElsewhere(ctx, blob)
 	if user.IsZero() || set.Refused(user) != nil {
-		c.unused.begin(asked, unusedFor)
+		r.unused.begin(asked, unusedFor)
 		return false
 	}
-	c.metadata.Put(parentPrefix+blob.Key()+user.Key(), []byte{1}) // of another length than a size
+	r.store.RecordParent(blob, user)
 	return true
 }
 
@@ -220,31 +219,14 @@ func (c *Cache) isUsed(ctx context.Context, set *recall.Set, blob Digest) bool {
 const unusedFor = 100 * time.Millisecond
 
 // UserOf returns an image that needs a blob and is not recalled, as far as this member knows; zero: none.
-func (c *Cache) UserOf(blob Digest) (image Digest) {
-	set := c.recalls.Current.Load()
-	for _, parent := range c.ParentsOf(blob) {
-		if c.judgeDigest(set, Ref{Kind: KindManifest}, parent) == nil {
+func (r *Resolver) UserOf(blob Digest) (image Digest) {
+	set := r.recalls.Current.Load()
+	for _, parent := range r.store.ParentsOf(blob) {
+		if r.judgeDigest(set, Ref{Kind: content.KindManifest}, parent) == nil {
 			return parent
 		}
 	}
 	return Digest{}
-}
-
-// lastGood returns the newest digest of a tag's history that is stored and not recalled.
-func (c *Cache) lastGood(ctx context.Context, set *recall.Set, req Request) answer {
-	if req.Caller != "" {
-		return answer{}
-	}
-	for _, was := range c.History(req.Ref) {
-		doc, _ := c.storedDocument(req.Ref, was.Digest)
-		if doc == nil || c.judge(set, doc) != nil {
-			continue
-		}
-		if a, err := c.document(ctx, req.At(was.Digest)); err == nil {
-			return a
-		}
-	}
-	return answer{}
 }
 
 // RecalledTag is a tag that stands for a recalled image.
@@ -256,18 +238,18 @@ type RecalledTag struct {
 
 // WithParts returns the records with what is known here of the images: their platforms, their blobs, and which of their platforms an
 // earlier digest of the same tag has too. It makes no request.
-func (c *Cache) WithParts(records []Recall) []Recall {
+func (r *Resolver) WithParts(records []Recall) []Recall {
 	records = slices.Clone(records)
 	at := map[Digest]int{}
-	for i, r := range records {
-		if d, err := content.ParseDigest(r.Digest); err == nil && !r.Undone {
+	for i, rec := range records {
+		if d, err := content.ParseDigest(rec.Digest); err == nil && !rec.Undone {
 			at[d] = i
-			manifests, blobs := c.contents(d)
-			records[i] = r.With(texts(manifests), nil, texts(blobs))
+			manifests, blobs := r.store.Contents(d)
+			records[i] = rec.With(texts(manifests), nil, texts(blobs))
 		}
 	}
-	set := c.recalls.Current.Load()
-	c.eachHistory(func(_ Ref, all []TagVersion) {
+	set := r.recalls.Current.Load()
+	r.store.EachHistory(func(_ Ref, all []TagVersion) {
 		for k, was := range all {
 			i, ok := at[was.Digest]
 			if !ok {
@@ -275,7 +257,7 @@ func (c *Cache) WithParts(records []Recall) []Recall {
 			}
 			for _, earlier := range all[:k] {
 				if _, recalled := at[earlier.Digest]; !recalled && (set == nil || set.Refused(earlier.Digest) == nil) {
-					manifests, _ := c.contents(earlier.Digest)
+					manifests, _ := r.store.Contents(earlier.Digest)
 					records[i] = records[i].With(nil, texts(manifests), nil)
 				}
 			}
@@ -293,23 +275,23 @@ func texts(digests []Digest) (all []string) {
 
 // RecalledTags returns the tags that stand for something that is refused because of these records, whether they are in the list or
 // not.
-func (c *Cache) RecalledTags(records ...Recall) (tags []RecalledTag) {
-	set := c.recalls.With(records...)
+func (r *Resolver) RecalledTags(records ...Recall) (tags []RecalledTag) {
+	set := r.recalls.With(records...)
 	if set == nil {
 		return nil
 	}
 	asked := map[string]bool{}
-	for _, r := range records {
-		asked[r.Digest] = true
+	for _, rec := range records {
+		asked[rec.Digest] = true
 	}
-	c.eachHistory(func(tag Ref, all []TagVersion) {
-		by := c.judgeDigest(set, tag, all[len(all)-1].Digest)
+	r.store.EachHistory(func(tag Ref, all []TagVersion) {
+		by := r.judgeDigest(set, tag, all[len(all)-1].Digest)
 		if by == nil || !asked[by.Digest] {
 			return
 		}
 		one := RecalledTag{Image: tag.String(), Was: by.Digest}
 		for _, was := range slices.Backward(all) {
-			if c.Holds(was.Digest) && c.judgeDigest(set, tag, was.Digest) == nil {
+			if r.disk.Holds(was.Digest) && r.judgeDigest(set, tag, was.Digest) == nil {
 				one.Now = was.Digest.String()
 				break
 			}
@@ -320,6 +302,6 @@ func (c *Cache) RecalledTags(records ...Recall) (tags []RecalledTag) {
 }
 
 // LearnRecalled fetches the manifest of an image that no member has, so that it is known which platforms it has.
-func (c *Cache) LearnRecalled(ctx context.Context, ref Ref) {
-	_, _ = c.document(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
+func (r *Resolver) LearnRecalled(ctx context.Context, ref Ref) {
+	_, _ = r.store.Find(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
 }

@@ -1,4 +1,4 @@
-package cache
+package resolver
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/merge"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -28,22 +30,21 @@ type AdmissionException = admission.Exception
 type admissions struct {
 	history  *admission.History
 	begun    chan admitRules // has rules that are new
-	listings Group[Ref, struct{}]
-	unlisted pauses // repositories whose tags could not be listed
+	listings merge.Group[Ref, struct{}]
+	unlisted cooldowns // repositories whose tags could not be listed
 
 	mu       sync.Mutex
 	withheld map[Ref]HeldTag
-	kept     map[Ref]keptAnswer // what is not evicted, because tags give it that their registries have moved
 }
 
 type admitRules = func(repo Ref) *AdmitRule
 
-func (c *Cache) openAdmissions() *admissions {
-	h, err := admission.Open(c.disk.In("admissions.jsonl"))
+func (r *Resolver) openAdmissions() *admissions {
+	h, err := admission.Open(r.disk.In("admissions.jsonl"))
 	if err != nil {
-		c.log.Error("a part of the file that says since when images are known cannot be read", zap.Error(err))
+		r.log.Error("a part of the file that says since when images are known cannot be read", zap.Error(err))
 	}
-	return &admissions{history: h, begun: make(chan admitRules, 1), unlisted: newPauses(), withheld: map[Ref]HeldTag{}, kept: map[Ref]keptAnswer{}}
+	return &admissions{history: h, begun: make(chan admitRules, 1), unlisted: newCooldowns(), withheld: map[Ref]HeldTag{}}
 }
 
 const (
@@ -53,15 +54,18 @@ const (
 	askRuledEvery, inUse = 6 * time.Hour, 35 * 24 * time.Hour
 	// forgetTags is how long a tag or a digest is remembered that no registry names and nobody asks for.
 	forgetTags = 200 * 24 * time.Hour
+
+	// maxList is enough for a hundred thousand long tags.
+	maxList = 16 << 20
 )
 
 // saveAdmissions saves the history soon after each change, and when ctx ends.
-func (c *Cache) saveAdmissions(ctx context.Context) {
-	h := c.admissions.history
+func (r *Resolver) saveAdmissions(ctx context.Context) {
+	h := r.admissions.history
 	for {
 		changed, isLast := h.Changed(), ctx.Err() != nil
 		if err := h.Save(); err != nil {
-			c.log.Error("cannot save since when images are known: after a restart, they may be new", zap.Error(err))
+			r.log.Error("cannot save since when images are known: after a restart, they may be new", zap.Error(err))
 		}
 		if isLast {
 			return
@@ -76,65 +80,66 @@ func (c *Cache) saveAdmissions(ctx context.Context) {
 }
 
 // followTags asks registries for the tags in use, so that it is known how long these had their digests, until ctx ends.
-func (c *Cache) followTags(ctx context.Context) {
+func (r *Resolver) followTags(ctx context.Context) {
 	for {
-		rules := c.o.Admit
+		rules := r.o.Admit
 		select {
-		case rules = <-c.admissions.begun:
+		case rules = <-r.admissions.begun:
 		case <-time.After(askRuledEvery / 6):
 		case <-ctx.Done():
 			return
 		}
-		c.followOnce(ctx, rules)
+		r.followOnce(ctx, rules)
 	}
 }
 
-func (c *Cache) followOnce(ctx context.Context, rules admitRules) {
-	now := c.o.Now()
-	for ref, last := range c.admissions.history.Names() {
-		rule := c.ruleOf(ref, rules)
-		if ctx.Err() != nil || rule == nil || rule.Age == 0 || !c.isOwner(ref) || now.Sub(last) > inUse && now.Sub(c.Pulled(ref)) > inUse {
-			c.keepAnswer(ref, Digest{})
+func (r *Resolver) followOnce(ctx context.Context, rules admitRules) {
+	now := r.o.Now()
+	for ref, last := range r.admissions.history.Names() {
+		rule := r.ruleOf(ref, rules)
+		if ctx.Err() != nil || rule == nil || rule.Age == 0 || !r.isOwner(ref) || now.Sub(last) > inUse && now.Sub(r.store.Pulled(ref)) > inUse {
+			r.keepAnswer(ref, Digest{})
 			continue
 		}
-		req := Request{Ref: ref}.WithUrgency(Revalidation)
-		c.listTags(ctx, req, rule)
-		if ref.Tag == "" || now.Sub(c.Pulled(ref)) > inUse {
-			c.keepAnswer(ref, Digest{})
+		req := Request{Ref: ref}.WithUrgency(content.Revalidation)
+		r.listTags(ctx, req, rule)
+		if ref.Tag == "" || now.Sub(r.store.Pulled(ref)) > inUse {
+			r.keepAnswer(ref, Digest{})
 		} else if now.Sub(last) >= askRuledEvery {
-			_, _ = c.resolve(ctx, req) // the next round asks again
+			_, _ = r.store.Find(ctx, req) // the next round asks again
 		}
 	}
-	c.admissions.history.ForgetOld(func(ref Ref, last time.Time) bool {
-		return now.Sub(last) > forgetTags && now.Sub(c.Pulled(ref)) > forgetTags
+	r.admissions.history.ForgetOld(func(ref Ref, last time.Time) bool {
+		return now.Sub(last) > forgetTags && now.Sub(r.store.Pulled(ref)) > forgetTags
 	})
 }
 
 // isOwner reports whether this member asks the registry for a name, as a server without a cluster does.
-func (c *Cache) isOwner(ref Ref) bool { return c.o.Owns == nil || c.o.Owns(ref) }
+func (r *Resolver) isOwner(ref Ref) bool { return r.o.Owns == nil || r.o.Owns(ref) }
 
 // listTags records which tags a repository has, if its rule needs that and it is not known. req is for something that the repository has.
 // A long list goes on in the background.
-func (c *Cache) listTags(ctx context.Context, req Request, rule *AdmitRule) {
-	a, repo := c.admissions, req.Ref.Repository()
+func (r *Resolver) listTags(ctx context.Context, req Request, rule *AdmitRule) {
+	a, repo := r.admissions, req.Ref.Repository()
 	list := req.For(repo.TagList())
 	if !rule.RefuseNewTags || rule.Refuse || a.history.KnowsTags(repo) || a.unlisted.isActive(list) {
 		return
 	}
-	list.Asking, list.Reads = true, true
+	list.Asking = true
 	_, _, _ = a.listings.Do(ctx, repo, revalidateTimeout, func(ctx context.Context) (none struct{}, _ error) {
-		got, err := c.fetchTag(ctx, c.merged(list), answer{}) // not by openTags: a refusal of the list says nothing about the images
+		// The source is asked directly, because a refusal of the list says nothing about the images.
+		got, text, err := content.ReadAll(list.WithDirect().Context(ctx), r.store, list.Ref, maxList)
 		var doc content.TagList
-		if err == nil && got.doc != nil && got.Aged != Unconfirmed {
-			err = json.Unmarshal(got.doc.Data, &doc)
+		if err == nil && !got.Stale {
+			err = json.Unmarshal(text, &doc)
 		}
 		switch {
 		case err == nil && len(doc.Tags) > 0 && (req.Ref.Tag == "" || slices.Contains(doc.Tags, req.Ref.Tag)): // some mirrors list only a part
-			c.AddAdmissions(admission.Listed(repo, doc.Tags, c.o.Now()))
+			r.AddAdmissions(admission.Listed(repo, doc.Tags, r.o.Now()))
 		case content.IsUnreachable(err):
 			a.unlisted.begin(list, time.Minute)
 		default:
-			c.log.Info("the registry does not list the tags of a repository, so new ones do not wait", zap.Stringer("repository", repo), zap.Error(err))
+			r.log.Info("the registry does not list the tags of a repository, so new ones do not wait", zap.Stringer("repository", repo), zap.Error(err))
 			a.unlisted.begin(list, askRuledEvery)
 		}
 		return none, nil
@@ -143,36 +148,36 @@ func (c *Cache) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 
 // recordNamed records for the rules which digest a registry names for a tag, also if only other members have a rule for it so far. Tags
 // of signatures and the like are no versions of an image.
-func (c *Cache) recordNamed(ref Ref, d Digest) {
+func (r *Resolver) recordNamed(ref Ref, d Digest) {
 	if _, attached := content.AttachedTo(ref.Tag); attached || ref.Tag == "" {
 		return
 	}
-	if rule := c.admitRule(ref); rule != nil && rule.Age != 0 || c.admissions.history.Knows(ref) {
-		c.admissions.history.Name(ref, d, c.o.Now())
+	if rule := r.admitRule(ref); rule != nil && rule.Age != 0 || r.admissions.history.Knows(ref) {
+		r.admissions.history.Name(ref, d, r.o.Now())
 	}
 }
 
 // BeginRules counts what was served before as old, for rules that this cache has not had before. names is another text for others.
-func (c *Cache) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
-	hint := "rules\x00" + Sum([]byte(names)).Hex()
-	if c.Hint(hint) == "" {
-		c.recordServed(rules)
+func (r *Resolver) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
+	hint := "rules\x00" + content.Sum([]byte(names)).Hex()
+	if r.store.Hint(hint) == "" {
+		r.recordServed(rules)
 	}
-	c.LeaveHint(hint, "begun")
+	r.store.LeaveHint(hint, "begun")
 	select {
-	case c.admissions.begun <- rules:
+	case r.admissions.begun <- rules:
 	default: // the next round has them
 	}
 }
 
 // recordServed records what was served, and has a rule now, as old.
-func (c *Cache) recordServed(rules admitRules) {
-	h := c.admissions.history
+func (r *Resolver) recordServed(rules admitRules) {
+	h := r.admissions.history
 	applies := func(ref Ref) bool {
-		rule := c.ruleOf(ref, rules)
+		rule := r.ruleOf(ref, rules)
 		return rule != nil && rule.Age != 0 && !h.Knows(ref)
 	}
-	c.eachHistory(func(tag Ref, was []TagVersion) {
+	r.store.EachHistory(func(tag Ref, was []TagVersion) {
 		if !applies(tag) {
 			return
 		}
@@ -180,63 +185,63 @@ func (c *Cache) recordServed(rules admitRules) {
 		for _, v := range was { // by times that the registry gave, so that those of members that know more or less fit together
 			visits = append(visits, AdmissionVisit{Digest: v.Digest, Last: v.Since})
 		}
-		if last, asOf := &visits[len(visits)-1], c.AsOf(tag); asOf.After(last.Last) {
+		if last, asOf := &visits[len(visits)-1], r.store.Known(Request{Ref: tag}).AsOf; asOf.After(last.Last) {
 			last.Last = asOf
 		}
 		h.Old(tag, visits...)
 	})
 	var served []Ref
-	c.metadata.Each(accessPrefix, func(key string, _ []byte) {
-		if ref, _, ok := parseAccessKey(key); ok && ref.Repo != "" && ref.Kind == KindManifest && applies(ref) {
+	r.store.EachManifest(func(ref Ref) {
+		if applies(ref) {
 			served = append(served, ref)
 		}
 	})
 	for _, ref := range served {
-		if len(c.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
-			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: c.o.Now()})
+		if len(r.store.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
+			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: r.o.Now()})
 		}
 	}
 }
 
 // Admit serves an image by its digest, however new it is. It counts at once, even if there is an error because it cannot be saved.
-func (c *Cache) Admit(ref Ref, x AdmissionException) error {
-	return c.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
+func (r *Resolver) Admit(ref Ref, x AdmissionException) error {
+	return r.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
 }
 
 // AdmitOrdered is AddAdmissions for what an operator has ordered. It returns when that is on disk.
-func (c *Cache) AdmitOrdered(records ...AdmissionRecord) error {
-	c.AddAdmissions(records...)
-	if err := c.admissions.history.Save(); err != nil {
+func (r *Resolver) AdmitOrdered(records ...AdmissionRecord) error {
+	r.AddAdmissions(records...)
+	if err := r.admissions.history.Save(); err != nil {
 		return fmt.Errorf("it is lost at the next start, because it cannot be saved: %w", err)
 	}
 	return nil
 }
 
 // AdmissionOf returns what is known of a tag or a digest.
-func (c *Cache) AdmissionOf(ref Ref) (r AdmissionRecord) {
-	if c.admitRule(ref) == nil {
-		return r
+func (r *Resolver) AdmissionOf(ref Ref) (rec AdmissionRecord) {
+	if r.admitRule(ref) == nil {
+		return rec
 	}
-	return c.admissions.history.Of(ref)
+	return r.admissions.history.Of(ref)
 }
 
 // AdmissionList returns the records, for other members and for the bucket.
-func (c *Cache) AdmissionList() *KeyedList[AdmissionRecord] { return c.admissions.history.List }
+func (r *Resolver) AdmissionList() *keyed.List[AdmissionRecord] { return r.admissions.history.List }
 
 // AdmissionsSince returns what has changed after an earlier change, and the number of the last one.
-func (c *Cache) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
-	records, v := c.admissions.history.Since(change)
+func (r *Resolver) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
+	records, v := r.admissions.history.Since(change)
 	return records, v.Change
 }
 
 // AddAdmissions merges records. Those that are not valid are left out.
-func (c *Cache) AddAdmissions(records ...AdmissionRecord) {
-	_, _ = c.admissions.history.Merge(records...)
+func (r *Resolver) AddAdmissions(records ...AdmissionRecord) {
+	_, _ = r.admissions.history.Merge(records...)
 }
 
 // HasAdmissions reports whether records have all that others say.
 func HasAdmissions(records, others []AdmissionRecord) bool {
-	list, _ := OpenKeyedList[AdmissionRecord]("")
+	list, _ := keyed.Open[AdmissionRecord]("", nil)
 	_, _ = list.Merge(records...)
 	isNew, _ := list.Merge(others...)
 	return !isNew

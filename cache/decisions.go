@@ -1,0 +1,135 @@
+package cache
+
+import (
+	"context"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
+)
+
+// Admit rules, recalls and vanished tags are decided in package resolver. This file has the names under which other packages use them.
+
+type (
+	// AdmitRule says which images of a repository clients get.
+	AdmitRule = resolver.AdmitRule
+	// HeldTag is a tag that resolves to an earlier digest than at its registry, or to none.
+	HeldTag = resolver.HeldTag
+	// Explanation says what a client gets that pulls an image.
+	Explanation = resolver.Explanation
+	// AdmissionRecord says since when a tag had its digests, since when a digest is known, or that an operator has admitted it.
+	AdmissionRecord = resolver.AdmissionRecord
+	// AdmissionVisit says from when to when a tag had a digest.
+	AdmissionVisit = resolver.AdmissionVisit
+	// AdmissionException says who has admitted an image, and why.
+	AdmissionException = resolver.AdmissionException
+	// Recall is a record that an image was recalled, or that this was undone.
+	Recall = resolver.Recall
+	// RecalledTag is a tag that points to a recalled image.
+	RecalledTag = resolver.RecalledTag
+	// VanishedRecord says that a registry has deleted a tag.
+	VanishedRecord = resolver.VanishedRecord
+	// VanishedTag is a tag that its registry has deleted.
+	VanishedTag = resolver.VanishedTag
+	// VanishedState says whether the image of a vanished tag is safe from eviction.
+	VanishedState = resolver.VanishedState
+	// Pull says who has pulled a tag, and when.
+	Pull = resolver.Pull
+)
+
+// The states of a vanished tag.
+const (
+	VanishedPinned    = resolver.VanishedPinned
+	VanishedKept      = resolver.VanishedKept      // it was pulled lately
+	VanishedEvictable = resolver.VanishedEvictable // it was not, or those that were pulled later take all the room
+)
+
+// HasAdmissions reports whether records have all that others say.
+func HasAdmissions(records, others []AdmissionRecord) bool {
+	return resolver.HasAdmissions(records, others)
+}
+
+// Admits reports whether this member serves some content to its clients for a reason that holds for others too.
+func (c *Cache) Admits(ref Ref) bool { return c.resolver.Admits(ref) }
+
+// Explain finds out what a client gets that pulls an image. The error says that its registry has no such image, or cannot be asked.
+func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error) {
+	return c.resolver.Explain(ctx, ref)
+}
+
+// Withholds reports whether this member knows a blob only as a part of images that are too new.
+func (c *Cache) Withholds(ctx context.Context, blob Ref) bool { return c.resolver.Withholds(ctx, blob) }
+
+// HeldTag returns what is known of a tag that does not give what its registry names; zero: it does. All members say the same.
+func (c *Cache) HeldTag(tag Ref) HeldTag { return c.resolver.HeldTag(tag) }
+
+// WaitingTags returns HeldTag for all tags in use that have one, sorted by name.
+func (c *Cache) WaitingTags() (all []HeldTag) { return c.resolver.WaitingTags() }
+
+// HeldTags returns the tags that this member has held back when they were last asked for, sorted by name.
+func (c *Cache) HeldTags() []HeldTag { return c.resolver.HeldTags() }
+
+// BeginRules counts what was served before as old, for rules that this cache has not had before. names is another text for others.
+func (c *Cache) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
+	c.resolver.BeginRules(names, rules)
+}
+
+// Admit serves an image by its digest, however new it is. It counts at once, even if there is an error because it cannot be saved.
+func (c *Cache) Admit(ref Ref, x AdmissionException) error { return c.resolver.Admit(ref, x) }
+
+// AdmitOrdered is AddAdmissions for what an operator has ordered. It returns when that is on disk.
+func (c *Cache) AdmitOrdered(records ...AdmissionRecord) error {
+	return c.resolver.AdmitOrdered(records...)
+}
+
+// AdmissionOf returns what is known of a tag or a digest.
+func (c *Cache) AdmissionOf(ref Ref) (r AdmissionRecord) { return c.resolver.AdmissionOf(ref) }
+
+// AdmissionList returns the records, for other members and for the bucket.
+func (c *Cache) AdmissionList() *KeyedList[AdmissionRecord] { return c.resolver.AdmissionList() }
+
+// AdmissionsSince returns what has changed after an earlier change, and the number of the last one.
+func (c *Cache) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
+	return c.resolver.AdmissionsSince(change)
+}
+
+// AddAdmissions merges records. Those that are not valid are left out.
+func (c *Cache) AddAdmissions(records ...AdmissionRecord) { c.resolver.AddAdmissions(records...) }
+
+// Recalls returns all records of recalled images, the newest first.
+func (c *Cache) Recalls() []Recall { return c.resolver.Recalls() }
+
+// RecallList returns the list of recalled images, for other members and for the bucket.
+func (c *Cache) RecallList() *KeyedList[Recall] { return c.resolver.RecallList() }
+
+// AddRecalls merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
+// whether anything is new.
+func (c *Cache) AddRecalls(records ...Recall) (changed bool, err error) {
+	return c.resolver.AddRecalls(records...)
+}
+
+// Recalled returns an error if the list names the digest of a Ref, as an image or as a platform of one. It needs no content.
+func (c *Cache) Recalled(ref Ref) error { return c.resolver.Recalled(ref) }
+
+// UserOf returns an image that needs a blob and is not recalled, as far as this member knows; zero: none.
+func (c *Cache) UserOf(blob Digest) (image Digest) { return c.resolver.UserOf(blob) }
+
+// WithParts returns the records with what is known here of the images: their platforms, their blobs, and which of their platforms an
+// earlier digest of the same tag has too. It makes no request.
+func (c *Cache) WithParts(records []Recall) []Recall { return c.resolver.WithParts(records) }
+
+// RecalledTags returns the tags that stand for something that is refused because of these records, whether they are in the list or
+// not.
+func (c *Cache) RecalledTags(records ...Recall) (tags []RecalledTag) {
+	return c.resolver.RecalledTags(records...)
+}
+
+// LearnRecalled fetches the manifest of an image that no member has, so that it is known which platforms it has.
+func (c *Cache) LearnRecalled(ctx context.Context, ref Ref) { c.resolver.LearnRecalled(ctx, ref) }
+
+// VanishedList returns the records, for other members.
+func (c *Cache) VanishedList() *KeyedList[VanishedRecord] { return c.resolver.VanishedList() }
+
+// Vanished returns the vanished tags of which a copy is stored, the one that was pulled last first.
+func (c *Cache) Vanished() (all []VanishedTag) { return c.resolver.Vanished() }
+
+// RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
+func (c *Cache) RecordPull(ref Ref, p Pull) { c.resolver.RecordPull(ref, p) }

@@ -1,0 +1,93 @@
+package resolver
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Resolve returns the digest that a request for a tag gets. named is what the registry names, or what the tag's owner has chosen. Each
+// step may replace the digest with an earlier one, and then gives the reason.
+func (r *Resolver) Resolve(ctx context.Context, req Request, named Answer) (Answer, error) {
+	a, err := r.admitted(ctx, req, r.withToldReason(req.Ref, named))
+	if err != nil {
+		return a, err
+	}
+	a = r.notRecalled(ctx, req, a)
+	return r.withVanishedReason(req.Ref, a), nil
+}
+
+// notRecalled returns a, or if that is recalled, the newest stored digest of the tag that is not. If there is none, a stays, and
+// whoever sends it to a client denies it.
+func (r *Resolver) notRecalled(ctx context.Context, req Request, a Answer) Answer {
+	set := r.recalls.Current.Load()
+	if set == nil {
+		return a
+	}
+	if a.Doc == nil && IsForClient(req) { // only its content says whether something in it is recalled
+		if found, err := r.store.Find(ctx, req.At(a.Digest)); err == nil {
+			a = a.with(found)
+		}
+	}
+	if !r.isRecalled(req.Ref, a) || req.Caller != "" {
+		return a
+	}
+	var stored []Digest
+	for _, was := range r.store.History(req.Ref) {
+		if was.Digest != a.Digest && r.store.Stored(req.Ref, was.Digest) != nil {
+			stored = append(stored, was.Digest)
+		}
+	}
+	good, _, err := r.firstServable(ctx, req, stored, a)
+	if err != nil || !good.exists() {
+		return a
+	}
+	good.Reason = r.whyEarlier(req.Ref, a.Digest, time.Time{})
+	return good
+}
+
+func (r *Resolver) isRecalled(tag Ref, a Answer) bool {
+	set := r.recalls.Current.Load()
+	if a.Doc != nil {
+		return r.judge(set, a.Doc) != nil
+	}
+	return r.judgeDigest(set, tag, a.Digest) != nil
+}
+
+// firstServable is the walk through a tag's history. It returns a with the first of the digests that is neither recalled nor deleted
+// upstream; zero: there is none. skipped reports whether it has passed over any.
+func (r *Resolver) firstServable(ctx context.Context, req Request, digests []Digest, a Answer) (first Answer, skipped bool, err error) {
+	for i, d := range digests {
+		if d == a.Digest {
+			return a, i > 0, nil
+		}
+		if r.isRecalled(req.Ref, Answer{Desc: content.Desc{Digest: d}}) {
+			continue
+		}
+		earlier, err := r.store.Find(ctx, req.At(d))
+		if !errors.Is(err, content.ErrNotFound) {
+			return a.with(earlier), i > 0, err
+		}
+	}
+	return Answer{}, len(digests) > 0, nil
+}
+
+// askAgain is how often the registry is asked whether it has replaced a recalled digest for which there is no earlier one.
+const askAgain = time.Minute
+
+// IsWorthAskingAgain reports whether Resolve had only a recalled digest, which the registry may have replaced since it was last asked.
+func (r *Resolver) IsWorthAskingAgain(req Request, a Answer) bool {
+	set := r.recalls.Current.Load()
+	if set == nil || req.HeldOnly || req.Asking || !r.isRecalled(req.Ref, a) {
+		return false
+	}
+	return a.AsOf.Before(set.Since) || r.o.Now().Sub(a.AsOf) >= askAgain
+}
+
+// Confirmed records that the registry has just named a digest for a tag.
+func (r *Resolver) Confirmed(tag Ref, d Digest) {
+	r.recordReturned(tag)
+	r.recordNamed(tag, d)
+}

@@ -1,0 +1,171 @@
+// Package resolver makes the cache's decisions about images. It answers three questions:
+//
+//   - May this digest be served? See Check.
+//   - Which digest does this tag get? See Resolve.
+//   - What must not be evicted? See retain.go.
+//
+// The answers depend on admit rules, recalls, and tags that were deleted upstream. The package stores no content and checks no
+// permissions: it knows the cache only as a Store.
+package resolver
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/recall"
+)
+
+type (
+	Ref     = content.Ref
+	Digest  = content.Digest
+	Request = content.Request
+)
+
+// Options configures a Resolver. The functions are those of cache.Options, which describes them.
+type Options struct {
+	Now func() time.Time
+	Log *zap.Logger
+
+	Owns              func(Ref) bool
+	Admit             func(repo Ref) *AdmitRule
+	Held              func(HeldTag)
+	KeepVanished      func() time.Duration
+	UserElsewhere     func(ctx context.Context, blob Digest) Digest
+	AdmittedElsewhere func(ctx context.Context, content Ref) bool
+	WithheldElsewhere func(ctx context.Context, blob Ref) bool
+}
+
+// Resolver decides for one cache.
+type Resolver struct {
+	o      Options
+	log    *zap.Logger
+	store  Store
+	disk   *disk.Store
+	hosted *hosted.Store
+
+	recalls    *recall.List
+	admissions *admissions
+	vanished   *vanishedTags
+	pulls      *lastPulls
+	retained   retained
+
+	cleared   *lru.Cache[Ref, clearance] // digests that a rule has admitted
+	told      *lru.Cache[Ref, Answer]    // other members' answers for tags, if they have a reason
+	unsigned  cooldowns                  // images without a signature
+	announced cooldowns                  // digests without a tag that were reported to Options.Held
+	unused    cooldowns                  // blobs that no other member vouches for
+
+	refusedNew, refusedUnsigned [2]atomic.Uint64 // the second counts for rules with dry_run
+}
+
+// Open reads the resolver's lists from the data directory. Call Start before the first request.
+func Open(store Store, d *disk.Store, o Options) *Resolver {
+	r := &Resolver{
+		o: o, log: o.Log, store: store, disk: d, pulls: newLastPulls(), retained: retained{byHolder: map[Ref][]Digest{}},
+		cleared: newLRU[Ref, clearance](maxCleared), told: newLRU[Ref, Answer](maxTold),
+		unsigned: newCooldowns(), announced: newCooldowns(), unused: newCooldowns(),
+	}
+	r.recalls, r.admissions, r.vanished = r.openRecalls(), r.openAdmissions(), r.openVanished()
+	return r
+}
+
+// Start protects retained content from eviction, and starts the background work, which ends with ctx.
+func (r *Resolver) Start(ctx context.Context, pushed *hosted.Store, background *sync.WaitGroup) {
+	r.hosted = pushed
+	if r.o.KeepVanished != nil {
+		r.pinVanished()
+		background.Go(func() { r.followVanished(ctx) })
+		background.Go(func() { r.checkTagsDaily(ctx) })
+	}
+	background.Go(func() { r.saveAdmissions(ctx) })
+	if r.o.Admit != nil {
+		background.Go(func() { r.followTags(ctx) })
+	}
+}
+
+// Close cancels the requests that outlive their clients.
+func (r *Resolver) Close() { r.admissions.listings.Close() }
+
+// Changes returns a number that grows whenever a decision may have changed.
+func (r *Resolver) Changes() uint64 {
+	return r.recalls.Change() + r.admissions.history.Change() + r.vanished.changes.Load()
+}
+
+// IsForClient reports whether a client gets the content. Other members and pushes also get what is recalled or new: what is done
+// with it is checked there.
+func IsForClient(req Request) bool {
+	return !req.HeldOnly && !req.Direct() && (!req.Keep || req.Urgency() == content.Warming)
+}
+
+// Check returns an error if clients may not have a digest, because it is recalled or not admitted.
+func (r *Resolver) Check(ctx context.Context, req Request) error {
+	if err := r.CheckRecalled(ctx, req); err != nil {
+		return err
+	}
+	return r.CheckAdmitted(ctx, req)
+}
+
+// CheckRecalled is the first half of Check.
+func (r *Resolver) CheckRecalled(ctx context.Context, req Request) error {
+	if set := r.recalls.Current.Load(); set != nil && !req.Ref.Digest.IsZero() {
+		return r.checkRecalled(ctx, set, req)
+	}
+	return nil
+}
+
+// CheckAdmitted is the second half of Check.
+func (r *Resolver) CheckAdmitted(ctx context.Context, req Request) error {
+	if rule := r.admitRule(req.Ref); rule != nil && !req.Ref.Digest.IsZero() {
+		return r.checkAdmitted(ctx, req, rule)
+	}
+	return nil
+}
+
+// CheckMount returns an error if a blob is stored only because a scanner has pulled it, and is still quarantined.
+func (r *Resolver) CheckMount(ctx context.Context, req Request) error {
+	if rule := r.admitRule(req.Ref); rule != nil && rule.HasExceptions {
+		req.Exempt = false
+		return r.checkAdmitted(ctx, req, rule)
+	}
+	return nil
+}
+
+// IsPartOfKept reports whether content belongs to a vanished tag that a rule keeps. The refusal of its registry may have ended the
+// permission to read it.
+func (r *Resolver) IsPartOfKept(ref Ref) bool {
+	isKept := func(tag Ref) bool { return tag.Repository() == ref.Repository() && r.store.Policy(tag).Keep }
+	return slices.ContainsFunc(r.vanished.view.Load().tagsOf[ref.Digest], isKept) && !r.store.Upstream(ref.Registry).Private
+}
+
+// admitRule returns the rule for the images of a repository; nil: all are served.
+func (r *Resolver) admitRule(ref Ref) *AdmitRule { return r.ruleOf(ref, r.o.Admit) }
+
+func (r *Resolver) ruleOf(ref Ref, rules admitRules) *AdmitRule {
+	if rules == nil || ref.Kind != content.KindManifest && ref.Kind != content.KindBlob {
+		return nil
+	}
+	if rule := rules(ref.Repository()); rule != nil && !r.store.Upstream(ref.Registry).Hosted {
+		return rule
+	}
+	return nil
+}
+
+// CountRefused returns how many requests the admit rules have denied. The second number of each is what rules with dry_run would deny.
+func (r *Resolver) CountRefused() (tooNew, unsigned [2]uint64) {
+	for i := range tooNew {
+		tooNew[i], unsigned[i] = r.refusedNew[i].Load(), r.refusedUnsigned[i].Load()
+	}
+	return tooNew, unsigned
+}
+
+// Restricts reports whether Check could deny some content of a repository.
+func (r *Resolver) Restricts(ref Ref) bool {

@@ -1,0 +1,135 @@
+package resolver
+
+import (
+	"context"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+)
+
+// Store is the cache, as far as the resolver needs it.
+type Store interface {
+	// The Source asks the owning member or the registry, whatever is stored here.
+	content.Source
+	Catalog
+
+	// Latest returns what the registry names for a tag, before any decision of this package.
+	Latest(ctx context.Context, req Request) (Answer, error)
+	// Find returns a manifest or a list that req may read, and fetches it if necessary. A tag goes through Resolve, and has its
+	// content only with req.Reads.
+	Find(ctx context.Context, req Request) (Answer, error)
+	// Served returns the digest that a client's HEAD request gets.
+	Served(ctx context.Context, ref Ref) (Digest, error)
+	// Blob opens a blob that req may read, and fetches it if necessary.
+	Blob(ctx context.Context, req Request) (Blob, error)
+	// TagChanged announces that a tag resolves to another digest.
+	TagChanged(req Request, was, now Digest, asOf time.Time)
+}
+
+// Catalog is what the cache knows without a request.
+type Catalog interface {
+	Upstream(registry string) Upstream
+	Policy(tag Ref) Policy
+	Keeps(Ref) bool // this member stores it after a fetch
+
+	Known(tag Request) Answer               // however old; zero: nothing is known
+	EachTag(repo Ref, fn func(Ref, Answer)) // of all repositories for the zero Ref
+	History(tag Ref) []TagVersion           // the newest first
+	EachHistory(fn func(tag Ref, oldestFirst []TagVersion))
+
+	Stored(ref Ref, d Digest) *Manifest // without a permission check; nil: it is not stored
+	EachManifest(fn func(Ref))          // that a registry has served
+	IsInRepository(Request) bool
+	StillValid(registry string, confirmed time.Time) bool // a permission needs no new confirmation yet
+
+	PartsOf(d Digest) []manifest.Child
+	Contents(d Digest) (manifests, blobs []Digest) // of all levels
+	ParentsOf(d Digest) []Digest
+	RecordParts(*Manifest)
+	RecordParent(part, parent Digest)
+
+	MarkPulled(tag Ref)
+	Pulled(tag Ref) time.Time
+	PulledAnywhere(ctx context.Context, tags []Ref) ([]time.Time, error)
+	Hint(key string) string
+	LeaveHint(key, text string)
+}
+
+// Upstream says how a registry is used.
+type Upstream struct {
+	Hosted   bool // it has only what was pushed, on the disk or in a bucket
+	Private  bool // it is asked with credentials
+	ByCaller bool // those are each client's own
+}
+
+// Policy is what the configuration says about a tag.
+type Policy struct {
+	Keep   bool // it is served after it was deleted upstream
+	Frozen bool // it is never revalidated
+}
+
+// Blob is an open blob.
+type Blob interface {
+	SendRange(ctx context.Context, w io.Writer, off, n int64) error
+	Close() error
+}
+
+// Answer is the digest of a tag, or a manifest.
+type Answer struct {
+	content.Desc
+	Doc    *Manifest       // nil: only the digest is known
+	Tier   uint8           // where the cache found the content; the resolver only carries it along
+	AsOf   time.Time       // when the registry last confirmed the tag
+	Reason *content.Reason // why the tag does not resolve to what the registry names; nil: it does
+}
+
+func (a Answer) exists() bool { return !a.Digest.IsZero() }
+
+// with returns a with other content.
+func (a Answer) with(b Answer) Answer {
+	a.Desc, a.Tier, a.Doc = b.Desc, b.Tier, b.Doc
+	return a
+}
+
+// Manifest is a manifest, a list or a small blob in memory, with what was last found out about it.
+type Manifest struct {
+	manifest.Document
+	Touched atomic.Int64 // when the cache last marked the children as used, in Unix seconds
+
+	judged     atomic.Pointer[judgement]
+	remembered atomic.Bool // its children are in the Catalog
+}
+
+// ParseManifest reads data as a document of this kind.
+func ParseManifest(kind content.Kind, data []byte) (*Manifest, error) {
+	doc, err := manifest.Parse(kind, data)
+	return &Manifest{Document: doc}, err
+}
+
+// TagVersion is a digest that a tag had, and since when.
+type TagVersion struct {
+	Digest Digest
+	Since  time.Time
+}
+
+// maxNesting is how deep a blob can be in an index: it is in an image, that in an index, and that in another one.
+const maxNesting = 3
+
+// isShared reports whether a tag resolves to the same digest for all callers and members.
+func (r *Resolver) isShared(req Request) bool {
+	return req.Caller == "" && req.Ref.Kind == content.KindManifest && req.Ref.Tag != "" && !r.store.Upstream(req.Ref.Registry).ByCaller
+}
+
+// pinnedName returns the pin of a tag. Pins apply only to requests with tidepool's own credentials.
+func (r *Resolver) pinnedName(req Request) (pin hosted.Part, ok bool) {
+	if req.Caller != "" {
+		return pin, false
+	}
+	return r.hosted.Name(req.Ref)
+}
+
+func (r *Resolver) isPushed(req Request) bool { return req.Caller == "" && r.hosted.IsPushed(req.Ref) }

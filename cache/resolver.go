@@ -1,0 +1,116 @@
+package cache
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
+)
+
+// This file connects the cache with package resolver.
+
+func (c *Cache) openResolver() *resolver.Resolver {
+	o := &c.o
+	return resolver.Open(cacheForResolver{c}, c.disk, resolver.Options{
+		Now: o.Now, Log: o.Log, Owns: o.Owns, Admit: o.Admit, Held: o.Held, KeepVanished: o.KeepVanished,
+		UserElsewhere: o.UserElsewhere, AdmittedElsewhere: o.AdmittedElsewhere, WithheldElsewhere: o.WithheldElsewhere,
+	})
+}
+
+// brief returns a as the resolver knows it.
+func (a answer) brief() resolver.Answer {
+	return resolver.Answer{Desc: a.Desc, Doc: a.doc, Tier: uint8(a.From), AsOf: a.AsOf, Reason: a.Reason}
+}
+
+// cacheForResolver implements resolver.Store. The embedded Cache has the methods that are exported anyway.
+type cacheForResolver struct{ *Cache }
+
+func (c cacheForResolver) Resolve(ctx context.Context, ref Ref, want Want) (Answer, error) {
+	return c.askResolve(ctx, content.RequestOf(ctx, ref), want)
+}
+
+func (c cacheForResolver) Open(ctx context.Context, ref Ref, want Want) (Answer, error) {
+	return c.askOpen(ctx, content.RequestOf(ctx, ref), want)
+}
+
+func (c cacheForResolver) Latest(ctx context.Context, req Request) (resolver.Answer, error) {
+	a, err := c.latest(ctx, req)
+	return a.brief(), err
+}
+
+func (c cacheForResolver) Find(ctx context.Context, req Request) (resolver.Answer, error) {
+	find := c.findManifest
+	if req.Ref.Kind != KindManifest {
+		find = c.openList
+	} else if req.Ref.Mutable() && !req.Reads {
+		find = c.current
+	}
+	a, err := find(ctx, req)
+	return a.brief(), err
+}
+
+func (c cacheForResolver) Served(ctx context.Context, ref Ref) (Digest, error) {
+	found, err := c.Stat(ctx, ref)
+	if err != nil {
+		return Digest{}, err
+	}
+	return found.Digest, nil
+}
+
+func (c cacheForResolver) Blob(ctx context.Context, req Request) (resolver.Blob, error) {
+	return c.openAny(ctx, req, Whole)
+}
+
+func (c cacheForResolver) TagChanged(req Request, was, now Digest, asOf time.Time) {
+	c.notifyTagChanged(req, was, now, asOf)
+}
+
+func (c cacheForResolver) Upstream(registry string) resolver.Upstream {
+	return resolver.Upstream{Hosted: c.isHosted(registry) || c.inBucket(registry), Private: c.private(registry), ByCaller: c.byCaller(registry)}
+}
+
+func (c cacheForResolver) Policy(tag Ref) resolver.Policy {
+	rule := c.aging(tag)
+	return resolver.Policy{Keep: rule.Keep, Frozen: rule.Fresh == Forever}
+}
+
+func (c cacheForResolver) EachTag(repo Ref, fn func(Ref, resolver.Answer)) {
+	prefix := tagPrefix
+	if repo != (Ref{}) {
+		prefix = tagKey(Request{Ref: repo.Repository()})
+	}
+	c.eachTag(prefix, func(tag Ref, n tagRecord) { fn(tag, resolver.Answer{Desc: n.Desc, AsOf: n.asOf}) })
+}
+
+func (c cacheForResolver) Stored(ref Ref, d Digest) *resolver.Manifest {
+	doc, _ := c.storedDocument(ref, d)
+	return doc
+}
+
+func (c cacheForResolver) EachManifest(fn func(Ref)) {
+	c.metadata.Each(accessPrefix, func(key string, _ []byte) {
+		if ref, _, ok := parseAccessKey(key); ok && ref.Repo != "" && ref.Kind == KindManifest {
+			fn(ref)
+		}
+	})
+}
+
+func (c cacheForResolver) RecordParent(part, parent Digest) {
+	c.metadata.Put(parentPrefix+part.Key()+parent.Key(), []byte{1}) // of another length than a size
+}
+
+func (c cacheForResolver) PulledAnywhere(ctx context.Context, tags []Ref) ([]time.Time, error) {
+	return c.pulledAnywhere(ctx, tags)
+}
+
+func (c cacheForResolver) Known(tag Request) resolver.Answer      { return c.lookupTag(tag).brief() }
+func (c cacheForResolver) EachHistory(fn func(Ref, []TagVersion)) { c.eachHistory(fn) }
+func (c cacheForResolver) IsInRepository(req Request) bool        { return c.isInRepository(req) }
+func (c cacheForResolver) StillValid(registry string, at time.Time) bool {
+	return c.stillValid(registry, at)
+}
+func (c cacheForResolver) PartsOf(d Digest) []manifest.Child             { return c.partsOf(d) }
+func (c cacheForResolver) Contents(d Digest) (manifests, blobs []Digest) { return c.contents(d) }
+func (c cacheForResolver) RecordParts(doc *resolver.Manifest)            { c.recordChildren(doc) }
