@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -21,8 +22,7 @@ import (
 // user's private image and read it from this cache.
 
 const (
-	// privateTTL is how long a permission is valid that a registry gave to credentials. Credentials may be revoked.
-	privateTTL = 24 * time.Hour
+	privateTTL = resolver.PrivateTTL
 	// sampleSize is how many bytes a registry must send to prove that it has a blob. They cannot be guessed, and need
 	// only one round trip.
 	sampleSize = 4 << 10
@@ -52,7 +52,7 @@ func (c *Cache) stillValid(registry string, at time.Time) bool {
 // hasAccess reports whether the registry has allowed req recently enough.
 func (c *Cache) hasAccess(req Request) bool {
 	return c.isPinned(req) || !c.isHosted(req.Ref.Registry) && c.isCallerAllowed(req) && c.isInRepository(req) ||
-		c.resolver.IsPartOfKept(req.Ref) && c.provenBy(req.Ref.Registry, req.Ref.Digest)
+		c.resolver.IsPartOfKept(req) && c.provenBy(req.Ref.Registry, req.Ref.Digest)
 }
 
 // byCaller reports whether a registry is asked with its callers' own logins.
@@ -76,7 +76,7 @@ func (c *Cache) accessKey(req Request) Request {
 // isInRepository reports whether the digest is known to be in the repository. It does not check the caller.
 func (c *Cache) isInRepository(req Request) bool {
 	l, ok := c.lastAccess(req)
-	return ok && c.stillValid(req.Ref.Registry, l.at) && !c.mayBeDeleted(req.Ref, l.at)
+	return ok && c.stillValid(req.Ref.Registry, l.at) && !c.mayBeDeleted(req.Ref, l.at) && !c.resolver.IsOverdue(req.Ref.Registry)
 }
 
 // wasInRepository reports whether the registry has had the digest in the repository, however long ago.
@@ -103,7 +103,11 @@ func (c *Cache) provenBy(registry string, d Digest) bool {
 // recordAccess records that the registry has allowed req. It may be used only if the registry has proven that it has
 // the content.
 func (c *Cache) recordAccess(req Request, size int64) {
-	c.metadata.Put(accessRecordKey(c.accessKey(req)), accessRecord{at: c.o.Now(), size: size}.encode())
+	at := c.o.Now()
+	if since := c.resolver.RefusingSince(req.Ref.Registry); !since.IsZero() && since.Before(at) {
+		at = since // only another member can have allowed it, by what the registry said before
+	}
+	c.metadata.Put(accessRecordKey(c.accessKey(req)), accessRecord{at: at, size: size}.encode())
 }
 
 // recordProof records that the registry has allowed req, and then that it has the bytes. The order matters: a request
@@ -118,10 +122,17 @@ func (c *Cache) revoke(req Request) {
 	if c.byCaller(req.Ref.Registry) {
 		return // ask has recorded the refusal; these records are shared by all callers
 	}
+	c.revokeUpTo(req, c.o.Now().Add(Forever), c.resolver.KeptContent(req.Ref))
+}
+
+// revokeUpTo deletes the permissions for a repository that were given up to a time, except those for kept content.
+func (c *Cache) revokeUpTo(req Request, upTo time.Time, kept map[Digest]bool) {
+	c.revoking.Lock()
+	defer c.revoking.Unlock()
 	var gone []string
-	kept := c.resolver.KeptContent(req.Ref)
-	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, _ []byte) bool {
-		if ref, caller, _ := parseAccessKey(key); caller == req.Caller && !kept[ref.Digest] {
+	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, value []byte) bool {
+		given, _ := decodeAccess(value)
+		if ref, caller, _ := parseAccessKey(key); caller == req.Caller && !kept[ref.Digest] && !given.at.After(upTo) {
 			gone = append(gone, key)
 		}
 		return true
@@ -149,7 +160,7 @@ func (c *Cache) authorize(ctx context.Context, req Request, size int64) error {
 	if !c.provenBy(req.Ref.Registry, req.Ref.Digest) {
 		return c.provePossession(ctx, req, size)
 	}
-	if c.isAllowedIfDown(req) && c.wasInRepository(req) {
+	if (c.needsHash(req) || c.isAllowedIfDown(req)) && c.wasInRepository(req) {
 		return c.recheckIfUp(ctx, req, size)
 	}
 	if c.byCaller(req.Ref.Registry) && c.isInRepository(req) {
@@ -165,7 +176,7 @@ func (c *Cache) authorize(ctx context.Context, req Request, size int64) error {
 	if err == nil {
 		c.recordAccess(req, size)
 	}
-	return c.allowIfUnreachable(req.Ref.Registry, err)
+	return c.allowIfUnreachable(req.Ref, err)
 }
 
 // askBucketAgain asks whether an image was deleted. While the bucket cannot be used, its last answer is valid.
@@ -184,10 +195,10 @@ func (c *Cache) askBucketAgain(ctx context.Context, req Request, size int64) err
 	return err
 }
 
-// allowIfUnreachable ignores the error if a public registry cannot be asked. Its earlier answers are still valid. Rules may keep clients from
-// other repositories in the bucket.
-func (c *Cache) allowIfUnreachable(registry string, err error) error {
-	if content.IsUnreachable(err) && !c.private(registry) && !c.inBucket(registry) {
+// allowIfUnreachable ignores the error if a public registry cannot be asked. Its earlier answers are still valid, refusals too. Rules may
+// keep clients from other repositories in the bucket.
+func (c *Cache) allowIfUnreachable(ref Ref, err error) error {
+	if content.IsUnreachable(err) && !c.private(ref.Registry) && !c.inBucket(ref.Registry) && c.resolver.MayServeIfDown(ref, time.Time{}) {
 		return nil
 	}
 	return err
@@ -236,7 +247,7 @@ func (c *Cache) provePossession(ctx context.Context, req Request, size int64) er
 		return struct{}{}, c.compareSample(ctx, req, size)
 	})
 	if c.o.Private == nil {
-		return c.allowIfUnreachable(req.Ref.Registry, err) // no registry is private, so the content is not secret
+		return c.allowIfUnreachable(req.Ref, err) // no registry is private, so the content is not secret
 	}
 	return err
 }

@@ -172,21 +172,17 @@ func TestDenied(t *testing.T) {
 	})
 }
 
-// If the registries cannot be asked, public content is served. Private content is not served after its permission has
-// expired.
+// If the registries cannot be asked, stored content is served, private content also after its permission has expired.
 func TestOutOfReach(t *testing.T) {
 	now := time.Now()
 	h := newFakeRegistry()
 	data := randomBytes(5, 1<<20)
 	c := open(t, h, Options{Private: func(r string) bool { return r == "" || r == "registry.corp" }, Now: func() time.Time { return now }})
-	for _, x := range []struct {
-		registry string
-		want     error
-	}{{"docker.io", nil}, {"registry.corp", ErrUnavailable}} {
+	for _, registry := range []string{"docker.io", "registry.corp"} {
 		h.set(func(h *fakeRegistry) { h.down = false })
-		blob := h.addBlob(x.registry, "acme/a", data)
-		tag := h.addTag(x.registry, "acme/a", "1", manifestOf(1))
-		list := Ref{Registry: x.registry, Repo: "acme/a", Kind: KindTags}
+		blob := h.addBlob(registry, "acme/a", data)
+		tag := h.addTag(registry, "acme/a", "1", manifestOf(1))
+		list := Ref{Registry: registry, Repo: "acme/a", Kind: KindTags}
 		h.lists[list] = []byte(`{"tags":["1"]}`)
 		refs := []Ref{blob, tag, tag.At(Sum(manifestOf(1))), list}
 		for _, ref := range refs {
@@ -201,14 +197,10 @@ func TestOutOfReach(t *testing.T) {
 		for _, age := range []time.Duration{time.Hour, privateTTL} {
 			now = now.Add(age)
 			for _, ref := range refs {
-				want := x.want
-				if age < privateTTL {
-					want = nil
-				}
-				if _, err := c.Open(t.Context(), ref, Whole); !errors.Is(err, want) {
+				if _, err := c.Open(t.Context(), ref, Whole); err != nil {
 					t.Errorf("%s after %v: %v", ref, age, err)
 				}
-				if _, err := c.Stat(t.Context(), ref); !errors.Is(err, want) {
+				if _, err := c.Stat(t.Context(), ref); err != nil {
 					t.Errorf("%s after %v: stat: %v", ref, age, err)
 				}
 			}

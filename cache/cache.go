@@ -62,7 +62,8 @@ type Options struct {
 	// without this function, requests use tidepool's own credentials.
 	Callers func(registry string) time.Duration
 	// CallersIfDown returns how much longer such a permission is valid while the registry cannot be asked, also after a restart. It
-	// belongs to the request's Login, so callers with the same one share it. Default: no longer.
+	// belongs to the request's Login, so callers with the same one share it. Default: no longer. For a registry without Callers, it
+	// is how much longer than 24 hours private content is served while the registry refuses everything.
 	CallersIfDown func(registry string) time.Duration
 	// Offline reports whether a registry is not asked now. Then its lists have only tags that can be served. Default:
 	// all registries are asked.
@@ -107,6 +108,9 @@ type Options struct {
 	// KeepVanished returns how long after its last pull a tag is checked with its registry, and its image is kept if that has deleted it.
 	// Default: neither is done.
 	KeepVanished func() time.Duration
+	// InUse keeps the images that clients run ready for an outage of their registries. Optional.
+	InUse *InUseOptions
+
 	// ScrubRate is how many bytes per second are read to find damaged files. 0 means 8 MiB/s. A negative value turns
 	// this off.
 	ScrubRate int64
@@ -156,8 +160,11 @@ type Cache struct {
 	recent         [256]atomic.Pointer[recentManifest] // by the hash of the request; the newer of two replaces the older
 	recentSeed     maphash.Seed
 	pulled         pauses // tags whose last pull was recorded recently
+	renewed        pauses // images whose parts had their permissions renewed a moment ago
 	missing        pauses // what the source does not have, as it said a moment ago
 	retryAfter     pauses // tags and registries that are not requested again yet, because the source failed
+
+	revoking sync.Mutex // so that a permission is not renewed after it was revoked
 
 	stop       context.CancelFunc // stops the background work
 	background sync.WaitGroup
@@ -187,7 +194,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	c := &Cache{
 		o: o, source: src, callers: newCallerAnswers(), saved: newSavedPermissions(), log: o.Log, disk: d, memory: m,
 		invalidations: newInvalidations(), recentSeed: maphash.MakeSeed(),
-		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(),
+		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(), renewed: newPauses(),
 		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),
 		metadata: metadata.Open(d.In("facts.db"), o.Log),
 	}
@@ -198,6 +205,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	c.hosted = c.openHosted()
 	ctx, c.stop = context.WithCancel(ctx)
 	c.resolver.Start(ctx, c.hosted, &c.background) // before anything is evicted
+	c.background.Go(func() { c.saveQueued(ctx) })
 	c.background.Go(func() { c.disk.Commit(ctx) })
 	c.background.Go(func() { c.maintain(ctx) })
 	c.background.Go(func() { c.metadata.Run(ctx) })

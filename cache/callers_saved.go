@@ -41,12 +41,14 @@ const (
 type savedPermissions struct {
 	hashes  *lru.Cache[[sha256.Size]byte, Caller] // by a fast hash of the same input
 	hashing chan struct{}                         // full while a hash is computed
+	queue   saveQueue
 	salting sync.Mutex
 	writing sync.Mutex // so that a permission is not saved after the refusal that has ended it
 }
 
 func newSavedPermissions() *savedPermissions {
-	return &savedPermissions{hashes: newLRU[[sha256.Size]byte, Caller](maxHashes), hashing: make(chan struct{}, 1)}
+	return &savedPermissions{hashes: newLRU[[sha256.Size]byte, Caller](maxHashes), hashing: make(chan struct{}, 1),
+		queue: saveQueue{wake: make(chan struct{}, 1), byCaller: map[callerRepo]*unsaved{}}}
 }
 
 // ifDown returns how much longer a registry's permissions are valid while it cannot be asked.
@@ -77,11 +79,26 @@ func (c *Cache) salt() []byte {
 	return salt
 }
 
+// loginText returns what is hashed of req's login, and the key under which the result is kept in memory.
+func (c *Cache) loginText(req Request) (login []byte, key [sha256.Size]byte) {
+	login = fmt.Appendf(nil, "%q %q %q", req.Ref.Registry, req.Login.Username, req.Login.Password)
+	return login, sha256.Sum256(fmt.Appendf(nil, "%s %s", c.salt(), login))
+}
+
+// isHashed reports whether hashLogin returns at once.
+func (c *Cache) isHashed(req Request) bool {
+	_, key := c.loginText(req)
+	return c.saved.hashes.Contains(key)
+}
+
+// needsHash reports whether it would take a hash to find out that req has a saved permission. While the registry works, nobody waits for one.
+func (c *Cache) needsHash(req Request) bool {
+	return c.savesFor(req) && !c.isHashed(req) && c.hasSavedPermissions(req.Ref)
+}
+
 // hashLogin returns the caller under which the records for req's login are saved; "": too many logins wait.
 func (c *Cache) hashLogin(req Request) Caller {
-	salt := c.salt()
-	login := fmt.Appendf(nil, "%q %q %q", req.Ref.Registry, req.Login.Username, req.Login.Password)
-	key := sha256.Sum256(fmt.Appendf(nil, "%s %s", salt, login))
+	login, key := c.loginText(req)
 	if hash, ok := c.saved.hashes.Get(key); ok {
 		return hash
 	}
@@ -93,7 +110,7 @@ func (c *Cache) hashLogin(req Request) Caller {
 	}
 	hash, ok := c.saved.hashes.Get(key) // another request of this login may have had its turn
 	if !ok {
-		hash = Caller(savedCaller + hex.EncodeToString(argon2.IDKey(login, salt, hashPasses, hashKiB, 1, sha256.Size)))
+		hash = Caller(savedCaller + hex.EncodeToString(argon2.IDKey(login, c.salt(), hashPasses, hashKiB, 1, sha256.Size)))
 		c.saved.hashes.Add(key, hash)
 	}
 	return hash
@@ -131,32 +148,28 @@ func (c *Cache) isPermitted(repo Ref, hash Caller) bool {
 	return ok && longer > 0 && age >= 0 && age-c.o.Callers(repo.Registry) < longer
 }
 
-// isAllowedIfDown reports whether req may be served if its registry cannot be asked.
-func (c *Cache) isAllowedIfDown(req Request) bool {
-	_, ok := c.permittedHash(req)
-	return ok
-}
-
 // saveAnswer saves or ends a permission by the registry's answer, which callerAnswers has recorded. A refusal ends it even if
 // permissions are not saved at present: a reload may turn that on again.
 func (c *Cache) saveAnswer(req Request, err error) {
 	switch {
 	case !isOfClient(req):
 	case err == nil || errors.Is(err, ErrUnchanged):
-		if req.Ref.Kind == KindManifest && c.savesFor(req) {
-			c.savePermission(req)
+		if req.Ref.Kind == KindManifest && c.savesFor(req) && !c.saveLater(req, nil) {
+			c.savePermission(req, c.o.Now())
 		}
-	case content.IsAbsent(err) && c.hasSavedPermissions(req.Ref):
-		c.endPermission(req, err)
+	case errors.Is(err, ErrDenied), errors.Is(err, ErrNotFound) && c.wasFoundByAnybody(req):
+		if c.saved.queue.cancel(req); c.hasSavedPermissions(req.Ref) {
+			c.endPermission(req, err)
+		}
 	}
 }
 
-func (c *Cache) savePermission(req Request) {
+func (c *Cache) savePermission(req Request, at time.Time) {
 	hash := c.hashLogin(req)
 	c.saved.writing.Lock()
 	defer c.saved.writing.Unlock()
 	if hash != "" && !c.callers.allowed(req).IsZero() {
-		c.metadata.Put(permissionKey(req.Ref, hash), accessRecord{at: c.o.Now()}.encode())
+		c.metadata.Put(permissionKey(req.Ref, hash), accessRecord{at: at}.encode())
 	}
 }
 
@@ -188,30 +201,46 @@ func (c *Cache) wasFound(req Request, hash Caller) bool {
 	return c.wasInRepository(req)
 }
 
+// wasFoundByAnybody is wasFound without a hash. A request for a tag that never existed must neither wait for one nor end a permission.
+func (c *Cache) wasFoundByAnybody(req Request) (was bool) {
+	if !req.Ref.Mutable() {
+		return c.wasInRepository(req)
+	}
+	c.metadata.Scan(savedTagKey(req.Ref, savedCaller), func(string, []byte) bool {
+		was = true
+		return false
+	})
+	return was || c.saved.queue.hasTag(req)
+}
+
 // saveTag saves what a tag stands for to req's login. With nil it deletes that.
 func (c *Cache) saveTag(req Request, value []byte) {
-	if !isOfClient(req) || !c.hasSavedPermissions(req.Ref) {
+	if !isOfClient(req) || value != nil && c.savesFor(req) && c.saveLater(req, value) {
 		return
 	}
-	if hash := c.hashLogin(req); hash != "" {
-		c.metadata.Put(savedTagKey(req.Ref, hash), value)
+	if c.hasSavedPermissions(req.Ref) && c.isHashed(req) { // for a 404, endPermission has hashed the login if the tag was saved
+		c.metadata.Put(savedTagKey(req.Ref, c.hashLogin(req)), value)
 	}
 }
 
-// savedTag returns the record that saveTag has saved, if the login's permission is valid.
+// savedTag returns the record that saveTag has saved, if the login is hashed already and its permission is valid.
 func (c *Cache) savedTag(req Request) []byte {
+	if !c.savesFor(req) || !c.isHashed(req) {
+		return nil
+	}
 	if hash, ok := c.permittedHash(req); ok {
 		return c.metadata.Get(savedTagKey(req.Ref, hash))
 	}
 	return nil
 }
 
-// recheckIfUp is authorize for content that req's login may have while the registry cannot be asked.
+// recheckIfUp is authorize for content that req's login may have, or may turn out to have, while the registry cannot be asked.
 func (c *Cache) recheckIfUp(ctx context.Context, req Request, size int64) error {
 	repo := req.For(req.Ref.Repository())
-	if c.inBackoff(repo) {
+	if c.inBackoff(repo) && c.isAllowedIfDown(req) {
 		return nil
 	}
+	req.Spare = !c.byCaller(req.Ref.Registry) // a bucket's earlier answer would hide a refusal
 	_, err := c.headWithin(ctx, req, revalidateTimeout)
 	switch {
 	case err == nil:

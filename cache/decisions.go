@@ -31,6 +31,8 @@ type (
 	VanishedTag = resolver.VanishedTag
 	// VanishedState says whether the image of a vanished tag is safe from eviction.
 	VanishedState = resolver.VanishedState
+	// Refusal is what a registry last answered for a tag, a repository or all of its content, if that was a refusal.
+	Refusal = resolver.Refusal
 	// Pull says who has pulled a tag, and when.
 	Pull = resolver.Pull
 )
@@ -133,3 +135,23 @@ func (c *Cache) Vanished() (all []VanishedTag) { return c.resolver.Vanished() }
 
 // RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
 func (c *Cache) RecordPull(ref Ref, p Pull) { c.resolver.RecordPull(ref, p) }
+
+// RefusalList returns what registries have refused, for other members.
+func (c *Cache) RefusalList() *KeyedList[Refusal] { return c.resolver.Refusals() }
+
+// The types by which a server configures, connects and queries what is done for images in use.
+type (
+	InUseOptions  = resolver.InUseOptions
+	InUseReport   = resolver.Report
+	InUseQuestion = resolver.Question
+	InUseReply    = resolver.Reply
+	InUseOrder    = resolver.Order
+	InUseProblem  = resolver.Problem
+)
+
+// InUse returns what keeps the images in use ready for an outage; nil: Options.InUse is not set.
+func (c *Cache) InUse() *resolver.InUse { return c.resolver.InUse() }
+
+// Restricts reports whether a recall or an admit rule could decide what clients get for ref. A recall names digests, which any repository
+// may have.
+func (c *Cache) Restricts(ref Ref) bool { return c.resolver.Restricts(ref) }

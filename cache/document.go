@@ -219,7 +219,8 @@ func (c *Cache) changes() uint64 {
 // openManifest opens a manifest by its tag or digest.
 func (c *Cache) openManifest(ctx context.Context, req Request) (answer, error) {
 	key, now, changes, forClient := req.Key(), c.o.Now(), c.changes(), isForClient(req)
-	usual := !req.HeldOnly && !req.Asking && !req.Exempt && !c.private(req.Ref.Registry)
+	usual := !req.HeldOnly && !req.Asking && !req.Exempt && !c.private(req.Ref.Registry) &&
+		!(req.Runtime && req.Ref.Mutable()) // what a runtime gets for a tag may depend on its own last pull
 	recent := &c.recent[maphash.Comparable(c.recentSeed, key)%uint64(len(c.recent))]
 	if r := recent.Load(); usual && r != nil && r.changes == changes && r.forClient == forClient && r.RequestKey == key {
 		if age := now.Sub(r.at); age >= 0 && age < recentFor {

@@ -23,6 +23,9 @@ type Aging struct {
 	// BuildCache applies Fresh also to BuildKit's cache manifests. Otherwise their tags are always revalidated, so that
 	// a build finds the cache that was pushed a moment ago.
 	BuildCache bool
+
+	// NoFallback keeps a tag from resolving to an earlier image when the registry cannot supply its current one.
+	NoFallback bool
 }
 
 // defaultFresh is how long a tag is fresh if nothing is configured.
@@ -68,11 +71,13 @@ func (c *Cache) freshnessOf(req Request, at time.Time) freshness {
 		return unusable // a command may delete the only copy of an image by the answer
 	case !invalid.purged.IsZero() && !at.After(invalid.purged) && !pinned:
 		return unusable
-	case !c.stillValid(req.Ref.Registry, at) && !pinned, !c.isCallerAllowed(req):
-		if staleFor < rule.Stale && c.isAllowedIfDown(req) {
+	case !pinned && (!c.stillValid(req.Ref.Registry, at) || c.resolver.IsOverdue(req.Ref.Registry)), !c.isCallerAllowed(req):
+		if staleFor < rule.Stale && c.mayServeTagIfDown(req, at) {
 			return staleIfError
 		}
 		return unusable
+	case (age < 0 || staleFor >= 0 || at.Before(invalid.changed)) && !pinned && !c.resolver.MayServeIfDown(req.Ref, at):
+		return unusable // the registry has refused it since
 	case at.Before(invalid.changed) && age >= 0 && staleFor < rule.Stale:
 		return staleIfError
 	case age >= 0 && staleFor < 0:

@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
@@ -25,7 +27,19 @@ func (c *Cache) Stat(ctx context.Context, ref Ref) (Found, error) {
 	if !confirmed {
 		found.Aged = Unconfirmed
 	}
+	if ref.Kind == KindManifest {
+		c.recordUse(req, found, err)
+	}
 	return found, err
+}
+
+// recordUse tells the resolver how a request for a manifest has ended.
+func (c *Cache) recordUse(req Request, found Found, err error) {
+	if err != nil {
+		c.resolver.InUse().Failed(req)
+	} else {
+		c.resolver.InUse().Served(req, answer{Found: found}.brief())
+	}
 }
 
 func (c *Cache) stat(ctx context.Context, req Request) (Found, error) {
@@ -115,6 +129,7 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 	}
 	b, err := c.openAny(ctx, req, want)
 	if err != nil {
+		c.resolver.InUse().Failed(req)
 		return nil, err
 	}
 	if !confirmed {
@@ -127,11 +142,15 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 	at := clientRepo{req.Client, ref.Registry, ref.Repo}
 	if ref.Kind == KindManifest {
 		c.keepPulled(ctx, req)
+		c.recordUse(req, b.Found, nil)
 		if req.Client != "" {
 			c.clientImages.Add(at, b.Digest)
 		}
-	} else if want == Whole && b.From != FromMemory {
-		if image, ok := c.clientImages.Get(at); ok {
+	} else if want != Whole && b.From > FromDisk {
+		c.resolver.InUse().Ranged(req)
+	} else if image, ok := c.clientImages.Peek(at); ok && want == Whole && ref.Kind == KindBlob {
+		c.resolver.InUse().Fetched(req, image)
+		if b.From != FromMemory {
 			c.prefetchLayers(ctx, req, image)
 		}
 	}
@@ -216,49 +235,6 @@ func (b *Blob) Prove(ctx context.Context) error {
 	return err
 }
 
-// Tier says where served bytes came from.
-type Tier uint8
-
-// The tiers, the nearest first.
-const (
-	FromMemory Tier = iota
-	FromDisk
-	FromFlight   // joined a download that another request had started
-	FromPeer     // another member of the cluster had the content
-	FromUpstream // this request, or another member for it, requested the content from the upstream registry
-)
-
-// String returns the tier as it appears in logs, metrics and Cache-Status.
-func (t Tier) String() string {
-	return [...]string{"memory", "disk", "flight", "peer", "upstream"}[t]
-}
-
-// Found describes the content of a Ref and where that was learned.
-type Found struct {
-	Desc
-	From Tier
-	AsOf time.Time     // for a tag or a list: when the registry last confirmed it; zero for a digest
-	Aged Aged          // for a tag or a list that was stale: how it was handled
-	Over time.Duration // how long it has been stale, if it is served nevertheless
-
-	Reason *content.Reason // for a tag: why it does not give what its registry names; nil: it does
-}
-
-// Aged says how a stale tag or list was handled.
-type Aged uint8
-
-// The ways to handle a stale tag or list. One that is requested for the first time is NotAged.
-const (
-	NotAged     Aged = iota
-	ServedAged       // served stale, while the source is asked in the background
-	Unchanged        // the source confirmed the known digest
-	Changed          // the source returned another digest
-	Unconfirmed      // served stale, because the source could not be asked
-)
-
-// Stale reports whether f was served stale because the upstream registry could not be asked.
-func (f Found) Stale() bool { return f.Aged == Unconfirmed }
-
 // tierOf returns the tier for an answer of the source.
 func tierOf(o download.Origin) Tier {
 	switch {
@@ -269,6 +245,78 @@ func tierOf(o download.Origin) Tier {
 	}
 	return FromUpstream
 }
+
+const (
+	// defaultAbsence is long enough for a client that tries several names again and again. It is short enough for a
+	// user who has just pushed the missing image.
+	defaultAbsence = 30 * time.Second
+	// maxPauses limits the memory that a client can use with requests for missing objects.
+	maxPauses = 10_000
+)
+
+// askResolve asks the source for a digest, and askOpen for content.
+func (c *Cache) askResolve(ctx context.Context, req Request, want Want) (Answer, error) {
+	return c.ask(ctx, req, want, c.source.Resolve, true)
+}
+
+func (c *Cache) askOpen(ctx context.Context, req Request, want Want) (Answer, error) {
+	return c.ask(ctx, req, want, c.source.Open, req.Ref.Mutable()) // a bucket may have the content of a digest
+}
+
+// ask asks the source, unless it has recently answered this caller "not found". Blobs are excluded: a manifest refers to them, so
+// a missing blob is a fault of the registry that may be repaired at any time. confirms says that a success of this kind of request is the
+// registry's own word.
+func (c *Cache) ask(ctx context.Context, req Request, want Want,
+	ask func(context.Context, Ref, Want) (Answer, error), confirms bool) (Answer, error) {
+	if c.missing.isActive(req) && !req.Asking {
+		return Answer{}, fmt.Errorf("%s: the upstream answered 404 less than %v ago: %w", req.Ref, c.o.Absence, ErrNotFound)
+	}
+	began := time.Now()
+	if req.Anonymous { // its answer is not about what tidepool may read
+		req.Evidence = nil
+		return ask(req.Context(ctx), req.Ref, want)
+	}
+	req.Evidence = c.resolver
+	answer, err := ask(req.Context(ctx), req.Ref, want)
+	c.resolver.Answered(req, confirms && answer.Via == "" && !answer.Stale, err)
+	if c.byCaller(req.Ref.Registry) {
+		c.callers.record(req, began, err)
+		c.saveAnswer(req, err)
+	}
+	switch {
+	case errors.Is(err, ErrNotFound) && req.Ref.Kind != KindBlob && !c.inBucket(req.Ref.Registry):
+		c.missing.begin(req, c.o.Absence)
+	case err == nil:
+		c.missing.end(req)
+	}
+	return answer, err
+}
+
+// forgetMissing has the source asked again for everything in scope.
+func (c *Cache) forgetMissing(scope Ref) {
+	for _, key := range c.missing.until.Keys() {
+		if key.Ref == scope || key.Ref.Repository() == scope {
+			c.missing.until.Remove(key)
+		}
+	}
+}
+
+// pauses has the requests that are not repeated for some time.
+type pauses struct {
+	until *lru.Cache[content.RequestKey, time.Time]
+}
+
+func newPauses() pauses { return pauses{newLRU[content.RequestKey, time.Time](maxPauses)} }
+
+// isActive reports whether the pause for req has not ended yet.
+func (p pauses) isActive(req Request) bool {
+	until, ok := p.until.Peek(req.Key())
+	return ok && time.Now().Before(until)
+}
+
+func (p pauses) begin(req Request, long time.Duration) { p.until.Add(req.Key(), time.Now().Add(long)) }
+
+func (p pauses) end(req Request) { p.until.Remove(req.Key()) }
 
 // Transfer is a running download of a blob.
 type Transfer = download.Transfer
@@ -302,7 +350,7 @@ func (f cacheForDownloads) Authorize(ctx context.Context, req Request) error {
 		return nil
 	}
 	_, err := f.c.headUpstream(ctx, req)
-	return f.c.allowIfUnreachable(req.Ref.Registry, err)
+	return f.c.allowIfUnreachable(req.Ref, err)
 }
 
 func (f cacheForDownloads) Allows(req Request) bool { return f.c.isCallerAllowed(req) }

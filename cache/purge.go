@@ -63,6 +63,9 @@ func (c *Cache) Purge(ctx context.Context, scope Ref, upTo time.Time, dry bool) 
 	c.findContent(p)
 	c.addDeleted(p, deleted, dry)
 	c.addVanished(p, dry)
+	if !dry {
+		c.resolver.InUse().End(scope, upTo)
+	}
 	return c.execute(ctx, p, dry)
 }
 
@@ -112,15 +115,17 @@ func (c *Cache) addDeleted(p *purge, deleted []Pin, dry bool) {
 
 // addVanished adds the images of vanished tags to a purge, and ends their records.
 func (c *Cache) addVanished(p *purge, dry bool) {
-	for _, x := range c.resolver.VanishedIn(p.scope, p.upTo) {
+	tags := c.resolver.VanishedIn(p.scope, p.upTo)
+	for _, x := range tags {
 		p.add(x.Digest, false)
-		if !dry {
-			c.resolver.EndVanished(x.VanishedRecord)
-		} else if x.State == VanishedKept {
+		if dry && x.State == VanishedKept {
 			for _, d := range x.Parts() {
 				p.unpinned[d]++
 			}
 		}
+	}
+	if !dry {
+		c.resolver.EndVanished(tags...)
 	}
 }
 

@@ -14,14 +14,14 @@ import (
 func (c *Cache) openResolver() *resolver.Resolver {
 	o := &c.o
 	return resolver.Open(cacheForResolver{c}, c.disk, resolver.Options{
-		Now: o.Now, Log: o.Log, Owns: o.Owns, Admit: o.Admit, Held: o.Held, KeepVanished: o.KeepVanished,
+		Now: o.Now, Log: o.Log, InUse: o.InUse, Owns: o.Owns, Admit: o.Admit, Held: o.Held, KeepVanished: o.KeepVanished,
 		UserElsewhere: o.UserElsewhere, AdmittedElsewhere: o.AdmittedElsewhere, WithheldElsewhere: o.WithheldElsewhere,
 	})
 }
 
 // brief returns a as the resolver knows it.
 func (a answer) brief() resolver.Answer {
-	return resolver.Answer{Desc: a.Desc, Doc: a.doc, Tier: uint8(a.From), AsOf: a.AsOf, Reason: a.Reason}
+	return resolver.Answer{Desc: a.Desc, Doc: a.doc, Tier: uint8(a.From), Stale: a.Stale(), AsOf: a.AsOf, Reason: a.Reason}
 }
 
 // cacheForResolver implements resolver.Store. The embedded Cache has the methods that are exported anyway.
@@ -68,12 +68,18 @@ func (c cacheForResolver) TagChanged(req Request, was, now Digest, asOf time.Tim
 }
 
 func (c cacheForResolver) Upstream(registry string) resolver.Upstream {
-	return resolver.Upstream{Hosted: c.isHosted(registry) || c.inBucket(registry), Private: c.private(registry), ByCaller: c.byCaller(registry)}
+	up := resolver.Upstream{Hosted: c.isHosted(registry) || c.inBucket(registry), Private: c.private(registry), ByCaller: c.byCaller(registry)}
+	if up.Private && c.o.CallersIfDown != nil {
+		up.IfDown = c.o.CallersIfDown(registry)
+	}
+	up.Offline = c.o.Offline != nil && c.o.Offline(registry)
+	return up
 }
 
 func (c cacheForResolver) Policy(tag Ref) resolver.Policy {
 	rule := c.aging(tag)
-	return resolver.Policy{Keep: rule.Keep, Frozen: rule.Fresh == Forever}
+	maxAge := rule.Fresh + min(max(rule.Stale, rule.Grace), Forever-rule.Fresh)
+	return resolver.Policy{Keep: rule.Keep, Frozen: rule.Fresh == Forever, NoFallback: rule.NoFallback, MaxAge: maxAge}
 }
 
 func (c cacheForResolver) EachTag(repo Ref, fn func(Ref, resolver.Answer)) {
@@ -89,12 +95,49 @@ func (c cacheForResolver) Stored(ref Ref, d Digest) *resolver.Manifest {
 	return doc
 }
 
+func (c cacheForResolver) Peek(ref Ref) *resolver.Manifest {
+	doc, _, _ := c.lookup(ref, ref.Digest, false)
+	return doc
+}
+
+func (c cacheForResolver) KnownIfDown(tag Ref) resolver.Answer {
+	req := Request{Ref: tag}
+	if pushed, ok := c.hosted.Tag(tag); ok {
+		return resolver.Answer{Desc: pushed.Desc}
+	}
+	if known, state := c.knownTag(req); state != unusable {
+		return known.brief()
+	}
+	return resolver.Answer{}
+}
+
 func (c cacheForResolver) EachManifest(fn func(Ref)) {
 	c.metadata.Each(accessPrefix, func(key string, _ []byte) {
 		if ref, _, ok := parseAccessKey(key); ok && ref.Repo != "" && ref.Kind == KindManifest {
 			fn(ref)
 		}
 	})
+}
+
+func (c cacheForResolver) EachConfirmed(registry string, fn func(Ref, time.Time) bool) {
+	c.metadata.Scan(accessPrefix+registry+"\x00", func(key string, value []byte) bool {
+		ref, caller, ok := parseAccessKey(key)
+		last, sound := decodeAccess(value)
+		return !ok || !sound || caller != "" || ref.Repo == "" || ref.Kind != KindManifest || fn(ref, last.at)
+	})
+}
+
+func (c cacheForResolver) ConfirmedAt(ref Ref) time.Time {
+	last, _ := c.lastAccess(Request{Ref: ref})
+	return last.at
+}
+
+func (c cacheForResolver) Forget(ref Ref) {
+	if ref.Mutable() {
+		c.setTag(Request{Ref: ref}, nil)
+	} else {
+		c.metadata.Put(accessRecordKey(Request{Ref: ref}), nil)
+	}
 }
 
 func (c cacheForResolver) RecordParent(part, parent Digest) {
@@ -105,9 +148,17 @@ func (c cacheForResolver) PulledAnywhere(ctx context.Context, tags []Ref) ([]tim
 	return c.pulledAnywhere(ctx, tags)
 }
 
-func (c cacheForResolver) Known(tag Request) resolver.Answer      { return c.lookupTag(tag).brief() }
-func (c cacheForResolver) EachHistory(fn func(Ref, []TagVersion)) { c.eachHistory(fn) }
-func (c cacheForResolver) IsInRepository(req Request) bool        { return c.isInRepository(req) }
+func (c cacheForResolver) Revoke(repo Ref, upTo time.Time, except map[Digest]bool) {
+	c.revokeUpTo(Request{Ref: repo}, upTo, except)
+}
+
+func (c cacheForResolver) WasInRepository(ref Ref) bool                 { return c.wasInRepository(Request{Ref: ref}) }
+func (c cacheForResolver) HasAccess(ref Ref) bool                       { return c.hasAccess(Request{Ref: ref}) }
+func (c cacheForResolver) ServesIfDown(ref Ref) bool                    { return c.servesIfDown(Request{Ref: ref}) }
+func (c cacheForResolver) Renew(repo Ref, parts []Digest, at time.Time) { c.renew(repo, parts, at) }
+func (c cacheForResolver) Known(tag Request) resolver.Answer            { return c.lookupTag(tag).brief() }
+func (c cacheForResolver) EachHistory(fn func(Ref, []TagVersion))       { c.eachHistory(fn) }
+func (c cacheForResolver) IsInRepository(req Request) bool              { return c.isInRepository(req) }
 func (c cacheForResolver) StillValid(registry string, at time.Time) bool {
 	return c.stillValid(registry, at)
 }

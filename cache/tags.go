@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ var setHere = &content.Reason{Cause: content.TagSetHere}
 func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 	a, err := c.latest(ctx, req)
 	if err != nil || req.Ref.Kind != KindManifest {
-		return a, err
+		return a, c.resolver.MentionCopy(req, err)
 	}
 	chosen, err := c.resolver.Resolve(ctx, req, a.brief())
 	if err == nil && c.resolver.IsWorthAskingAgain(req, chosen) {
@@ -97,15 +98,7 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 			return answer{Found: Found{Desc: tag.Desc, From: FromDisk, AsOf: tag.AsOf, Reason: setHere}}, nil
 		}
 	}
-	known := c.lookupTag(req)
-	if !known.exists() {
-		kept := c.resolver.KeptVanished(req)
-		known.Desc, known.AsOf = kept.Desc, kept.AsOf
-	}
-	state := unusable
-	if known.exists() {
-		state = c.freshnessOf(req, known.AsOf)
-	}
+	known, state := c.knownTag(req)
 	if state == fresh && c.metadata.Get(buildCachePrefix+known.Digest.Key()) != nil && !c.aging(req.Ref).BuildCache {
 		req.Asking = true
 	}
@@ -122,12 +115,40 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 		c.revalidateAsync(ctx, req, known)
 		return c.stale(req.Ref, known, ServedAged), nil
 	}
+	if !known.exists() && c.needsHash(req) {
+		a, err := c.revalidateWithin(ctx, req, known, revalidateTimeout)
+		if !content.IsUnreachable(err) && !errors.Is(err, merge.ErrSlow) {
+			return a, err
+		}
+		c.hashLogin(req) // only now is it worth finding out what this login had before a restart
+		if known, state = c.knownTag(req); state == unusable && !errors.Is(err, merge.ErrSlow) {
+			return a, err
+		}
+	}
 	a, err := c.revalidate(ctx, req, known, state == staleIfError && !warming)
 	if a.Aged == Unconfirmed {
 		c.stats.stale.Add(1)
 		a = c.stale(req.Ref, a, Unconfirmed)
 	}
 	return a, err
+}
+
+// knownTag returns what is known of a tag or a list from any source, and how that may be used.
+func (c *Cache) knownTag(req Request) (known answer, state freshness) {
+	if known = c.lookupTag(req); !known.exists() {
+		kept := c.resolver.KeptVanished(req)
+		known.Desc, known.AsOf = kept.Desc, kept.AsOf
+	}
+	if known.exists() {
+		state = c.freshnessOf(req, known.AsOf)
+	}
+	if state == fresh {
+		return known, state
+	}
+	if last := c.resolver.InUse().LastNamed(req); last.Digest != known.Digest && last.AsOf.After(known.AsOf) {
+		return answer{Found: Found{Desc: last.Desc, AsOf: last.AsOf}}, min(staleIfError, c.freshnessOf(req, last.AsOf))
+	}
+	return known, state
 }
 
 // revalidateAsync revalidates a tag in the background, after the stale record was served.
@@ -151,13 +172,24 @@ func (c *Cache) revalidate(ctx context.Context, req Request, known answer, last 
 		}
 		timeout = revalidateTimeout
 	}
+	a, err := c.revalidateWithin(ctx, req, known, timeout)
+	switch {
+	case errors.Is(err, merge.ErrSlow) && c.freshnessOf(req, known.AsOf) == unusable: // it was refused in the meantime
+		return c.revalidate(ctx, req, known, false)
+	case errors.Is(err, merge.ErrSlow):
+		return known.unconfirmed(), nil
+	case last && content.IsUnreachable(err) && c.freshnessOf(req, known.AsOf) != unusable: // it has joined a request that knew less
+		return known.unconfirmed(), nil
+	}
+	return a, err
+}
+
+// revalidateWithin asks the source, or joins a request that does. With a timeout, the error may be merge.ErrSlow.
+func (c *Cache) revalidateWithin(ctx context.Context, req Request, known answer, timeout time.Duration) (answer, error) {
 	a, joined, err := doWithRetry(ctx, &c.tagLookups, c.merged(req), timeout, func(ctx context.Context, req Request) (answer, error) {
 		return c.askUpstream(ctx, req, known)
 	})
-	switch {
-	case errors.Is(err, merge.ErrSlow):
-		return known.unconfirmed(), nil
-	case joined:
+	if joined {
 		a.From = FromFlight
 	}
 	return a, err
@@ -220,8 +252,8 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	if known.exists() {
 		c.stats.revalidated.Add(1)
 	}
-	usable := known.exists() && c.freshnessOf(req, known.AsOf) != unusable
-	if usable {
+	isUsable := func() bool { return known.exists() && c.freshnessOf(req, known.AsOf) != unusable } // a refusal may change that
+	if isUsable() {
 		req.Spare = true
 	}
 	a, err := c.updateTag(ctx, req, known)
@@ -263,7 +295,7 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	case errors.Is(err, ErrDenied):
 		c.revoke(req)
 	case errors.Is(err, ErrUnsupported) || errors.Is(err, ErrClosed):
-	case usable:
+	case isUsable():
 		c.startBackoff(req, err)
 		level := zap.WarnLevel
 		if errors.Is(err, ErrOffline) {
@@ -271,6 +303,8 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		}
 		c.log.Log(level, "tag served as last known", zap.Stringer("ref", req.Ref), zap.Time("as_of", known.AsOf), zap.Error(err))
 		return known.unconfirmed(), nil
+	case content.IsUnreachable(err):
+		err = cmp.Or(c.resolver.LastRefusal(req.Ref), err)
 	}
 	return answer{}, err
 }
@@ -358,7 +392,7 @@ func (c *Cache) storeTag(req Request, n tagRecord) {
 	c.setTag(req, n.encode())
 	c.recordHistory(req, n)
 	if req.Ref.Kind == KindManifest && c.provenBy(req.Ref.Registry, n.Digest) {
-		c.recordAccess(req.At(n.Digest), n.Size)
+		c.confirmImage(req.At(n.Digest), n)
 	}
 }
 

@@ -193,7 +193,7 @@ func TestRepositories(t *testing.T) {
 }
 
 // TestPrivatePermissionsExpire checks that permissions from credentials are renewed after a day. If the registry cannot
-// be asked then, the content is not served.
+// be asked then, the content is served, unless the registry has taken it back before.
 func TestPrivatePermissionsExpire(t *testing.T) {
 	now := time.Now()
 	h := newFakeRegistry()
@@ -209,13 +209,18 @@ func TestPrivatePermissionsExpire(t *testing.T) {
 		t.Errorf("within a day, out of reach: %v", err)
 	}
 	now = now.Add(2 * time.Hour)
-	if _, _, err := pull(t.Context(), c, ref, data); !errors.Is(err, ErrUnavailable) {
+	if _, _, err := pull(t.Context(), c, ref, data); err != nil {
 		t.Errorf("after a day, out of reach: %v", err)
 	}
 	h.set(func(h *fakeRegistry) { h.down = false })
 	h.remove(ref)
+	c.retryAfter.until.Purge() // these pauses go by the real clock
 	if _, _, err := pull(t.Context(), c, ref, data); !errors.Is(err, ErrNotFound) {
 		t.Errorf("after a day, revoked: %v", err)
+	}
+	h.set(func(h *fakeRegistry) { h.down = true })
+	if _, _, err := pull(t.Context(), c, ref, data); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("revoked, and then out of reach: %v", err)
 	}
 }
 

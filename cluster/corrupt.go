@@ -24,7 +24,7 @@ func (r *Router) Lied(ref content.Ref, member string) {
 // outage returns err as an OutageError, which says that no member can reach the registry. The caller need not retry,
 // because each member has already done so.
 func outage(registry string, err error) error {
-	if existing := (*content.OutageError)(nil); errors.As(err, &existing) {
+	if existing := (*content.OutageError)(nil); errors.As(err, &existing) || errors.Is(err, content.ErrRefusing) {
 		return err
 	}
 	return &content.OutageError{Registry: registry, Until: time.Now(), Why: err.Error()}

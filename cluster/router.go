@@ -159,7 +159,11 @@ func (r *Router) routeIn(ctx context.Context, v *View, q peerRequest) (content.A
 	if !ownerFailed && !errors.Is(err, errMember) {
 		return a, err
 	}
+	said := err
 	a, err = r.fetchAsOwner(ctx, v, q, ownerFailed)
+	if errors.Is(said, content.ErrRefusing) && content.IsAbsent(err) {
+		return content.Answer{}, said // the owner knows more of this repository, and has found the refusal to be an outage
+	}
 	if q.ref.Kind == content.KindBlob && isUpstreamUnreachable(err) && (q.corruptRetries > 0 || r.hasCorruptHolder(v, q.ref)) {
 		return r.retryOtherHolders(ctx, v, q, err)
 	}

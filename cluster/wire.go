@@ -221,10 +221,11 @@ type failure struct {
 	Whose    string    `json:"whose,omitempty"`
 	Until    time.Time `json:"until,omitzero"`
 	Detail   string    `json:"detail,omitempty"`
+	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; earlier versions would reject a new Kind
 }
 
 func failureOf(err error) failure {
-	f := failure{Kind: "unavailable", Message: err.Error()}
+	f := failure{Kind: "unavailable", Message: err.Error(), Refusing: errors.Is(err, content.ErrRefusing)}
 	for _, k := range kinds {
 		if errors.Is(err, k.err) {
 			f.Kind = k.name
@@ -266,6 +267,8 @@ func readFailure(b []byte) error {
 			Registry: content.OneLine(f.Registry), Of: content.OneLine(f.Of), Whose: content.OneLine(f.Whose),
 			Until: f.Until, Detail: content.OneLine(f.Detail),
 		}
+	case f.Refusing:
+		return &remoteError{content.OneLine(f.Message), content.ErrRefusing}
 	case f.Kind == "unavailable" && !f.Until.IsZero():
 		return &content.OutageError{Registry: content.OneLine(f.Registry), Until: f.Until, Why: content.OneLine(f.Detail)}
 	}

@@ -153,7 +153,8 @@ upstreams:
 #    insecure_skip_verify: false
 
 # An upstream that decides by each client's own login (docs/private-images.md). access_for: how long its permission is valid.
-# access_if_down: how much longer it is valid while the registry cannot be asked (default: 0s).
+# access_if_down: how much longer it is valid while the registry cannot be asked (default: 0s). With shared credentials, it is how much
+# longer than 24 hours private content is served while the registry refuses everything (docs/outage.md).
 # callers: logins for clients that send none, by certificate name or service account (NAMESPACE:NAME); the first match applies.
 #  private.corp:
 #    access: caller
@@ -319,10 +320,11 @@ aliases:
 
 # How tags age; the first rule that matches registry/repository:tag. ** crosses slashes, * does not. BuildKit's cache tags are checked at
 # each request unless a rule other than "**" matches them.
-# - fresh: how long a tag is served without asking the registry; never: it is asked each time
+# - fresh: how long a tag is served without asking the registry, 5m by default; never: it is asked each time
 # - grace: how much longer it is served while the registry is asked in the background
 # - stale_if_error: how long it is served while the registry cannot be asked; forever by default
 # - on_delete: follow (a 404 removes the tag, the default) or keep
+# - fallback: auto (container runtimes get an earlier image if the registry cannot supply the current one, the default) or never
 # - lists: how long lists of tags and referrers are fresh; as "fresh" by default
 tags:
 #  - {match: "**/*:v*.*.*", fresh: forever}
@@ -336,6 +338,13 @@ missing: 30s
 # Tags that were pulled within this time are checked with their registries once a day. If one was deleted, its image is kept for so long,
 # and tidepool status names it (docs/upstreams.md); 0s: none of this.
 keep_vanished: 30d
+
+# So that images in use survive an outage of their registries (docs/outage.md), their missing layers are fetched in the background.
+# - complete: always, never, or auto: unless uplink.price, fill: asked or keep_vanished: 0s is set
+# - prefetch: also fetch the new image when a tag in use moves
+in_use:
+  complete: auto
+  prefetch: false
 
 # How long a request waits for a rate limit to end before it is refused; 20s at most.
 hold: 10s

@@ -42,6 +42,9 @@ func (r collector) Collect(out chan<- prometheus.Metric) {
 			"found there, missing, uploaded, and dropped because it was slow or down.",
 			"outcome", r.BucketCached())
 	}
+	if r.InUse != nil {
+		to.inUse(r.InUse())
+	}
 	if r.Vanished != nil {
 		for state, n := range r.Vanished() {
 			to.with("state", state).gauge("vanished_images", "Images that their registries have deleted, and of which a copy is here.", float64(n))

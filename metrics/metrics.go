@@ -33,6 +33,10 @@ type Sources struct {
 	Refused   func() bool     // whether the last changed configuration was refused; optional
 	// Vanished returns the number of images that their registries have deleted, by their state. Optional.
 	Vanished func() map[string]int
+
+	// InUse returns how many of the images in use that this member looks after would survive an outage; nil: that is not known yet.
+	// Optional.
+	InUse func() *cache.InUseReport
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.
 	BucketDown func() bool
 	// BucketCached returns how many objects of upstream registries were found, missing, uploaded and dropped. Optional.

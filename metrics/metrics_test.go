@@ -1,6 +1,7 @@
 package metrics_test
 
 import (
+	"encoding/json"
 	"flag"
 	"net/http/httptest"
 	"os"
@@ -28,7 +29,12 @@ func example() *metrics.Metrics {
 		Cluster: func() *metrics.Cluster {
 			return &metrics.Cluster{Members: map[string]int{"ready": 3}, Ring: 4, Share: 0.3, Told: 5, Events: map[string]uint64{"sent": 2}}
 		},
-		Deltas:       func() metrics.Deltas { return metrics.Deltas{Applied: 1, Saved: 2} },
+		Deltas: func() metrics.Deltas { return metrics.Deltas{Applied: 1, Saved: 2} },
+		InUse: func() *cache.InUseReport {
+			var r cache.InUseReport
+			_ = json.Unmarshal([]byte(`{"in_use": 3, "safe": 2, "reasons": {"no room": 1}}`), &r) // the golden file shows a failure
+			return &r
+		},
 		Vanished:     func() map[string]int { return map[string]int{"kept": 2} },
 		BucketCached: func() map[string]uint64 { return map[string]uint64{"found": 1} },
 		Logins: func() metrics.Logins {

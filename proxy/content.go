@@ -27,6 +27,9 @@ func (h *Handler) content(ctx context.Context, a *response) error {
 	if h.redirect(ctx, a) {
 		return a.send(http.StatusTemporaryRedirect, nil)
 	}
+	if isRuntime(a.r.UserAgent()) {
+		ctx = content.WithRuntime(ctx)
+	}
 	want, size := content.Whole, int64(-1)
 	if ranges := a.ranges(a.ask.digest); a.r.Method == http.MethodHead || len(a.r.Header["If-None-Match"]) > 0 ||
 		needSize(a.ask.ref.Kind, ranges) {
@@ -53,6 +56,15 @@ func (h *Handler) content(ctx context.Context, a *response) error {
 		size = b.Size
 	}
 	return a.sendContent(ctx, b, size)
+}
+
+// isRuntime reports whether a User-Agent is that of a container runtime. The requests alone do not tell one from a poller or a copying tool.
+func isRuntime(agent string) bool {
+	switch name, _, _ := strings.Cut(agent, "/"); name {
+	case "containerd", "docker", "cri-o", "containers", "libpod":
+		return true
+	}
+	return false
 }
 
 // redirect sends the client to where it gets a blob itself, if there is such a place. Only a GET request can go there.

@@ -81,6 +81,8 @@ var kinds = []struct {
 	{content.ErrLooped, errorKind{508, "LOOP_DETECTED", "tidepool; fwd=uri-miss; detail=loop"}, 0,
 		"an upstream's address leads back to this tidepool: correct its endpoints"},
 	{content.ErrMembersMissing, errorKind{503, "UNAVAILABLE", membersMissing}, 5, ""},
+	{content.ErrRefusing, errorKind{502, "UNAVAILABLE", "tidepool; fwd=uri-miss; detail=refusing"}, 5,
+		"it is not stored here, or was confirmed too long ago"},
 	{content.ErrUnavailable, errorKind{502, "UNAVAILABLE", "tidepool; fwd=uri-miss; detail=unavailable"}, 5,
 		"it is not stored here"},
 	{context.DeadlineExceeded, errorKind{504, "UNAVAILABLE", "tidepool; fwd=uri-miss; detail=timeout"}, 5,

@@ -29,6 +29,9 @@ func (a *response) warn(f cache.Found) {
 	if text := explain(ref, f.Reason); text != "" {
 		add(text)
 	}
+	if f.Reason.Is(content.NewerUnavailable) {
+		a.reuse = neverStored // it is for this client only
+	}
 	if f.Stale() && !f.Reason.IsVanished() {
 		add(ref.String() + " may have changed: " + ref.Registry + " cannot be asked at present")
 	}
@@ -54,6 +57,8 @@ func explain(tag content.Ref, r *content.Reason) string {
 		return name + " is an earlier image: a newer one waits until " + at
 	case r.Cause == content.NewerRecalled:
 		return name + " is an earlier image: the newer one was recalled: " + r.Detail
+	case r.Cause == content.NewerUnavailable:
+		return name + " is an earlier image: " + tag.Registry + " cannot supply the newer one at present"
 	case r.Cause == content.TagDeleted:
 		return name + " was deleted at " + tag.Registry + noticed + ": this is the cache's copy"
 	case r.Cause == content.TagRefused:

@@ -194,8 +194,7 @@ func (c *Cached) Resolve(ctx context.Context, ref content.Ref, want content.Want
 // resolveLast returns what the registry said last.
 func (c *Cached) resolveLast(ctx context.Context, ref content.Ref) (a content.Answer, err error) {
 	var last tagRecord
-	isTag := ref.Tag != ""
-	if isTag {
+	if ref.Tag != "" {
 		if last, err = c.lastTag(ctx, ref); err != nil {
 			return a, err
 		}
@@ -209,12 +208,12 @@ func (c *Cached) resolveLast(ctx context.Context, ref content.Ref) (a content.An
 		if err == nil {
 			err = c.allowed(ctx, ref, r.at)
 		}
-		return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: r.size}}, err
+		return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: r.size}, Stale: true}, err
 	}
 	if a, err = c.find(ctx, ref, content.Whole); err == nil { // a tag without its manifest is useless
 		err = a.Body.Close()
 	}
-	return content.Answer{Desc: a.Desc, AsOf: last.At, Stale: isTag}, err
+	return content.Answer{Desc: a.Desc, AsOf: last.At, Stale: true}, err
 }
 
 // OpenStored opens a blob that the bucket has. The registry is asked for a permission at most.

@@ -45,6 +45,10 @@ var (
 	// also an ErrUnavailable.
 	ErrMembersMissing = fmt.Errorf("%w", ErrUnavailable)
 
+	// ErrRefusing means that the upstream registry refuses everything, or rejects tidepool's credentials. It is also an ErrUnavailable,
+	// but it may be a withdrawal of access, so stored content is served only for a limited time.
+	ErrRefusing = fmt.Errorf("refusing, and so %w", ErrUnavailable)
+
 	// ErrOffline means that upstream requests are turned off, by the configuration or by an operator. It is also an
 	// ErrUnavailable.
 	ErrOffline = fmt.Errorf("offline, and so %w", ErrUnavailable)

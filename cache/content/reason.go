@@ -15,11 +15,12 @@ type Cause string
 
 // The causes.
 const (
-	NewerWaits    Cause = "waits"    // until Time; zero: until it is admitted
-	NewerRecalled Cause = "recalled" // because of Detail
-	TagDeleted    Cause = "deleted"  // at its registry, as is known since Time; zero: since now
-	TagRefused    Cause = "refused"  // the same, but the registry says it by a refusal, as Docker Hub does
-	TagSetHere    Cause = "set"      // by a push or by an operator
+	NewerWaits       Cause = "waits"       // until Time; zero: until it is admitted
+	NewerRecalled    Cause = "recalled"    // because of Detail
+	NewerUnavailable Cause = "unavailable" // it is not stored completely, and its registry does not supply it
+	TagDeleted       Cause = "deleted"     // at its registry, as is known since Time; zero: since now
+	TagRefused       Cause = "refused"     // the same, but the registry says it by a refusal, as Docker Hub does
+	TagSetHere       Cause = "set"         // by a push or by an operator
 )
 
 // IsVanished reports whether r says that the registry does not have the tag any more.

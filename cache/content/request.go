@@ -9,20 +9,24 @@ import (
 // Request says what is asked for, for whom, and how. The functions of a package pass it to each other as a value.
 // Between packages it travels in the context: Context packs it, and RequestOf unpacks it.
 type Request struct {
-	Ref    Ref
-	Caller Caller
-	Login  Login
-	Client string // the client's address: see WithClient
-	Hops   string // the proxies on the way: see WithHops
-	Parts  []Part // all ranges that will be read, if there are several; they must not be changed
-	Doubts int    // the number of recent corrupt answers: see WithDoubts
-	Spare  bool   // the caller can use a stale copy: see WithSpare
-	Asking bool   // the current digest of a tag is needed: see WithAsking
-	Keep   bool   // the content is to be stored here: see WithKeep
-	Exempt bool   // the rule for new images does not apply to this client: see WithExempt
-	Reads  bool   // what a tag stands for is read too, so one request to the source can fetch both
+	Ref     Ref
+	Caller  Caller
+	Login   Login
+	Client  string // the client's address: see WithClient
+	Hops    string // the proxies on the way: see WithHops
+	Parts   []Part // all ranges that will be read, if there are several; they must not be changed
+	Doubts  int    // the number of recent corrupt answers: see WithDoubts
+	Spare   bool   // the caller can use a stale copy: see WithSpare
+	Asking  bool   // the current digest of a tag is needed: see WithAsking
+	Keep    bool   // the content is to be stored here: see WithKeep
+	Exempt  bool   // the rule for new images does not apply to this client: see WithExempt
+	Runtime bool   // the client is a container runtime: see WithRuntime
+	Reads   bool   // what a tag stands for is read too, so one request to the source can fetch both
 
 	HeldOnly bool // only stored content is wanted: see Want
+
+	Anonymous bool     // the registry is asked without credentials, to find out whether the content is public
+	Evidence  Evidence // what the cache has had from the registry; nil: every refusal is believed
 
 	// These are for a result that several requests wait for. What they return may change, because requests join and leave.
 	// Without them, nothing changes while the request runs.
@@ -254,6 +258,12 @@ func AskingOf(ctx context.Context) bool { return inContext(ctx).Asking }
 // images. Other members are not told: each decides for its own clients.
 func WithExempt(ctx context.Context) context.Context {
 	return with(ctx, func(r *Request) { r.Exempt = true })
+}
+
+// WithRuntime returns ctx for a client that runs what it pulls. Its images count as in use, and it may get an earlier image of a tag
+// during an outage. This is a hint, and gives no permission.
+func WithRuntime(ctx context.Context) context.Context {
+	return with(ctx, func(r *Request) { r.Runtime = true })
 }
 
 // WithDoubts returns ctx with the number of recent corrupt answers for this content. A source with several endpoints

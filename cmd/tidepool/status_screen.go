@@ -66,6 +66,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.logins(s.Logins, s.Now)
 	p.waiting(s.Waiting)
 	p.vanished(s.Vanished)
+	p.outage(s)
 	p.cluster(s.Cluster, s.Now)
 	return p.Flush()
 }

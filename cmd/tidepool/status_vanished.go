@@ -36,5 +36,5 @@ func (p page) vanished(v *server.VanishedImages) {
 	if more := v.Count - len(v.Images); more > 0 {
 		p.row(plainly, fmt.Sprintf("and %d more", more))
 	}
-	p.head("To keep one for good: on_delete: keep under tags, then tidepool pin IMAGE. To let it go: tidepool purge IMAGE.")
+	p.head("To keep one permanently: tidepool pin IMAGE. To let it go: tidepool purge IMAGE.")
 }

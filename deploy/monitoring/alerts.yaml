@@ -94,6 +94,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may have the last copy of {{ $value }} images"
           description: "Their registries have deleted them. tidepool status lists them, with who has pulled them last. Pin or purge each."
+      - alert: TidepoolImagesAtRisk
+        expr: sum by (instance, reason) (tidepool_images_at_risk) > 0
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} images in use at {{ $labels.instance }} would not survive a registry outage: {{ $labels.reason }}"
+          description: "tidepool status lists them, with what to do about each."
       - alert: TidepoolDiskFailed
         expr: tidepool_disk_failed > 0
         for: 5m

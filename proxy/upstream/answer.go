@@ -66,9 +66,9 @@ func (c *registryClient) refusal(r *response) error {
 	if text != "" {
 		told += ": " + text
 	}
-	f := &upstreamError{status: r.StatusCode, code: code, text: told}
+	f := &upstreamError{status: r.StatusCode, code: code, text: told, answer: told}
 	if !r.foreign {
-		f.cause = tidepoolReason(r)
+		f.cause, f.offline, f.page = tidepoolReason(r), isOffline(r), strings.HasPrefix(mediaType(r.Header), "text/")
 	}
 	q := r.question
 	if f.cause != nil && q != forWrite {

@@ -106,7 +106,9 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 
 // next takes the endpoint's answer r, and returns false if that is not about the login.
 func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
-	d.in.note(d.q, r)
+	if !isAnonymous(ctx) { // the pull limit of an account that is never used would raise alerts
+		d.in.note(d.q, r)
+	}
 	d.shared.signalChange()
 	d.tries++
 	if d.guess && r.StatusCode < 400 {
@@ -246,6 +248,6 @@ func explain(err error, format string, args ...any) error {
 		return err
 	}
 	more := refused(f.kind, format, args...)
-	more.status, more.unsure, more.text = f.status, f.unsure, f.text+"; "+more.text
+	more.status, more.unsure, more.page, more.answer, more.text = f.status, f.unsure, f.page, f.answer, f.text+"; "+more.text
 	return more
 }

@@ -19,6 +19,9 @@ const clientAccount = "\x00"
 
 // identify returns the login for q at e, which has passed the gate.
 func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*visit, error) {
+	if isAnonymous(ctx) {
+		return e.gate.enter(ctx, entry{kind: withLogin, pull: q.counted()})
+	}
 	if c.conf.Guests == 0 {
 		return c.pickLogin(ctx, e, e.prefix+q.repo, q.counted())
 	}
@@ -32,6 +35,10 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*v
 	}
 	return p, err
 }
+
+// isAnonymous reports whether a request only finds out whether content is public. Its result says nothing about the credentials that
+// all other requests use.
+func isAnonymous(ctx context.Context) bool { return content.RequestOf(ctx, content.Ref{}).Anonymous }
 
 // CheckLogin asks a registry that is asked with clients' logins whether it accepts the one in ctx (content.WithLogin). It
 // returns content.ErrDenied if not.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -52,7 +53,7 @@ var errMadeRefused = errors.New("the login that was made is refused")
 
 // made returns the login that make gets for e.
 func (c *registryClient) made(ctx context.Context, source string, at origin, make merge.Renew[credential]) (credential, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, makeTime, fmt.Errorf("no login within %v", makeTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, makeTime, refused(content.ErrUnavailable, "no login within %v", makeTime))
 	defer cancel()
 	always := func(credential) bool { return true }
 	l, _, err := c.shared.logins.Get(ctx, loginKey{c.name, source, at}, always, func(ctx context.Context) (credential, time.Time, error) {
@@ -76,7 +77,9 @@ func (c *registryClient) makeLogin(ctx context.Context, login Credential, e *end
 	made, err := login.Make(ctx, e.origin.host)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return credential{}, time.Time{}, fmt.Errorf("no login within %v: %s", makeTime, clean(err.Error()))
+		return credential{}, time.Time{}, refused(content.ErrUnavailable, "no login within %v: %s", makeTime, clean(err.Error()))
+	case errors.As(err, new(net.Error)):
+		return credential{}, time.Time{}, refused(content.ErrUnavailable, "%s", clean(err.Error()))
 	case err != nil: // of other people's making: it may say anything
 		return credential{}, time.Time{}, errors.New(clean(err.Error()))
 	case made.Password == "":

@@ -89,7 +89,7 @@ func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, repo string
 		return nil, limited
 	case why != nil:
 		f := refused(content.ErrUnavailable, "no login for %s can be used: %v; check upstreams.%s", e.origin, why, c.name)
-		f.cause = errNoLogin
+		f.cause, f.refusing = errNoLogin, !content.IsUnreachable(why) // credentials that were taken away are as good as rejected
 		return nil, f
 	}
 	return e.gate.enter(ctx, entry{kind: withLogin, pull: pull})
@@ -123,7 +123,7 @@ func (c *registryClient) suspend(e *endpoint, l credential, err error) error {
 		}
 		c.shared.logins.Refuse(func(made credential) bool { return made == l }, wait, errMadeRefused)
 	}
-	out := refused(content.ErrUnavailable, "%v; the login %s under upstreams.%s is refused", err, l.name(), c.name)
+	out := asRefusal(refused(content.ErrUnavailable, "%v; the login %s under upstreams.%s is refused", err, l.name(), c.name))
 	if wasGood {
 		out.cause = errReplaced
 	}

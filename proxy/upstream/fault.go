@@ -13,24 +13,32 @@ import (
 // upstreamError is why an endpoint gave no content: one of the errors of package cache, a text, and whether the
 // endpoint is to blame.
 type upstreamError struct {
-	kind    error
-	cause   error // more that errors.Is should find; may be nil
-	blame   bool
-	unasked bool   // no request was sent
-	silent  bool   // nothing came within a time-out: who asks again at once waits as long
-	unsure  bool   // see meaning
-	status  int    // of the answer that said no; 0 where there was none
-	code    string // the specification's, of that answer
-	text    string
+	kind     error
+	cause    error // more that errors.Is should find; may be nil
+	blame    bool
+	unasked  bool   // no request was sent
+	silent   bool   // nothing came within a time-out: who asks again at once waits as long
+	unsure   bool   // see meaning
+	refusing bool   // see asRefusal
+	page     bool   // the answer is a web page or plain text, which registries seldom send
+	offline  bool   // the answer is that of another tidepool in offline mode
+	answer   string // what the server said, without any advice; empty if it did not answer
+	status   int    // of the answer that said no; 0 where there was none
+	code     string // the specification's, of that answer
+	text     string
 }
 
 func (f *upstreamError) Error() string { return f.text }
 
 func (f *upstreamError) Unwrap() []error {
+	all := []error{f.kind}
 	if f.cause != nil {
-		return []error{f.kind, f.cause}
+		all = append(all, f.cause)
 	}
-	return []error{f.kind}
+	if f.refusing {
+		all = append(all, content.ErrRefusing)
+	}
+	return all
 }
 
 // broken returns an error that the endpoint is to blame for.
@@ -102,6 +110,8 @@ func (v *endpointErrors) add(err error) {
 		keep(&v.denied)
 	case errors.Is(err, content.ErrLimited):
 		keep(&v.limited)
+	case errors.Is(err, content.ErrRefusing): // it limits what is served, so it must not be lost
+		v.failed = err
 	default:
 		keep(&v.failed)
 	}

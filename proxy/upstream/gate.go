@@ -17,11 +17,13 @@ type gate struct {
 	client *registryClient
 	at     *endpoint
 
-	queue   // of HTTP requests that wait for the rate; its mutex guards all below
-	health  health
-	rate    rate
-	pulls   pulls
-	learned learned
+	queue    // of HTTP requests that wait for the rate; its mutex guards all below
+	health   health
+	refusing refusing
+	blobs    blobHealth
+	rate     rate
+	pulls    pulls
+	learned  learned
 }
 
 const (

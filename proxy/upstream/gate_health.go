@@ -105,6 +105,9 @@ func (g *gate) noteHealth(p *visit, err error) {
 	if p.brought { // failures are in a row only if nothing arrives between them
 		h.succeed()
 	}
+	if p.brought || err == nil || errors.Is(err, content.ErrUnchanged) {
+		g.endRefusing()
+	}
 	before := *h
 	switch {
 	case fault.unasked:
@@ -130,6 +133,28 @@ func (g *gate) noteHealth(p *visit, err error) {
 		log.Warn("upstream fails", registry, endpoint, zap.Bool("refusing", opens), zap.Error(err))
 	case after.fails == 0 && before.fails > 0:
 		log.Info("upstream works again", registry, endpoint)
+	}
+}
+
+// blobHealth notices a dead CDN. The circuit breaker does not, because the manifests in between succeed.
+type blobHealth struct {
+	first       content.Digest // of the failures in a row
+	since, last time.Time
+	why         string // empty until another blob has failed too
+}
+
+// noteBlob records the result of a request for a blob.
+func (g *gate) noteBlob(d content.Digest, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch b, fault := &g.blobs, faultOf(err); {
+	case err == nil:
+		*b = blobHealth{}
+	case !fault.blame && (fault.status == 0 || !errors.Is(err, content.ErrUnavailable)):
+	case time.Since(b.last) >= recently:
+		*b = blobHealth{first: d, since: time.Now(), last: time.Now()}
+	case d != b.first || b.why != "":
+		b.last, b.why = time.Now(), "it supplies no blobs: "+err.Error()
 	}
 }
 
@@ -182,6 +207,11 @@ func (g *gate) state(now time.Time) state {
 	h := &g.health
 	works := h.opened == 0 && (h.why == "" || now.Sub(h.told) >= recently)
 	s := state{EndpointStats{Up: works, Circuit: "closed", Error: h.why, Since: h.since}, !now.Before(h.retry), h.failed}
+	if g.refusing.why != "" && works {
+		s.Up, s.Error, s.Since = false, g.refusing.why, g.refusing.since
+	} else if b := &g.blobs; b.why != "" && works && now.Sub(b.last) < recently {
+		s.Up, s.Error, s.Since = false, b.why, b.since
+	}
 	switch {
 	case h.opened > 0 && now.Before(h.trialFrom):
 		s.Circuit, s.first, s.Until = "open", false, h.trialFrom

@@ -33,6 +33,8 @@ func (c *registryClient) statManifest(ctx context.Context, e *endpoint, ref cont
 		return content.Answer{}, err
 	case err != nil || a.Digest.IsZero() || usable(a.MediaType) != nil:
 		return c.openManifest(ctx, e, ref, want)
+	case ref.Mutable() && a.Digest == want.Known && a.Stale:
+		return a, refused(content.ErrUnchanged, "unchanged") // with its age: nobody has confirmed it just now
 	case ref.Mutable() && a.Digest == want.Known:
 		return content.Answer{}, refused(content.ErrUnchanged, "unchanged")
 	}
@@ -66,7 +68,7 @@ func (c *registryClient) headManifest(ctx context.Context, e *endpoint, ref cont
 	defer r.drop()
 	a := content.Answer{Desc: content.Desc{MediaType: mediaType(r.Header), Digest: ref.Digest, Size: r.ContentLength}}
 	if ref.Mutable() {
-		a.Digest, a.AsOf = namedDigest(r.Header), asOf(r.Header, time.Now())
+		a.Digest, a.AsOf, a.Stale = namedDigest(r.Header), asOf(r.Header, time.Now()), isUnconfirmed(r.Header)
 	}
 	if a.Size == 0 || encodingOf(r.Header) != "" {
 		a.Size = -1 // no manifest is empty: the server does not say, or says the size of other bytes
@@ -117,7 +119,7 @@ func asHuggingFaceMeans(err error, ref content.Ref, want content.Want) error {
 func (doc *document) manifest(mediaType string, ref content.Ref, want content.Want, e *endpoint) (content.Answer, error) {
 	a := content.Answer{Desc: content.Desc{MediaType: mediaType, Digest: ref.Digest, Size: int64(len(doc.body))}}
 	if ref.Mutable() {
-		a.Digest, a.AsOf = namedDigest(doc.header), asOf(doc.header, time.Now())
+		a.Digest, a.AsOf, a.Stale = namedDigest(doc.header), asOf(doc.header, time.Now()), isUnconfirmed(doc.header)
 		if a.Digest.IsZero() {
 			a.Digest = content.Sum(doc.body)
 		}

@@ -48,6 +48,7 @@ type shared struct {
 // try asks the endpoints one after another until one answers.
 func (c *registryClient) try(ctx context.Context, ref content.Ref, ask func(*endpoint) (content.Answer, error)) (content.Answer, error) {
 	var v endpointErrors
+	var refusals []refusedBy
 	endpoints, skipped := order(c.endpoints, time.Now())
 	if len(endpoints) > 1 { // an endpoint may have a damaged copy and be well otherwise
 		n := content.DoubtsOf(ctx) % len(endpoints)
@@ -61,18 +62,23 @@ func (c *registryClient) try(ctx context.Context, ref content.Ref, ask func(*end
 		case ctx.Err() != nil:
 			return content.Answer{}, fmt.Errorf("%s: %w", ref, context.Cause(ctx))
 		case final(err):
-			return content.Answer{}, fmt.Errorf("%s: %w", ref, err)
+			return content.Answer{AsOf: a.AsOf, Stale: a.Stale}, fmt.Errorf("%s: %w", ref, err)
 		}
-		v.add(c.withMeaning(ctx, e, ref, err))
+		err = c.withMeaning(ctx, e, ref, err)
+		v.add(err)
+		refusals = append(refusals, refusedBy{e, err})
 	}
 	for _, e := range skipped {
 		v.add(e.gate.outage())
 	}
-	err := v.err(ref)
+	a, err := content.Answer{}, v.err(ref)
+	if content.IsAbsent(err) { // then all endpoints have refused
+		a, err = c.doubt(ctx, ref, err, refusals, ask)
+	}
 	if ref.Kind == content.KindReferrers && errors.Is(err, content.ErrNotFound) {
 		return listAnswer(content.TypeIndex, content.NewIndex(nil)) // as a registry that has the API says of what nobody refers to
 	}
-	return content.Answer{}, err
+	return a, err
 }
 
 // attempt asks e if its gate lets it pass, and leaves with the result. If that is the body of a blob, its end is the result.
@@ -121,7 +127,9 @@ func (c *registryClient) open(ctx context.Context, ref content.Ref, want content
 			return content.Answer{}, err
 		}
 		a, err := c.try(ctx, ref, func(e *endpoint) (content.Answer, error) {
-			return (&blobRanges{client: c, e: e, ref: ref}).ask(ctx, want)
+			a, err := (&blobRanges{client: c, e: e, ref: ref}).ask(ctx, want)
+			e.gate.noteBlob(ref.Digest, err)
+			return a, err
 		})
 		if err != nil {
 			c.release()

@@ -20,8 +20,21 @@ func tidepoolReason(r *response) error {
 		return ErrOnlyPulls
 	case slices.Contains(statuses, "detail=recalled"):
 		return content.ErrRecalled
+	case slices.Contains(statuses, "fwd=uri-miss; detail=refusing"):
+		return content.ErrRefusing
 	}
 	return nil
+}
+
+// isOffline reports whether another tidepool answers 404 only because it is in offline mode.
+func isOffline(r *response) bool {
+	statuses, _ := tidepoolStatus(r)
+	return slices.Contains(statuses, "detail=offline")
+}
+
+// isUnconfirmed reports whether another tidepool answers for a tag from its store, because its own upstream is down.
+func isUnconfirmed(header http.Header) bool {
+	return slices.ContainsFunc(header.Values("Warning"), func(w string) bool { return strings.HasSuffix(w, ` cannot be asked at present"`) })
 }
 
 // tidepoolStatus returns the parameters in Cache-Status of each tidepool that an answer has passed, and whether there is any.

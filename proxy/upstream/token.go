@@ -38,7 +38,7 @@ func (c *registryClient) token(ctx context.Context, e *endpoint, key tokenKey, r
 	if err != nil {
 		return "", false, err
 	}
-	isOther := func(kept Secret) bool { return kept != refused }
+	isOther := func(kept Secret) bool { return kept != refused && ctx.Value(newTokens{}) == nil }
 	return c.shared.tokens.Get(ctx, key, isOther, func(ctx context.Context) (Secret, time.Time, error) {
 		return c.fetchToken(ctx, e, realm, key)
 	})
@@ -144,9 +144,11 @@ func (c *registryClient) tokenRefusal(e *endpoint, who credential, r *response) 
 		return c.suspend(e, who, err)
 	case status == http.StatusForbidden && !who.anonymous() && who.caller == "" && !e.gate.accepted(who):
 		// Some servers mean the repository, some the login. If the login never worked, the refusal is not final.
-		return explain(refused(content.ErrUnavailable, "%v", err), "check the login under upstreams.%s", c.name)
+		return asRefusal(refused(content.ErrUnavailable, "%v; check the login under upstreams.%s", err, c.name))
+	case status == http.StatusBadRequest && !who.anonymous() && who.caller == "": // OAuth's answer to a revoked refresh token
+		return asRefusal(refused(content.ErrUnavailable, "%v", err))
 	case errors.Is(err, content.ErrNotFound):
-		return refused(content.ErrUnavailable, "%v", err)
+		return asRefusal(broken("%v", err))
 	case who.anonymous() && mediaType(r.Header) == "text/html":
 		return broken("%v, with a web page: is there another proxy in between that blocks it?", err)
 	}

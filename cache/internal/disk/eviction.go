@@ -53,6 +53,9 @@ func (b *Index) evictBatch(limit int64) (more bool) {
 	for range batchSize {
 		i := b.victim()
 		isExcessCopy := b.at(i).keeping == HotCopy && b.hotCopyBytes > b.budget/100*HotCopyShare
+		if i == 0 && b.used() > limit && b.oldest(preferred) != 0 && b.evictImage() {
+			continue
+		}
 		if i == 0 || b.used() <= limit && !isExcessCopy {
 			return false
 		}
@@ -102,7 +105,7 @@ func (b *Index) victim() (least id) {
 		return i
 	}
 	leastWorth := math.Inf(1)
-	for list := firstStep; list < uncommitted; list++ {
+	for list := firstStep; list < preferred; list++ {
 		i := b.oldest(list)
 		if i == 0 {
 			continue

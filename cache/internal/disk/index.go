@@ -35,6 +35,7 @@ type Index struct {
 	reservedBytes    int64
 	pinned           map[content.Short]int32 // number of pins by digest
 	pinnedBytes      int64                   // stored and pinned
+	preference       preference
 	hotCopyBytes     int64
 	mostCached       int64 // the most that was stored without a pin, see floor
 	evictionDisabled int   // more than 0 while the pins are not known, because any content may be pinned

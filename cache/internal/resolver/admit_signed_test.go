@@ -16,6 +16,7 @@ type zeros struct {
 
 func (z zeros) Blob(context.Context, Request) (Blob, error) { return z, nil }
 func (z zeros) Close() error                                { return nil }
+func (z zeros) Prove(context.Context) error                 { return nil }
 
 func (z zeros) SendRange(_ context.Context, w io.Writer, _, _ int64) error {
 	_, err := io.Copy(w, io.LimitReader(bytes.NewReader(make([]byte, z.size)), z.size)) // in pieces, as a download arrives

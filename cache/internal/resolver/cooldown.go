@@ -1,11 +1,15 @@
 package resolver
 
 import (
+	"context"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // cooldowns has the requests that are not repeated for some time. It forgets the oldest ones when it is full.
@@ -39,4 +43,31 @@ func later(a, b time.Time) time.Time {
 		return b
 	}
 	return a
+}
+
+// savePause is the least time between two writes of a list. It is shorter than the metadata's, so that after a crash a list knows of
+// all that the metadata does.
+const savePause = 100 * time.Millisecond
+
+// keepSaved saves a list after each change, and calls daily once a day, until ctx ends.
+func keepSaved[E keyed.Entry[E]](ctx context.Context, list *keyed.List[E], log *zap.Logger, daily func()) {
+	days := time.NewTicker(24 * time.Hour)
+	defer days.Stop()
+	for hasFailed := false; ; {
+		changed, isLast := list.Changed(), ctx.Err() != nil
+		err := list.Save()
+		if err != nil && !hasFailed {
+			log.Error("cannot save what an outage depends on: a restart would forget the latest changes", zap.Error(err))
+		}
+		if hasFailed = err != nil; isLast {
+			return
+		}
+		_ = system.Sleep(ctx, savePause)
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		case <-days.C:
+			daily()
+		}
+	}
 }

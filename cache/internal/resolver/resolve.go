@@ -16,6 +16,7 @@ func (r *Resolver) Resolve(ctx context.Context, req Request, named Answer) (Answ
 		return a, err
 	}
 	a = r.notRecalled(ctx, req, a)
+	a = r.inUse.available(ctx, req, a)
 	return r.withVanishedReason(req.Ref, a), nil
 }
 
@@ -90,4 +91,7 @@ func (r *Resolver) IsWorthAskingAgain(req Request, a Answer) bool {
 func (r *Resolver) Confirmed(tag Ref, d Digest) {
 	r.recordReturned(tag)
 	r.recordNamed(tag, d)
+	if u := r.inUse; u != nil && u.options.Prefetch() && u.records.Find(tag).Newest().Digest != d {
+		u.recheck(tag)
+	}
 }

@@ -2,14 +2,15 @@
 //
 //   - May this digest be served? See Check.
 //   - Which digest does this tag get? See Resolve.
-//   - What must not be evicted? See retain.go.
+//   - What must not be evicted? See retain.go, and InUse for what is evicted last.
 //
-// The answers depend on admit rules, recalls, and tags that were deleted upstream. The package stores no content and checks no
-// permissions: it knows the cache only as a Store.
+// The answers depend on admit rules, recalls, what registries have deleted or refused, and which images are in use. The package stores
+// no content: it knows the cache only as a Store.
 package resolver
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/recall"
 )
 
@@ -34,6 +36,8 @@ type (
 type Options struct {
 	Now func() time.Time
 	Log *zap.Logger
+
+	InUse *InUseOptions // nil: images in use are not tracked
 
 	Owns              func(Ref) bool
 	Admit             func(repo Ref) *AdmitRule
@@ -57,24 +61,35 @@ type Resolver struct {
 	vanished   *vanishedTags
 	pulls      *lastPulls
 	retained   retained
+	inUse      *InUse // nil: see Options.InUse
+	refusals   *keyed.List[Refusal]
+	refusing   atomic.Pointer[map[string]time.Time] // the registries that refuse everything, and since when
 
-	cleared   *lru.Cache[Ref, clearance] // digests that a rule has admitted
-	told      *lru.Cache[Ref, Answer]    // other members' answers for tags, if they have a reason
-	unsigned  cooldowns                  // images without a signature
-	announced cooldowns                  // digests without a tag that were reported to Options.Held
-	unused    cooldowns                  // blobs that no other member vouches for
+	cleared   *lru.Cache[Ref, clearance]    // digests that a rule has admitted
+	told      *lru.Cache[Ref, Answer]       // other members' answers for tags, if they have a reason
+	witnesses *lru.Cache[string, witnesses] // by registry
+	unsigned  cooldowns                     // images without a signature
+	announced cooldowns                     // digests without a tag that were reported to Options.Held
+	unused    cooldowns                     // blobs that no other member vouches for
 
 	refusedNew, refusedUnsigned [2]atomic.Uint64 // the second counts for rules with dry_run
 }
+
+// maxRegistries is more than any site uses.
+const maxRegistries = 256
 
 // Open reads the resolver's lists from the data directory. Call Start before the first request.
 func Open(store Store, d *disk.Store, o Options) *Resolver {
 	r := &Resolver{
 		o: o, log: o.Log, store: store, disk: d, pulls: newLastPulls(), retained: retained{byHolder: map[Ref][]Digest{}},
 		cleared: newLRU[Ref, clearance](maxCleared), told: newLRU[Ref, Answer](maxTold),
-		unsigned: newCooldowns(), announced: newCooldowns(), unused: newCooldowns(),
+		unsigned: newCooldowns(), announced: newCooldowns(), unused: newCooldowns(), witnesses: newLRU[string, witnesses](maxRegistries),
 	}
 	r.recalls, r.admissions, r.vanished = r.openRecalls(), r.openAdmissions(), r.openVanished()
+	r.refusals = r.openRefusals()
+	if o.InUse != nil {
+		r.inUse = r.openInUse(*o.InUse)
+	}
 	return r
 }
 
@@ -87,17 +102,31 @@ func (r *Resolver) Start(ctx context.Context, pushed *hosted.Store, background *
 		background.Go(func() { r.checkTagsDaily(ctx) })
 	}
 	background.Go(func() { r.saveAdmissions(ctx) })
+	background.Go(func() { keepSaved(ctx, r.refusals, r.log, r.forgetRefusals) })
+	if r.inUse != nil {
+		r.inUse.start(ctx, background)
+	}
 	if r.o.Admit != nil {
 		background.Go(func() { r.followTags(ctx) })
 	}
 }
 
 // Close cancels the requests that outlive their clients.
-func (r *Resolver) Close() { r.admissions.listings.Close() }
+func (r *Resolver) Close() {
+	r.admissions.listings.Close()
+	if u := r.inUse; u != nil {
+		u.probes.Close()
+		u.looks.Close()
+		u.reports.making.Close()
+	}
+}
+
+// InUse returns what keeps the images in use ready for an outage; nil: they are not tracked.
+func (r *Resolver) InUse() *InUse { return r.inUse }
 
 // Changes returns a number that grows whenever a decision may have changed.
 func (r *Resolver) Changes() uint64 {
-	return r.recalls.Change() + r.admissions.history.Change() + r.vanished.changes.Load()
+	return r.recalls.Change() + r.admissions.history.Change() + r.vanished.changes.Load() + r.refusals.Change()
 }
 
 // IsForClient reports whether a client gets the content. Other members and pushes also get what is recalled or new: what is done
@@ -105,6 +134,8 @@ func (r *Resolver) Changes() uint64 {
 func IsForClient(req Request) bool {
 	return !req.HeldOnly && !req.Direct() && (!req.Keep || req.Urgency() == content.Warming)
 }
+
+func isPinning(req Request) bool { return req.Keep && req.Urgency() == content.Warming }
 
 // Check returns an error if clients may not have a digest, because it is recalled or not admitted.
 func (r *Resolver) Check(ctx context.Context, req Request) error {
@@ -130,6 +161,11 @@ func (r *Resolver) CheckAdmitted(ctx context.Context, req Request) error {
 	return nil
 }
 
+// Restricts reports whether Check could deny some content of a repository.
+func (r *Resolver) Restricts(ref Ref) bool {
+	return r.recalls.Current.Load() != nil || r.admitRule(ref) != nil
+}
+
 // CheckMount returns an error if a blob is stored only because a scanner has pulled it, and is still quarantined.
 func (r *Resolver) CheckMount(ctx context.Context, req Request) error {
 	if rule := r.admitRule(req.Ref); rule != nil && rule.HasExceptions {
@@ -139,10 +175,33 @@ func (r *Resolver) CheckMount(ctx context.Context, req Request) error {
 	return nil
 }
 
-// IsPartOfKept reports whether content belongs to a vanished tag that a rule keeps. The refusal of its registry may have ended the
-// permission to read it.
-func (r *Resolver) IsPartOfKept(ref Ref) bool {
-	isKept := func(tag Ref) bool { return tag.Repository() == ref.Repository() && r.store.Policy(tag).Keep }
+// Answered records the source's answer to a request. isFirsthand says that it comes from the registry itself, and that no store on the
+// way could have given it.
+func (r *Resolver) Answered(req Request, isFirsthand bool, err error) {
+	if err != nil && !errors.Is(err, content.ErrUnchanged) {
+		r.recordRefused(req, err)
+	} else if isFirsthand && r.refusals.Len() > 0 {
+		r.recordGranted(req.Ref)
+	}
+}
+
+// RefusingSince returns since when a registry has refused everything, or rejected the credentials; zero: it has granted a request since.
+func (r *Resolver) RefusingSince(registry string) time.Time { return (*r.refusing.Load())[registry] }
+
+// IsOverdue reports whether a registry has been refusing for so long that not even its public content is served. In offline mode the
+// operator has decided to do without it.
+func (r *Resolver) IsOverdue(registry string) bool {
+	since := r.RefusingSince(registry)
+	return !since.IsZero() && r.o.Now().Sub(since) >= publicTTL && !r.store.Upstream(registry).Offline
+}
+
+// IsPartOfKept reports whether content belongs to a vanished tag that a rule keeps, or that is being pinned. The refusal of its registry
+// may have ended the permission to read it.
+func (r *Resolver) IsPartOfKept(req Request) bool {
+	ref := req.Ref
+	isKept := func(tag Ref) bool {
+		return tag.Repository() == ref.Repository() && (r.store.Policy(tag).Keep || isPinning(req))
+	}
 	return slices.ContainsFunc(r.vanished.view.Load().tagsOf[ref.Digest], isKept) && !r.store.Upstream(ref.Registry).Private
 }
 
@@ -166,6 +225,3 @@ func (r *Resolver) CountRefused() (tooNew, unsigned [2]uint64) {
 	}
 	return tooNew, unsigned
 }
-
-// Restricts reports whether Check could deny some content of a repository.
-func (r *Resolver) Restricts(ref Ref) bool {

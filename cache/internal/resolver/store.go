@@ -37,13 +37,26 @@ type Catalog interface {
 	Keeps(Ref) bool // this member stores it after a fetch
 
 	Known(tag Request) Answer               // however old; zero: nothing is known
+	KnownIfDown(tag Ref) Answer             // zero: it would not be served if its registry were down
 	EachTag(repo Ref, fn func(Ref, Answer)) // of all repositories for the zero Ref
 	History(tag Ref) []TagVersion           // the newest first
 	EachHistory(fn func(tag Ref, oldestFirst []TagVersion))
 
 	Stored(ref Ref, d Digest) *Manifest // without a permission check; nil: it is not stored
+	Peek(Ref) *Manifest                 // the same, but it does not count as a use
 	EachManifest(fn func(Ref))          // that a registry has served
+	EachConfirmed(registry string, fn func(manifest Ref, at time.Time) (more bool))
+
+	// These are about the permissions that registries have given.
+	HasAccess(Ref) bool
+	ServesIfDown(Ref) bool // it is stored, and would be served if its registry were down
+	Renew(repo Ref, parts []Digest, at time.Time)
 	IsInRepository(Request) bool
+	WasInRepository(Ref) bool // however long ago
+	ConfirmedAt(Ref) time.Time
+	HasServed(repo Ref) bool
+	Revoke(repo Ref, upTo time.Time, except map[Digest]bool)
+	Forget(Ref)                                           // a tag, or the permission for a digest
 	StillValid(registry string, confirmed time.Time) bool // a permission needs no new confirmation yet
 
 	PartsOf(d Digest) []manifest.Child
@@ -64,17 +77,22 @@ type Upstream struct {
 	Hosted   bool // it has only what was pushed, on the disk or in a bucket
 	Private  bool // it is asked with credentials
 	ByCaller bool // those are each client's own
+	Offline  bool
+	IfDown   time.Duration // how much longer than PrivateTTL private content is served while the registry refuses everything
 }
 
 // Policy is what the configuration says about a tag.
 type Policy struct {
-	Keep   bool // it is served after it was deleted upstream
-	Frozen bool // it is never revalidated
+	Keep       bool          // it is served after it was deleted upstream
+	Frozen     bool          // it is never revalidated
+	NoFallback bool          // it never resolves to an earlier image because the current one is unavailable
+	MaxAge     time.Duration // how long after its last confirmation a digest of it may be served
 }
 
 // Blob is an open blob.
 type Blob interface {
 	SendRange(ctx context.Context, w io.Writer, off, n int64) error
+	Prove(ctx context.Context) error // waits until it is complete and verified
 	Close() error
 }
 
@@ -83,6 +101,7 @@ type Answer struct {
 	content.Desc
 	Doc    *Manifest       // nil: only the digest is known
 	Tier   uint8           // where the cache found the content; the resolver only carries it along
+	Stale  bool            // the registry could not be asked
 	AsOf   time.Time       // when the registry last confirmed the tag
 	Reason *content.Reason // why the tag does not resolve to what the registry names; nil: it does
 }

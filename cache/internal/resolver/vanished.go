@@ -3,6 +3,7 @@ package resolver
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,6 +39,8 @@ type vanishedView struct {
 const (
 	// maxVanished limits the records: the rules of a registry may delete thousands of tags a day.
 	maxVanished = 2000
+	// fewVanished is up to how many records the view is rebuilt for each new one.
+	fewVanished = 100
 	// maxPlatforms is more than any known image has.
 	maxPlatforms = 64
 )
@@ -65,7 +68,8 @@ func (r *Resolver) vanishedPeriod() time.Duration {
 // saysGone reports whether an error of a registry means that it has deleted something. Docker Hub refuses requests for a deleted
 // repository. Where logins are used, a refusal may also take a permission away.
 func (r *Resolver) saysGone(registry string, err error) bool {
-	return errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrDenied) && !r.store.Upstream(registry).Private && !errors.Is(err, content.ErrRecalled)
+	return errors.Is(err, content.ErrNotFound) ||
+		errors.Is(err, content.ErrDenied) && !r.store.Upstream(registry).Private && !errors.Is(err, content.ErrRecalled)
 }
 
 // canVanish reports whether a tag names an image of another registry, the same for all clients.
@@ -77,6 +81,9 @@ func (r *Resolver) canVanish(req Request) bool {
 // RecordIfVanished records that a known tag has vanished, if the answer of its registry says so. In a cluster its owner does that.
 func (r *Resolver) RecordIfVanished(req Request, known Answer, err error) {
 	tag := req.Ref
+	if errors.Is(err, content.ErrNotFound) && tag.Tag != "" && req.Caller == "" && !r.Outlives(req, known, err) {
+		defer r.inUse.End(tag, r.o.Now()) // from now on it is only a vanished tag
+	}
 	if !known.exists() || !r.saysGone(tag.Registry, err) || !r.canVanish(req) || r.isPushed(req) || !r.isOwner(tag) {
 		return
 	}
@@ -89,15 +96,17 @@ func (r *Resolver) RecordIfVanished(req Request, known Answer, err error) {
 	if isKnown && !was.Ended || !r.disk.Holds(rec.Digest) {
 		return
 	}
-	if !isKnown && r.vanished.list.Len() >= maxVanished {
-		r.log.Warn("a registry has deleted a tag; too many have vanished to keep its image", zap.Stringer("image", tag))
-		return
+	if r.inUse != nil {
+		used := r.inUse.records.Find(tag)
+		rec.Regular = used != nil && used.IsRegular()
 	}
 	rec.Platforms = r.platformsOf([]Digest{rec.Digest})
 	_, rec.Pinned = r.pinnedName(req)
 	r.log.Warn("a registry has deleted a tag: this may be the last copy of its image", zap.Stringer("image", tag), zap.Stringer("digest", rec.Digest))
-	_, _ = r.vanished.list.Merge(rec) // a tag that was asked for is valid
-	r.updateVanished()
+	_, _ = r.vanished.list.Merge(r.withOwnFacts(rec)) // a tag that was asked for is valid
+	if r.vanished.list.Len() <= fewVanished || rec.Regular || rec.Pinned || r.store.Policy(tag).Keep {
+		r.pinVanished() // otherwise followVanished does so in a moment, for many at once
+	}
 }
 
 // platformsOf returns the parts of each image in the last manifest of a path, with the manifests that lead to it.
@@ -122,14 +131,18 @@ func (r *Resolver) platformsOf(path []Digest) (all [][]Digest) {
 func (r *Resolver) recordReturned(tag Ref) {
 	if x, ok := r.vanished.view.Load().tags[tag]; ok {
 		r.log.Info("a registry has a tag again that it had deleted", zap.Stringer("image", tag))
-		r.EndVanished(x.VanishedRecord)
+		r.EndVanished(x)
 	}
 }
 
-// EndVanished takes a tag off the list, and releases its image.
-func (r *Resolver) EndVanished(rec VanishedRecord) {
-	_, _ = r.vanished.list.Merge(rec.End()) // the list has checked it
-	r.pinVanished()
+// EndVanished takes tags off the list, and releases their images.
+func (r *Resolver) EndVanished(tags ...VanishedTag) {
+	for _, x := range tags {
+		_, _ = r.vanished.list.Merge(x.End()) // the list has checked it
+	}
+	if len(tags) > 0 {
+		r.pinVanished()
+	}
 }
 
 // WhyVanished returns the reason for serving a tag that its registry has deleted.
@@ -148,10 +161,10 @@ func (r *Resolver) withVanishedReason(tag Ref, a Answer) Answer {
 	return a
 }
 
-// KeptVanished returns what a tag gave before it vanished, if a rule keeps it. So an operator can add that rule afterwards.
+// KeptVanished returns what a tag gave before it vanished, if a rule keeps it or it is being pinned. So an operator can save it afterwards.
 func (r *Resolver) KeptVanished(req Request) (a Answer) {
 	x, ok := r.vanished.view.Load().tags[req.Ref]
-	if !ok || !r.isShared(req) || !r.store.Policy(req.Ref).Keep {
+	if !ok || !r.isShared(req) || !r.store.Policy(req.Ref).Keep && !isPinning(req) {
 		return a
 	}
 	if doc := r.store.Stored(req.Ref, x.Digest); doc != nil {
@@ -160,13 +173,14 @@ func (r *Resolver) KeptVanished(req Request) (a Answer) {
 	return a
 }
 
-// Outlives reports whether a known tag is served although its registry says that it is gone: somebody has pinned it, or a rule keeps it.
+// Outlives reports whether a known tag is served although its registry says that it is gone: somebody has pinned it or is doing so, or a
+// rule keeps it.
 func (r *Resolver) Outlives(req Request, known Answer, err error) bool {
 	if !r.saysGone(req.Ref.Registry, err) {
 		return false
 	}
 	_, pinned := r.pinnedName(req)
-	return pinned && !r.isPushed(req) || r.store.Policy(req.Ref).Keep && r.store.StillValid(req.Ref.Registry, known.AsOf)
+	return (pinned || isPinning(req)) && !r.isPushed(req) || r.store.Policy(req.Ref).Keep && r.store.StillValid(req.Ref.Registry, known.AsOf)
 }
 
 // KeptContent returns the content of a repository's tags that are served when their registry refuses them, see Outlives.
@@ -185,6 +199,14 @@ func (r *Resolver) KeptContent(repo Ref) map[Digest]bool {
 		}
 	}
 	return kept
+}
+
+// MentionCopy adds to the registry's refusal of a tag that its image is still here, and how to get it back.
+func (r *Resolver) MentionCopy(req Request, refusal error) error {
+	if x, ok := r.vanished.view.Load().tags[req.Ref]; ok && IsForClient(req) && content.IsAbsent(refusal) && x.IsCopy() {
+		return fmt.Errorf("%w; this cache has kept a copy, which an operator can restore with tidepool pin", refusal)
+	}
+	return refusal
 }
 
 // VanishedIn returns the vanished tags that a purge of scope covers, of those that were noticed up to a time.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // VanishedTag is a tag that its registry has deleted.
@@ -39,7 +40,7 @@ const (
 	pinnedEvery = time.Minute
 )
 
-// Vanished returns the vanished tags of which a copy is stored, the one that was pulled last first.
+// Vanished returns the vanished tags of which a copy is stored, the most important first.
 func (r *Resolver) Vanished() (all []VanishedTag) {
 	r.updateVanished()
 	for tag, x := range r.vanished.view.Load().tags {
@@ -49,25 +50,34 @@ func (r *Resolver) Vanished() (all []VanishedTag) {
 			all = append(all, x)
 		}
 	}
-	content.SortBy(all, func(a, b VanishedTag) int { return byLastPull(a.VanishedRecord, b.VanishedRecord) })
+	content.SortBy(all, func(a, b VanishedTag) int { return byImportance(a.VanishedRecord, b.VanishedRecord) })
 	return all
 }
 
-func byLastPull(a, b VanishedRecord) int {
-	return cmp.Or(b.Pull.At.Compare(a.Pull.At), strings.Compare(a.Key(), b.Key()))
+// byImportance puts regular images first, and then those that were pulled last.
+func byImportance(a, b VanishedRecord) int {
+	if a.Regular != b.Regular {
+		return map[bool]int{true: -1, false: 1}[a.Regular]
+	}
+	return cmp.Or(b.Pull.At.Compare(a.Pull.At), strings.Compare(a.Repo, b.Repo), strings.Compare(a.Tag, b.Tag), strings.Compare(a.Registry, b.Registry))
 }
 
 // followVanished acts on what other members record, and saves the records and the last pulls, until ctx ends.
 func (r *Resolver) followVanished(ctx context.Context) {
 	for {
 		changed, isLast := r.vanished.list.Changed(), ctx.Err() != nil
+		began := time.Now()
 		r.savePulls()
 		r.updateVanished()
+		took := time.Since(began)
 		if err := r.vanished.list.Save(); err != nil {
 			r.log.Error("cannot save which images their registries have deleted: after a restart, they may be evicted", zap.Error(err))
 		}
 		if isLast {
 			return
+		}
+		if r.vanished.list.Len() > fewVanished { // a registry's retention policy may be deleting thousands
+			_ = system.Sleep(ctx, min(max(time.Second, 10*took), 5*time.Second))
 		}
 		select {
 		case <-changed:
@@ -121,14 +131,18 @@ func (r *Resolver) pinVanished() {
 	period, now := r.vanishedPeriod(), r.o.Now()
 	isOld := func(rec VanishedRecord) bool { return period == 0 || !rec.Pinned && now.After(rec.Until(period)) }
 	records := v.list.All()
-	content.SortBy(records, byLastPull)
+	content.SortBy(records, byImportance)
 	next := &vanishedView{tags: map[Ref]VanishedTag{}, tagsOf: map[Digest][]Ref{}}
 	room := roomForImages{r.disk, r.disk.Sums().Budget / vanishedShare, map[Digest]bool{}}
-	for _, rec := range records {
-		if isOld(rec) {
+	for i, rec := range records {
+		switch {
+		case isOld(rec):
 			v.list.ForgetIf(rec.Key(), isOld)
-		}
-		if isOld(rec) || rec.Ended {
+			continue
+		case i >= maxVanished && !rec.Pinned:
+			v.list.Forget(rec.Key())
+			continue
+		case rec.Ended:
 			continue
 		}
 		x, parts := VanishedTag{VanishedRecord: rec, State: VanishedEvictable, Until: rec.Until(period)}, rec.Parts()

@@ -23,6 +23,7 @@ type Record struct {
 	Digest    content.Digest `json:"digest,omitzero"`
 	Confirmed time.Time      `json:"confirmed,omitzero"` // when the registry last named it
 	Refused   bool           `json:"refused,omitempty"`  // the registry refuses the repository, in place of saying that it is gone
+	Regular   bool           `json:"regular,omitempty"`  // nodes ran it on several days, unlike the image of a CI job
 	// Platforms has all manifests and blobs that a pull needs, for each platform that is known.
 	Platforms [][]content.Digest `json:"platforms,omitempty"`
 
@@ -80,7 +81,7 @@ func (r Record) Merge(o Record) Record {
 	case r.Ended || o.Ended:
 		return r.End()
 	}
-	r.Stored, r.Pull = sorted(r.Stored, o.Stored), r.Pull.Later(o.Pull)
+	r.Stored, r.Pull, r.Regular = sorted(r.Stored, o.Stored), r.Pull.Later(o.Pull), r.Regular || o.Regular
 	if o.PinnedAt.After(r.PinnedAt) || o.PinnedAt.Equal(r.PinnedAt) && o.Pinned {
 		r.Pinned, r.PinnedAt = o.Pinned, o.PinnedAt
 	}

@@ -44,9 +44,10 @@ func (c Config) Callers(registry string) time.Duration {
 	return 0
 }
 
-// CallersIfDown returns how much longer such a permission counts while the registry cannot be asked.
+// CallersIfDown returns how much longer such a permission counts while the registry cannot be asked. With shared credentials, it is how
+// much longer private content is served while the registry refuses everything.
 func (c Config) CallersIfDown(registry string) time.Duration {
-	if c.Callers(registry) == 0 {
+	if c.Upstreams[registry] == nil {
 		return 0
 	}
 	return time.Duration(c.Upstreams[registry].AccessIfDown)
@@ -57,10 +58,8 @@ func (l *loader) checkAccess(key string, u *Upstream) {
 		l.wrong(key+".access", "with access: caller each client's own login is sent to the upstream, and never tidepool's: "+
 			"take its credentials, docker_config or TIDEPOOL_PASSWORD_ variable out, or say access: shared")
 	}
-	for _, term := range []string{key + ".access_for", key + ".access_if_down"} {
-		if _, said := l.origins[term]; said && u.Access != Caller {
-			l.wrong(term, "this has an effect only with access: caller: set that too, or leave this out")
-		}
+	if _, said := l.origins[key+".access_for"]; said && u.Access != Caller {
+		l.wrong(key+".access_for", "this has an effect only with access: caller: set that too, or leave this out")
 	}
 }
 

@@ -42,7 +42,6 @@ func TestAccessFaults(t *testing.T) {
 		"{access: shared, access_for: 1m}":                                 "this has an effect only with access: caller",
 		"{access: caller, access_for: 30d}":                                "want 1s to 1d",
 		"{access: caller, access_for: 0s}":                                 "want 1s to 1d",
-		"{access_if_down: 1d}":                                             "this has an effect only with access: caller",
 		"{access: caller, access_if_down: true}":                           "is not a duration",
 		"{access: callers}":                                                `"callers" is not one of shared, caller`,
 		"{access: caller, credentials: [{username: a, password_file: x}]}": "take its credentials",

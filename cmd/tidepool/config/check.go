@@ -296,7 +296,7 @@ func (l *loader) checkTags() {
 		}
 		_, listed := l.origins[key]
 		if _, said := l.origins[key+".fresh"]; listed && !said {
-			l.wrong(key, "a rule needs fresh: how long its tags are fresh")
+			l.Tags[i].Fresh = Freshness(defaultFresh) // zero would mean never
 		}
 		if rule.Match == "**" && all < 0 {
 			all = i

@@ -55,6 +55,7 @@ type Config struct {
 	Cluster         Cluster              `yaml:"cluster"`
 	Missing         Duration             `yaml:"missing" doc:"how long an upstream's 404 is remembered"`
 	KeepVanished    Duration             `yaml:"keep_vanished" doc:"how long an image in use is kept after its registry has deleted it"`
+	InUse           ImagesInUse          `yaml:"in_use"`
 	Hold            Duration             `yaml:"hold" doc:"how long a request waits for a rate limit to end before it is refused"`
 	Ranges          Ranges               `yaml:"ranges" doc:"when a range of a running download is sent: at once (arrived) or once verified (proven)"`
 	Fill            Fill                 `yaml:"fill" doc:"when ranges fetch the whole blob: once half is stored (auto), at once (whole), never (asked)"`
@@ -86,7 +87,7 @@ type Upstream struct {
 	DockerConfig       string       `yaml:"docker_config" doc:"a docker config.json with its credential helpers, or a mounted pull secret of Kubernetes"`
 	Access             Access       `yaml:"access" doc:"whose login is used: shared (tidepool's) or caller (each client's own)"`
 	AccessFor          Term         `yaml:"access_for" doc:"with access: caller, how long a client's permission for a repository is remembered"`
-	AccessIfDown       Duration     `yaml:"access_if_down" doc:"with access: caller, how much longer a permission is valid while the registry cannot be asked"`
+	AccessIfDown       Duration     `yaml:"access_if_down" doc:"how much longer a permission lasts while the registry is down or refuses everything"`
 	Callers            []LoginFor   `yaml:"callers" doc:"with access: caller, logins for clients that send none; the first match applies"`
 	CleartextLogin     bool         `yaml:"cleartext_login" doc:"send the login to an http:// endpoint too"`
 	Realm              []string     `yaml:"realm" doc:"hosts of other token servers that the login may be sent to: auth.corp, auth.corp:8443"`
@@ -152,6 +153,7 @@ type TagRule struct {
 	StaleIfError Bound     `yaml:"stale_if_error" doc:"how long it is served while the registry cannot be asked (default: forever)"`
 	Lists        Bound     `yaml:"lists" doc:"how long lists of tags and referrers are served without asking (default: as a tag)"`
 	OnDelete     OnDelete  `yaml:"on_delete" doc:"what happens to a tag that is deleted upstream: follow (it is deleted here) or keep"`
+	Fallback     Fallback  `yaml:"fallback" doc:"whether runtimes get an earlier image when the registry cannot supply the current one: auto, never"`
 }
 
 // IsWellKnown reports whether a registry is an upstream without being configured.
@@ -182,6 +184,7 @@ func Default() Config {
 		Tags:            []TagRule{{Match: "**", Fresh: Freshness(defaultFresh)}},
 		Missing:         Duration(30 * time.Second),
 		KeepVanished:    Duration(30 * 24 * time.Hour),
+		InUse:           ImagesInUse{Complete: "auto"},
 		Hold:            Duration(10 * time.Second),
 		Ranges:          "arrived",
 		Fill:            "auto",
@@ -248,6 +251,7 @@ func (c *Config) complete() {
 	}
 	for i := range c.Tags {
 		c.Tags[i].OnDelete = cmp.Or(c.Tags[i].OnDelete, "follow")
+		c.Tags[i].Fallback = cmp.Or(c.Tags[i].Fallback, "auto")
 	}
 }
 
@@ -309,6 +313,7 @@ func (rules TagRules) Aging(ref content.Ref) cache.Aging {
 	return cache.Aging{
 		Fresh: time.Duration(rule.Fresh), Grace: time.Duration(rule.Grace), Stale: rule.StaleIfError.time(),
 		Keep: rule.OnDelete == "keep", BuildCache: i >= 0 && rules[i].Match != "**", // the rule for all is not about it
+		NoFallback: rule.Fallback == "never",
 	}
 }
 

@@ -207,7 +207,6 @@ c.yaml:12:3: upstreams.index.docker.io: this is another name of docker.io: write
 c.yaml:13:9: hosts.mirror.corp: the upstream "nobody.corp" is not configured
 c.yaml:13:35: hosts.http://x: want a host name in lower case, as ghcr.mirror.corp
 c.yaml:15:13: tags[0].match: "ghcr.oi/**" can match no name: the upstream "ghcr.oi" is not configured
-c.yaml:16:5: tags[1]: a rule needs fresh: how long its tags are fresh
 c.yaml:17:5: tags[2]: this rule is never used: rule 2 matches all of its tags`},
 		"blamed on what was said": {"well_known: false\n", `c.yaml:1:1: default_upstream: "docker.io" is not configured: list it under upstreams, or name another one`},
 		"beyond the memory":       {"memory: 9000PB\n", `c.yaml:1:9: memory: 9000PB is more than this machine has (`},

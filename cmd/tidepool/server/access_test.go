@@ -121,10 +121,9 @@ func TestOtherRepositoryOfTheRegistry(t *testing.T) {
 }
 
 // TestPermissionsExpire checks that content of a private registry is served for one day, and no longer, while the
-// registry is down or refuses the login.
+// registry refuses everything, or the login.
 func TestPermissionsExpire(t *testing.T) {
 	for name, fail := range map[string]func(o *origintest.Origin){
-		"down":          func(o *origintest.Origin) { o.When().Drop() },
 		"login refused": func(o *origintest.Origin) { o.Account("acme", "another"); o.RevokeTokens() },
 		"denied":        func(o *origintest.Origin) { o.When().Status(http.StatusForbidden) },
 	} {

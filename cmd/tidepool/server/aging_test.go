@@ -58,7 +58,10 @@ func TestChangedUpstream(t *testing.T) {
 		w := inBubble(t, o, rules)
 		w.get(manifestPath("latest")).brings(t, img.Top.Content)
 		w.get("/v2/library/kept/manifests/latest").brings(t, kept.Top.Content)
-		o.When(origintest.Manifest).Status(http.StatusNotFound)
+		other := o.PutImage("library/other", "latest", origintest.Spec{Seed: 4}) // without it, this would be an outage
+		w.get("/v2/library/other/manifests/latest").brings(t, other.Top.Content)
+		o.When(origintest.Repo(repo)).Status(http.StatusNotFound)
+		o.When(origintest.Repo("library/kept")).Status(http.StatusNotFound)
 		time.Sleep(2 * time.Minute)
 		if a := w.get(manifestPath("latest")); a.status != http.StatusNotFound || a.code() != "MANIFEST_UNKNOWN" {
 			t.Errorf("the tag: %v", a)

@@ -8,6 +8,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/deltas"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/forwardproxy"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
@@ -31,6 +32,7 @@ var features = []feature.New{
 	recalls.New,
 	newimages.New,
 	vanished.New,
+	inuse.New,
 	pins.New,
 	images.New,
 	reports.New,

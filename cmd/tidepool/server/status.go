@@ -14,20 +14,21 @@ import (
 type Status struct {
 	Schema int `json:"schema"`
 	admin.Build
-	Now       time.Time        `json:"now"`
-	Started   time.Time        `json:"started"`
-	Hits      Hits             `json:"hits"`
-	Saved     SavedStatus      `json:"saved"`
-	Downloads int              `json:"downloads"` // running downloads
-	Disk      TierStatus       `json:"disk"`
-	Memory    TierStatus       `json:"memory"`
-	Bucket    *BucketStatus    `json:"bucket,omitempty"`
-	Deltas    *metrics.Deltas  `json:"deltas,omitempty"`
-	Upstreams []UpstreamStatus `json:"upstreams"`
-	Logins    *LoginStatus     `json:"logins,omitempty"` // what has to be done about them
-	Cluster   *ClusterStatus   `json:"cluster,omitempty"`
-	Waiting   []WaitingImage   `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
-	Vanished  *VanishedImages  `json:"vanished,omitempty"` // images that their registries have deleted
+	Now       time.Time          `json:"now"`
+	Started   time.Time          `json:"started"`
+	Hits      Hits               `json:"hits"`
+	Saved     SavedStatus        `json:"saved"`
+	Downloads int                `json:"downloads"` // running downloads
+	Disk      TierStatus         `json:"disk"`
+	Memory    TierStatus         `json:"memory"`
+	Bucket    *BucketStatus      `json:"bucket,omitempty"`
+	Deltas    *metrics.Deltas    `json:"deltas,omitempty"`
+	Upstreams []UpstreamStatus   `json:"upstreams"`
+	Logins    *LoginStatus       `json:"logins,omitempty"` // what has to be done about them
+	Cluster   *ClusterStatus     `json:"cluster,omitempty"`
+	Waiting   []WaitingImage     `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
+	Vanished  *VanishedImages    `json:"vanished,omitempty"` // images that their registries have deleted
+	Outage    *cache.InUseReport `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
 }
 
 // Hits are the answers since the start, by where their content came from.
@@ -89,6 +90,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Waiting = part
 		case *VanishedImages:
 			s.Vanished = part
+		case *cache.InUseReport:
+			s.Outage = part
 		}
 	}
 	return s

@@ -27,9 +27,10 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	return &service{Host: h}, nil
 }
 
-// Start shares the list of vanished tags.
+// Start shares the list of vanished tags, and that of all else that registries have refused.
 func (s *service) Start() error {
 	shared.Share(s.Lists, s.Store.VanishedList(), shared.Options[cache.VanishedRecord]{Name: "vanished"})
+	shared.Share(s.Lists, s.Store.RefusalList(), shared.Options[cache.Refusal]{Name: "refusals"})
 	s.Metrics.Vanished = s.count
 	return nil
 }

@@ -1,0 +1,196 @@
+// Package inuse has the records of the images that a site runs. All members of a cluster have them. The member that serves a client
+// adds the use, and the owner of the repository adds what it finds out in the background.
+package inuse
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Period is how long an image is in use after its last request.
+const Period = 30 * 24 * time.Hour
+
+// maxVersions limits the digests of a tag that are remembered while none of them becomes complete.
+const maxVersions = 8
+
+// Record is a tag or a digest in use. It is an entry of a keyed.List, and is not changed once it is in one.
+type Record struct {
+	Registry string         `json:"registry"`
+	Repo     string         `json:"repo"`
+	Tag      string         `json:"tag,omitempty"`
+	Digest   content.Digest `json:"digest,omitzero"`
+
+	First time.Time `json:"first,omitzero"` // use
+	Used  time.Time `json:"used,omitzero"`  // last, see IsDue
+	Ended time.Time `json:"ended,omitzero"` // by a purge or a deletion upstream; nothing earlier counts
+
+	Versions  []Version  `json:"versions,omitempty"`  // that nodes may run, the newest first, back to the newest complete one
+	Platforms []Platform `json:"platforms,omitempty"` // that runtimes have fetched, by name
+	Guess     string     `json:"guess,omitempty"`     // the probable platform, if no runtime fetches any
+
+	Stored    Stored       `json:"stored,omitzero"`
+	Confirmed Confirmation `json:"confirmed,omitzero"`
+}
+
+// Version is a digest that a client was given.
+type Version struct {
+	Digest    content.Digest `json:"digest"`
+	MediaType string         `json:"type,omitempty"`
+	Size      int64          `json:"size,omitempty"`
+	Named     time.Time      `json:"named"`            // when the tag was last known to resolve to it; this orders the versions
+	Used      time.Time      `json:"used"`             // when a client last got it
+	Chosen    bool           `json:"chosen,omitempty"` // by a rule or a recall: the registry named another digest
+}
+
+// Platform says when a runtime last fetched the manifest for a platform.
+type Platform struct {
+	Name string    `json:"name"`
+	Used time.Time `json:"used"`
+}
+
+// Stored is what the owner last found out about the content.
+type Stored struct {
+	At        time.Time        `json:"at"`
+	Complete  content.Digest   `json:"complete,omitzero"`   // the newest version that was found complete
+	Named     time.Time        `json:"named,omitzero"`      // of that version, then
+	Platforms string           `json:"platforms,omitempty"` // for which it was
+	Manifests int              `json:"manifests,omitempty"` // Parts begins with this many manifests,
+	Blobs     int              `json:"blobs,omitempty"`     // and this many blobs, of the complete version
+	Parts     []content.Digest `json:"parts,omitempty"`     // the rest are of newer versions
+}
+
+// Confirmation says when a registry that is asked with credentials last confirmed the image.
+type Confirmation struct {
+	At     time.Time `json:"at"`
+	Public bool      `json:"public,omitempty"` // it did so without the credentials too
+}
+
+// Of returns an empty record for a tag or a digest.
+func Of(name content.Ref) *Record {
+	return &Record{Registry: name.Registry, Repo: name.Repo, Tag: name.Tag, Digest: name.Digest}
+}
+
+// Ref returns the tag or the digest.
+func (r *Record) Ref() content.Ref {
+	return content.Ref{Registry: r.Registry, Repo: r.Repo, Kind: content.KindManifest, Tag: r.Tag, Digest: r.Digest}
+}
+
+// Key implements keyed.Entry.
+func (r *Record) Key() string {
+	if r == nil {
+		return ""
+	}
+	return r.Ref().String()
+}
+
+// Check implements keyed.Entry.
+func (r *Record) Check() error {
+	switch {
+	case r == nil:
+		return errors.New("it is empty")
+	case slices.ContainsFunc(r.Versions, func(v Version) bool { return v.Digest.IsZero() }):
+		return errors.New("a version lacks its digest")
+	case r.Stored.Manifests < 0 || r.Stored.Blobs < 0 || r.Stored.Manifests > len(r.Stored.Parts)-r.Stored.Blobs:
+		return errors.New("it counts more parts than it has")
+	}
+	return r.Ref().Check()
+}
+
+// Merge returns what two records of one name say together.
+func (r *Record) Merge(other *Record) *Record {
+	m := Of(r.Ref())
+	m.Ended = later(r.Ended, other.Ended)
+	for _, x := range []*Record{r, other} {
+		if !x.Used.After(m.Ended) {
+			continue
+		}
+		if m.First.IsZero() || !x.First.IsZero() && x.First.Before(m.First) {
+			m.First = x.First
+		}
+		if m.Guess == "" || x.Guess != "" && x.Guess < m.Guess {
+			m.Guess = x.Guess
+		}
+		if x.Stored.At.After(m.Stored.At) {
+			m.Stored = x.Stored
+		}
+		if x.Confirmed.At.After(m.Confirmed.At) {
+			m.Confirmed = x.Confirmed
+		}
+		m.Used, m.Versions, m.Platforms = later(m.Used, x.Used), append(m.Versions, x.Versions...), append(m.Platforms, x.Platforms...)
+	}
+	m.Versions, m.Platforms = mergeVersions(m.Versions, m.Stored), mergePlatforms(m.Platforms)
+	return m
+}
+
+func mergeVersions(all []Version, stored Stored) (merged []Version) {
+	content.SortBy(all, func(a, b Version) int {
+		return cmp.Or(b.Named.Compare(a.Named), cmp.Compare(a.Digest.Key(), b.Digest.Key()), b.Used.Compare(a.Used))
+	})
+	for _, v := range all {
+		i := slices.IndexFunc(merged, func(x Version) bool { return x.Digest == v.Digest })
+		switch {
+		case i >= 0:
+			merged[i].Used = later(merged[i].Used, v.Used)
+		case len(merged) < maxVersions && (len(merged) == 0 || !v.Named.Before(stored.Named)):
+			merged = append(merged, v)
+		}
+	}
+	return merged
+}
+
+func mergePlatforms(all []Platform) []Platform {
+	content.SortBy(all, func(a, b Platform) int { return cmp.Or(cmp.Compare(a.Name, b.Name), b.Used.Compare(a.Used)) })
+	return slices.Clone(slices.CompactFunc(all, func(a, b Platform) bool { return a.Name == b.Name }))
+}
+
+// IsLive reports whether the image is in use. A nil record is not.
+func (r *Record) IsLive(now time.Time) bool {
+	return r != nil && len(r.Versions) > 0 && now.Sub(r.Used) <= Period
+}
+
+// Newest returns the version that clients were given last; zero: there is none.
+func (r *Record) Newest() (v Version) {
+	if r != nil && len(r.Versions) > 0 {
+		v = r.Versions[0]
+	}
+	return v
+}
+
+// IndexOf returns the position of a digest in Versions, or -1.
+func (r *Record) IndexOf(d content.Digest) int {
+	if r == nil {
+		return -1
+	}
+	return slices.IndexFunc(r.Versions, func(v Version) bool { return v.Digest == d })
+}
+
+// Coarsest is how much earlier than the last use Used may be.
+const Coarsest = 6 * time.Hour
+
+// IsDue reports whether a use is worth recording, if the last recorded one was at a time. Each change is saved and sent to all members,
+// so the intervals grow with the age of the record.
+func (r *Record) IsDue(last, now time.Time) bool {
+	return now.Sub(last) >= min(max(time.Second, r.Used.Sub(r.First)), Coarsest)
+}
+
+// IsRegular reports whether the image was used on several days. Half a day apart counts, so that midnight does not.
+func (r *Record) IsRegular() bool { return r.Used.Sub(r.First) >= 12*time.Hour }
+
+// Worth orders images, the most important last. Regular ones come after all others. Among those, repeated use counts beside the last one.
+func (r *Record) Worth() int64 {
+	if r.IsRegular() {
+		return r.Used.UnixMilli() + 1<<50
+	}
+	return r.Used.Add(4 * r.Used.Sub(r.First)).UnixMilli()
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

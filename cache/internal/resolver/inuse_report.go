@@ -1,0 +1,227 @@
+package resolver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
+	"github.com/tidepool-oci/tidepool/cache/merge"
+)
+
+// Reason says why an image in use would not survive an outage.
+type Reason string
+
+// The reasons.
+const (
+	Pending       Reason = "pending"
+	CompletionOff Reason = "completion off"
+	NoRoom        Reason = "no room"
+	RateLimit     Reason = "rate limit"
+	Lazy          Reason = "lazy loading"
+	Unavailable   Reason = "upstream unavailable"
+	Withdrawn     Reason = "withdrawn upstream"
+	Blocked       Reason = "blocked"
+	Moved         Reason = "tag moved"
+	Expired       Reason = "expired"
+	MemberSilent  Reason = "member unreachable"
+)
+
+var advice = map[Reason]string{
+	Pending:       "wait: its missing parts are about to be fetched",
+	CompletionOff: "set in_use.complete: always, or run tidepool warm",
+	NoRoom:        "raise disk, or unpin or purge other images",
+	RateLimit:     "wait until half of the pull rate limit is left, or configure credentials with a higher one",
+	Lazy:          "run tidepool pin if it has to start without its registry",
+	Unavailable:   "wait: it is retried at least every hour",
+	Withdrawn:     "check the credentials, or move to another image",
+	Blocked:       "it is recalled or quarantined: move to another image",
+	Moved:         "set in_use.prefetch: true, or remove fallback: never from its rule under tags",
+	Expired:       "raise stale_if_error under tags, or access_if_down of its upstream",
+	MemberSilent:  "see tidepool ring",
+}
+
+// Problem is a Reason with its circumstances. The zero value means that there is none.
+type Problem struct {
+	Reason Reason `json:"reason"`
+	Detail string `json:"detail,omitempty"`
+}
+
+func problemOf(err error) Problem {
+	reason := Unavailable
+	switch {
+	case err == nil:
+		return Problem{}
+	case errors.Is(err, content.ErrRecalled), errors.Is(err, content.ErrNew), errors.Is(err, content.ErrUnsigned):
+		reason = Blocked
+	case content.IsAbsent(err):
+		reason = Withdrawn
+	case errors.Is(err, content.ErrLimited):
+		reason = RateLimit
+	case errors.Is(err, content.ErrNoRoom):
+		reason = NoRoom
+	}
+	return Problem{reason, content.OneLine(err.Error())}
+}
+
+// Report says how many images in use would survive an outage of their registries.
+type Report struct {
+	InUse   int            `json:"in_use"`
+	Safe    int            `json:"safe"`
+	Reasons map[Reason]int `json:"reasons,omitempty"` // how many of the others have each
+	AtRisk  []Risk         `json:"at_risk,omitempty"` // the others, up to maxRisks, those that were used last first
+	Silent  []string       `json:"silent,omitempty"`  // members whose images are missing from the numbers
+}
+
+// Risk is an image in use that a new node could not pull during an outage.
+type Risk struct {
+	Image string    `json:"image"`
+	Used  time.Time `json:"last_use"`
+	Problem
+	Advice string `json:"advice"`
+}
+
+const maxRisks = 100
+
+// Add adds the report of another member.
+func (r *Report) Add(other Report) {
+	reasons := map[Reason]int{}
+	for _, counts := range []map[Reason]int{r.Reasons, other.Reasons} {
+		for reason, n := range counts {
+			reasons[reason] += n
+		}
+	}
+	risks := slices.Concat(r.AtRisk, other.AtRisk)
+	content.SortBy(risks, func(a, b Risk) int { return cmp.Or(b.Used.Compare(a.Used), cmp.Compare(a.Image, b.Image)) })
+	r.InUse, r.Safe, r.Reasons, r.AtRisk = r.InUse+other.InUse, r.Safe+other.Safe, reasons, risks[:min(len(risks), maxRisks)]
+}
+
+// reports has the last report.
+type reports struct {
+	making merge.Group[struct{}, Report]
+	last   atomic.Pointer[datedReport]
+}
+
+type datedReport struct {
+	Report
+	at   time.Time
+	took time.Duration
+}
+
+// quickReport is how long a caller waits for a report. One that was made faster than cheapReport is never reused unasked.
+const quickReport, cheapReport = time.Second, 100 * time.Millisecond
+
+// Report evaluates the images that this member looks after. It may return an earlier result that is not older than maxAge, or with
+// very many images, one that is a few minutes old. ok is false if there is none yet.
+func (u *InUse) Report(ctx context.Context, maxAge time.Duration) (r Report, ok bool) {
+	last := u.reports.last.Load()
+	if last != nil && last.took > cheapReport {
+		maxAge = max(maxAge, min(pausesPerWork*last.took, 5*time.Minute))
+	}
+	if last != nil && time.Since(last.at) < maxAge {
+		return last.Report, true
+	}
+	r, _, err := u.reports.making.Do(ctx, struct{}{}, quickReport, func(ctx context.Context) (all Report, _ error) {
+		began := time.Now()
+		for records := range slices.Chunk(u.owned(u.records.All()), imagesAtOnce) {
+			if all.Add(u.assess(ctx, records)); ctx.Err() != nil {
+				return all, ctx.Err()
+			}
+		}
+		u.reports.last.Store(&datedReport{all, time.Now(), time.Since(began)})
+		return all, nil
+	})
+	if err != nil && last != nil {
+		return last.Report, true
+	}
+	return r, err == nil
+}
+
+// assess finds out whether the first attempt of a new node to pull each image would succeed if its registry were down now. It uses what
+// decides for clients: offered for the tag, earlierThan for the fallback, and inspect for the content and its permissions.
+func (u *InUse) assess(ctx context.Context, records []*inuse.Record) Report {
+	platformsOf := u.records.Platforms()
+	looks, problems := make([]look, len(records)), make([]Problem, len(records))
+	for i, x := range records {
+		var d Digest
+		d, problems[i] = u.offered(x.Ref())
+		looks[i] = look{x.Ref().At(cmp.Or(d, x.Newest().Digest)), platformsOf(x)}
+	}
+	report := Report{InUse: len(records), Reasons: map[Reason]int{}}
+	for i, s := range u.inspect(ctx, looks, records) {
+		x, problem := records[i], problems[i]
+		if problem.Reason == "" && !s.isComplete() {
+			problem = u.whyIncomplete(ctx, x, looks[i], s)
+		}
+		if problem.Reason == "" {
+			report.Safe++
+			continue
+		}
+		report.Reasons[problem.Reason]++
+		report.AtRisk = append(report.AtRisk, Risk{x.Key(), x.Used, problem, advice[problem.Reason]})
+	}
+	return report
+}
+
+// offered returns the digest that a name resolves to while its registry is down, before any fallback.
+func (u *InUse) offered(name Ref) (Digest, Problem) {
+	set, d := u.recalls.Current.Load(), name.Digest
+	if name.Tag != "" {
+		known := u.store.KnownIfDown(name)
+		if refusal := u.LastRefusal(name); !known.exists() && refusal != nil {
+			return d, problemOf(refusal)
+		} else if !known.exists() {
+			return d, Problem{Reason: Expired}
+		}
+		if d = known.Digest; set != nil || u.admitRule(name) != nil {
+			history := u.store.History(name)
+			slices.Reverse(history)
+			d = u.givenBy(set, name, append(history, TagVersion{Digest: d}))
+		}
+	}
+	if d.IsZero() || u.judgeDigest(set, name, d) != nil {
+		return Digest{}, Problem{Reason: Blocked}
+	}
+	return d, Problem{}
+}
+
+// whyIncomplete returns the problem of an image whose current digest is incomplete; none if new nodes get a complete earlier one.
+func (u *InUse) whyIncomplete(ctx context.Context, x *inuse.Record, current look, s state) Problem {
+	if x.Tag != "" && x.IndexOf(current.image.Digest) < 0 && !u.mayRun(ctx, current.image) {
+		earlier := slices.DeleteFunc(u.earlierThan(current.image.Digest, Request{Ref: x.Ref(), Runtime: true}, x), func(d Digest) bool {
+			return u.judgeDigest(u.recalls.Current.Load(), x.Ref(), d) != nil || u.isQuarantined(x.Ref().At(d))
+		})
+		if len(earlier) > 0 && u.inspect(ctx, []look{{x.Ref().At(earlier[0]), current.platforms}}, []*inuse.Record{x})[0].isComplete() {
+			return Problem{}
+		}
+	}
+	u.mu.Lock()
+	t, hasTask := u.tasks[x.Ref()]
+	u.mu.Unlock()
+	switch {
+	case s.isUncertain:
+		return Problem{Reason: MemberSilent}
+	case t.problem.Reason != "":
+		return t.problem
+	case current.image.Digest != x.Newest().Digest && !u.options.Prefetch():
+		return Problem{Reason: Moved}
+	case !hasTask:
+		u.recheck(x.Ref()) // something was evicted or lost since the last check
+	}
+	return Problem{Reason: Pending}
+}
+
+// isQuarantined reports whether an admit rule holds back a manifest because of its age.
+func (u *InUse) isQuarantined(image Ref) bool {
+	rule := u.admitRule(image)
+	if rule == nil || rule.Age == 0 || rule.DryRun {
+		return false
+	}
+	verdict, _ := u.judgeNew(image, rule)
+	return verdict == admission.Refused
+}

@@ -1,0 +1,233 @@
+package resolver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+)
+
+// What a registry has refused is remembered, so that a later outage does not bring it back. docs/outage.md has the rules as a table.
+
+const (
+	// PrivateTTL is how long a permission is valid that a registry gave to credentials. Credentials may be revoked.
+	PrivateTTL = 24 * time.Hour
+
+	// publicTTL is how long public content is served while its registry refuses everything. That may be meant: all the repositories that
+	// serve as controls may really be gone.
+	publicTTL = 7 * 24 * time.Hour
+
+	// forgetRefusals is how long members have to learn that a tag was deleted, or that a refusal has ended.
+	forgetRefusals = 30 * 24 * time.Hour
+)
+
+// Refusal is a registry's last word on a tag, a repository, or all of its content. All members of a cluster have these records.
+type Refusal struct {
+	Registry string      `json:"registry"`
+	Repo     string      `json:"repo,omitempty"`
+	Tag      string      `json:"tag,omitempty"`
+	Kind     refusalKind `json:"kind,omitempty"` // empty: the refusal has ended
+	Since    time.Time   `json:"since"`
+}
+
+type refusalKind string
+
+const (
+	lifted  refusalKind = ""
+	deleted refusalKind = "deleted" // a tag
+	denied  refusalKind = "denied"  // a repository, while the registry worked otherwise
+	unclear refusalKind = "unclear" // a repository or a registry: it may be an outage, or a withdrawal
+)
+
+func (x Refusal) ref() Ref {
+	return Ref{Registry: x.Registry, Repo: x.Repo, Kind: content.KindManifest, Tag: x.Tag}
+}
+
+// Key implements keyed.Entry.
+func (x Refusal) Key() string { return x.ref().String() }
+
+// Check implements keyed.Entry.
+func (x Refusal) Check() error {
+	if x.Registry == "" || x.Since.IsZero() || x.Tag != "" && x.Repo == "" {
+		return errors.New("it lacks the registry, the repository or the time")
+	}
+	return nil
+}
+
+// Merge returns the later record.
+func (x Refusal) Merge(other Refusal) Refusal {
+	if cmp.Or(other.Since.Compare(x.Since), cmp.Compare(other.Kind, x.Kind)) > 0 {
+		return other
+	}
+	return x
+}
+
+func (r *Resolver) openRefusals() *keyed.List[Refusal] {
+	r.refusing.Store(&map[string]time.Time{})
+	list, err := keyed.Open(r.disk.In("refusals.jsonl"), r.applyRefusals)
+	if err != nil {
+		r.log.Error("cannot read all of the list of what registries have refused", zap.Error(err))
+	}
+	return list
+}
+
+// applyRefusals acts on new records, including those of other members.
+func (r *Resolver) applyRefusals(changed []Refusal) {
+	for _, x := range changed {
+		if x.Repo != "" && x.Tag == "" {
+			r.inUse.recheck(x.ref()) // a refusal of something else in the repository must not leave its images in doubt
+		}
+		switch {
+		case x.Repo == "":
+			next := maps.Clone(*r.refusing.Load())
+			if next[x.Registry] = x.Since; x.Kind == lifted {
+				delete(next, x.Registry)
+			}
+			r.refusing.Store(&next)
+		case x.Kind == denied:
+			r.store.Revoke(x.ref(), x.Since, r.KeptContent(x.ref()))
+		}
+	}
+}
+
+// Refusals returns the records, for other members.
+func (r *Resolver) Refusals() *keyed.List[Refusal] { return r.refusals }
+
+func (r *Resolver) refusalOf(scope Ref) Refusal {
+	x, _ := r.refusals.Get(scope.String())
+	return x
+}
+
+func (r *Resolver) setRefusal(scope Ref, kind refusalKind) {
+	was := r.refusalOf(scope)
+	if was.Kind == kind || was.Kind == denied && kind == unclear {
+		return
+	}
+	since := later(r.o.Now(), was.Since.Add(1)).UTC()
+	_, _ = r.refusals.Merge(Refusal{scope.Registry, scope.Repo, scope.Tag, kind, since}) // it has all that Check wants
+}
+
+func registryOf(ref Ref) Ref { return Ref{Registry: ref.Registry}.Repository() }
+
+// recordGranted ends the refusals that a granted request disproves.
+func (r *Resolver) recordGranted(ref Ref) {
+	r.setRefusal(registryOf(ref), lifted)
+	if ref.Kind == content.KindManifest || ref.Kind == content.KindBlob { // a registry may grant lists by other rules
+		r.setRefusal(ref.Repository(), lifted)
+	}
+	if ref.Tag != "" {
+		r.setRefusal(ref, lifted)
+	}
+}
+
+// recordRefused remembers an error of the registry, if it takes something back.
+func (r *Resolver) recordRefused(req Request, err error) {
+	ref, up := req.Ref, r.store.Upstream(req.Ref.Registry)
+	isContent := ref.Kind == content.KindManifest || ref.Kind == content.KindBlob
+	switch {
+	case up.Hosted || up.ByCaller || errors.Is(err, content.ErrRecalled):
+	case errors.Is(err, content.ErrRefusing):
+		r.setRefusal(registryOf(ref), unclear)
+		if up.Private && isContent && r.store.HasServed(ref) { // it stays in doubt even if another repository is granted next
+			r.setRefusal(ref.Repository(), unclear)
+		}
+	case !isContent || !content.IsAbsent(err):
+	case !r.takesBack(ref, err):
+		r.recordUnsigned(ref, err)
+	case errors.Is(err, content.ErrDenied):
+		r.setRefusal(ref.Repository(), denied)
+	case ref.Tag != "":
+		r.setRefusal(ref, deleted)
+	case up.Private: // some registries answer 404 to those who have lost access
+		r.store.Forget(ref)
+		r.setRefusal(ref.Repository(), unclear)
+	}
+}
+
+// absentHint begins the hints that an image has no signature, attestation or SBOM under a tag.
+const absentHint = "absent\x00"
+
+// recordUnsigned remembers the 404 for a tag that would belong to a known image. Admission controllers ask for several such tags, and
+// reject the image if one of the requests fails.
+func (r *Resolver) recordUnsigned(tag Ref, err error) {
+	image, attached := content.AttachedTo(tag.Tag)
+	if attached && errors.Is(err, content.ErrNotFound) && r.store.WasInRepository(tag.At(image)) {
+		r.store.LeaveHint(absentHint+tag.String(), "yes")
+	}
+}
+
+// LastRefusal returns what the registry answered for ref before it became unavailable, if that was a refusal.
+func (r *Resolver) LastRefusal(ref Ref) error {
+	const earlier = "%s: %s answered %s when it was last available: %w"
+	switch {
+	case r.refusalOf(ref.Repository()).Kind == denied:
+		return fmt.Errorf(earlier, ref, ref.Registry, "401 or 403", content.ErrDenied)
+	case ref.Tag == "":
+		return nil
+	case r.refusalOf(ref).Kind == deleted, r.store.Hint(absentHint+ref.String()) != "" && !r.store.Known(Request{Ref: ref}).exists():
+		return fmt.Errorf(earlier, ref, ref.Registry, "404", content.ErrNotFound)
+	}
+	return nil
+}
+
+// MayServeIfDown reports whether something that the registry last confirmed at a time may be served while it cannot confirm it again.
+// It is not meant for registries that are asked with each client's own credentials.
+func (r *Resolver) MayServeIfDown(ref Ref, confirmed time.Time) bool {
+	if r.refusals.Len() == 0 {
+		return true
+	}
+	up, repo, since := r.store.Upstream(ref.Registry), r.refusalOf(ref.Repository()), r.RefusingSince(ref.Registry)
+	age := r.o.Now().Sub(confirmed)
+	switch {
+	case up.Hosted:
+		return true
+	case repo.Kind == denied:
+		return !up.Private && r.isKept(ref)
+	case ref.Tag != "" && r.refusalOf(ref).Kind == deleted:
+		return r.isKept(ref) && r.store.StillValid(ref.Registry, confirmed)
+	case since.IsZero() && repo.Kind == lifted:
+		return true
+	case up.Private && (r.inUse == nil || !r.inUse.records.IsPublic(ref)):
+		age = min(age, r.o.Now().Sub(r.imageConfirmed(ref)))
+		return age >= 0 && age-PrivateTTL < up.IfDown
+	}
+	return !r.IsOverdue(ref.Registry) || r.isKept(ref)
+}
+
+// imageConfirmed returns when the registry last confirmed the image that a tag points to, or that a list of referrers is about.
+func (r *Resolver) imageConfirmed(ref Ref) time.Time {
+	d := ref.Digest
+	if ref.Tag != "" {
+		d = r.store.Known(Request{Ref: ref}).Digest
+	}
+	return r.store.ConfirmedAt(ref.Repository().At(d))
+}
+
+// isKept reports whether on_delete: keep applies to a tag, or to a tag that needs a digest.
+func (r *Resolver) isKept(ref Ref) bool {
+	if ref.Mutable() {
+		return r.store.Policy(ref).Keep
+	}
+	return r.KeptContent(ref)[ref.Digest]
+}
+
+func (r *Resolver) forgetRefusals() {
+	isOld := func(x Refusal) bool {
+		return r.o.Now().Sub(x.Since) > forgetRefusals && (x.Kind == lifted || x.Kind == deleted && !r.store.Policy(x.ref()).Keep)
+	}
+	for _, x := range r.refusals.All() {
+		if !isOld(x) {
+			continue
+		}
+		if x.Kind == deleted && !r.store.Known(Request{Ref: x.ref()}).AsOf.After(x.Since) {
+			r.store.Forget(x.ref()) // a member that nobody has asked since still has the tag
+		}
+		r.refusals.ForgetIf(x.Key(), isOld)
+	}
+}

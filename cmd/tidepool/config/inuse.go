@@ -1,0 +1,35 @@
+package config
+
+// ImagesInUse configures what is done so that the images in use survive an outage of their registries.
+type ImagesInUse struct {
+	Complete Completion `yaml:"complete" doc:"fetch their missing layers in the background: always, never, or unless traffic is restricted (auto)"`
+	Prefetch bool       `yaml:"prefetch" doc:"also fetch the new image when a tag in use moves"`
+}
+
+type (
+	// Completion says when images in use are completed in the background.
+	Completion string
+	// Fallback says whether a tag may resolve to an earlier image during an outage.
+	Fallback string
+)
+
+// Words returns the possible values.
+func (Completion) Words() []string { return []string{"auto", "always", "never"} }
+
+// Words returns the possible values.
+func (Fallback) Words() []string { return []string{"auto", "never"} }
+
+// UnmarshalText takes one of Words.
+func (c *Completion) UnmarshalText(b []byte) error { return choose(c, b) }
+
+// UnmarshalText takes one of Words.
+func (f *Fallback) UnmarshalText(b []byte) error { return choose(f, b) }
+
+// CompletesImages reports whether images in use are completed in the background. With auto they are, unless another setting shows that
+// the operator wants no traffic that clients have not asked for.
+func (c *Config) CompletesImages() bool {
+	if c.InUse.Complete != "auto" {
+		return c.InUse.Complete == "always"
+	}
+	return c.Uplink.Price == 0 && c.Fill != "asked" && c.KeepVanished > 0
+}
