@@ -1,0 +1,192 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+const (
+	workloads, bases = 20, 3
+	week             = 2200 * time.Millisecond // longer than any cache keeps a tag, if it counts whole seconds
+	runtimeAgent     = "containerd/v2.1.4"
+)
+
+var architectures = []string{"amd64", "arm64"}
+
+// fleet is four nodes, three of them amd64, that run twenty images. Each image has a shared base and two layers of its own.
+type fleet struct {
+	origin   *origintest.Origin
+	caches   []string
+	random   *rand.Rand
+	nodes    []*node
+	versions [workloads]int
+	parts    [workloads][]content.Digest // of the current version
+}
+
+// node requests only what it lacks, as containerd does.
+type node struct {
+	architecture string
+	cache        string
+	client       *http.Client
+	has          map[content.Digest]bool
+}
+
+func newFleet(origin *origintest.Origin, caches []string, seed uint64) *fleet {
+	f := &fleet{origin: origin, caches: caches, random: rand.New(rand.NewPCG(seed, 0))}
+	for i := range 4 {
+		f.nodes = append(f.nodes, f.newNode(i, architectures[i/3]))
+	}
+	return f
+}
+
+// newNode returns a node with an address of its own.
+func (f *fleet) newNode(i int, architecture string) *node {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(i+1))}}
+	client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext}, Timeout: 30 * time.Second}
+	return &node{architecture, f.caches[i%len(f.caches)], client, map[content.Digest]bool{}}
+}
+
+func repoOf(i int) string { return fmt.Sprintf("team%d/app%d", i%4, i) }
+
+// publish moves a tag to a new version.
+func (f *fleet) publish(i int) {
+	f.versions[i]++
+	var entries []content.Descriptor
+	f.parts[i] = nil
+	for _, architecture := range architectures {
+		layer := func(what ...any) []byte { return bytes.Repeat(fmt.Appendln(nil, architecture, what), 1000) }
+		image := origintest.ImageOf(layer("base", i%bases), layer("libraries", i), layer("application", i, f.versions[i]))
+		f.origin.Put(repoOf(i), "", image)
+		entries = append(entries, content.Descriptor{MediaType: image.Top.MediaType, Digest: image.Top.Digest, Size: image.Top.Size,
+			Platform: &content.Platform{OS: "linux", Architecture: architecture}})
+		for _, part := range slices.Concat(image.Manifests, image.Blobs) {
+			f.parts[i] = append(f.parts[i], part.Digest)
+		}
+	}
+	index, _ := json.Marshal(content.NewIndex(entries)) // it has only texts and numbers
+	f.parts[i] = append(f.parts[i], f.origin.PutManifest(repoOf(i), "1", content.TypeIndex, origintest.Bytes(index)).Digest())
+}
+
+// liveMonth deploys the images, half of which the nodes had before the cache. Then each week 40% of the workloads restart, a quarter of
+// the tags move, and a poller asks for all of them.
+func (f *fleet) liveMonth(ctx context.Context) error {
+	for i := range workloads {
+		f.publish(i)
+		for _, d := range f.parts[i] {
+			for _, n := range f.nodes {
+				n.has[d] = n.has[d] || i%2 == 0
+			}
+		}
+	}
+	poller := f.newNode(8, "")
+	for w := range 5 {
+		for i := range workloads {
+			if w > 0 && f.random.IntN(5) >= 2 {
+				continue
+			}
+			for _, n := range f.nodes {
+				if err := n.pull(ctx, repoOf(i)); err != nil {
+					return fmt.Errorf("a pull fails while the registry works: %w", err)
+				}
+			}
+		}
+		for _, i := range f.random.Perm(workloads)[:min(w, 1)*workloads/4] {
+			f.publish(i)
+		}
+		if err := system.Sleep(ctx, week); err != nil {
+			return err
+		}
+		for i := range workloads {
+			if _, _, err := poller.ask(ctx, "renovate/41", http.MethodHead, repoOf(i)+"/manifests/1"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// pullOnNewNode returns how many images a new node gets at its first attempt.
+func (f *fleet) pullOnNewNode(ctx context.Context) int {
+	var pulled atomic.Int32
+	var pulls sync.WaitGroup
+	for i := range workloads {
+		pulls.Go(func() {
+			if f.newNode(9, architectures[0]).pull(ctx, repoOf(i)) == nil { // each by itself, so that a failure costs its time once
+				pulled.Add(1)
+			}
+		})
+	}
+	pulls.Wait()
+	return int(pulled.Load())
+}
+
+func (n *node) pull(ctx context.Context, repo string) error {
+	header, _, err := n.ask(ctx, runtimeAgent, http.MethodHead, repo+"/manifests/1")
+	if err != nil {
+		return err
+	}
+	top, err := content.ParseDigest(header.Get("Docker-Content-Digest"))
+	if err != nil {
+		return err
+	}
+	return n.fetch(ctx, repo, "manifests", top)
+}
+
+// fetch gets a part with all that it needs.
+func (n *node) fetch(ctx context.Context, repo, kind string, d content.Digest) error {
+	if n.has[d] {
+		return nil
+	}
+	_, body, err := n.ask(ctx, runtimeAgent, http.MethodGet, repo+"/"+kind+"/"+d.String())
+	if err == nil && !d.Names(body) {
+		err = fmt.Errorf("%s has other content", d)
+	}
+	var m content.Manifest
+	if err == nil && kind == "manifests" {
+		m, err = content.ReadManifest(body)
+	}
+	for _, entry := range m.Manifests {
+		if err == nil && entry.Platform.Architecture == n.architecture {
+			err = n.fetch(ctx, repo, "manifests", entry.Digest)
+		}
+	}
+	for _, blob := range m.AllBlobs() {
+		if err == nil {
+			err = n.fetch(ctx, repo, "blobs", blob.Digest)
+		}
+	}
+	n.has[d] = err == nil
+	return err
+}
+
+func (n *node) ask(ctx context.Context, agent, method, path string) (http.Header, []byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+n.cache+"/v2/"+path, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	req.Header = http.Header{"User-Agent": {agent}, "Accept": {content.TypeIndex, content.TypeImage}}
+	res, err := n.client.Do(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err == nil && res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s %s: %s", method, path, res.Status)
+	}
+	return res.Header, body, err
+}

@@ -1,0 +1,136 @@
+// Outage runs a month of a small fleet through several caches, lets the registry fail in several ways, and counts the images that a new
+// node still gets. docs/outage.md has the results.
+//
+//	go run ./bench/outage [-tidepool BINARY] [-registry BINARY] [-seed N]
+//
+// The month takes seconds: each cache revalidates a tag after one second, and is otherwise configured by default. It needs Linux, nginx
+// and distribution.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// incident is a way in which the registry fails.
+type incident struct {
+	name  string
+	begin func(*origintest.Origin)
+}
+
+var incidents = []incident{
+	{"503", func(o *origintest.Origin) { o.When().Status(503) }},
+	{"reset", func(o *origintest.Origin) { o.When().Drop() }},
+	{"429 for pulls", func(o *origintest.Origin) { o.When(origintest.Manifest, origintest.GET).Status(429) }},
+	{"blobs 503", func(o *origintest.Origin) { o.When(origintest.Blob).Status(503) }},
+	{"401", func(o *origintest.Origin) { o.When().Unauthorized() }},
+	{"403", func(o *origintest.Origin) { o.When().Status(403) }},
+	{"404", func(o *origintest.Origin) { o.When().Status(404) }},
+}
+
+type options struct {
+	tidepool, registry string
+	seed               uint64
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.tidepool, "tidepool", "", "the tidepool binary (default: build this tree)")
+	flag.StringVar(&o.registry, "registry", "docker-registry", "distribution's binary")
+	flag.Uint64Var(&o.seed, "seed", 1, "selects what happens in the month")
+	only := flag.String("only", "", "run only the caches whose names contain this")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	err := run(ctx, o, *only)
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "outage:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, o options, only string) error {
+	dir, err := os.MkdirTemp("", "outage")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if o.tidepool == "" {
+		o.tidepool = filepath.Join(dir, "tidepool")
+		if err := programtest.Build(ctx, o.tidepool); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("| images that a new node gets, of %d |", workloads)
+	for _, x := range incidents {
+		fmt.Printf(" %s |", x.name)
+	}
+	fmt.Printf(" upstream GETs in the month: manifests, blobs |\n|%s\n", strings.Repeat("---|", len(incidents)+2))
+	for _, c := range contestants {
+		if !strings.Contains(c.name, only) {
+			continue
+		}
+		results := make([]result, len(incidents))
+		var trials errgroup.Group
+		for i, x := range incidents { // each has a cache and a month of its own, because an outage may do lasting damage
+			trials.Go(func() (err error) {
+				results[i], err = trial(ctx, o, dir, c, x)
+				return err
+			})
+		}
+		if err := trials.Wait(); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		fmt.Printf("| %s |", c.name)
+		for _, r := range results {
+			fmt.Printf(" %d |", r.pulled)
+		}
+		fmt.Printf(" %d, %d |\n", results[0].manifests, results[0].blobs)
+	}
+	return nil
+}
+
+type result struct{ pulled, manifests, blobs int }
+
+// quietTime is longer than tidepool waits before it completes an image.
+const quietTime = 25 * time.Second
+
+func trial(ctx context.Context, o options, parent string, c contestant, x incident) (r result, err error) {
+	origin := origintest.New()
+	registry, err := origintest.Listen(origin, nil)
+	if err != nil {
+		return r, err
+	}
+	defer registry.Close()
+	s := &site{options: o, origin: origin, upstream: registry.Addr()}
+	if s.dir, err = os.MkdirTemp(parent, "site"); err != nil {
+		return r, err
+	}
+	defer s.stop()
+	if err := c.start(ctx, s); err != nil {
+		return r, err
+	}
+	f := newFleet(origin, s.addresses, o.seed)
+	if err := f.liveMonth(ctx); err != nil {
+		return r, err
+	}
+	if err := system.Sleep(ctx, quietTime); err != nil {
+		return r, err
+	}
+	isSent := origintest.Where(func(r *origintest.Request) bool { return r.Status/100 == 2 })
+	r.manifests, r.blobs = origin.Count(origintest.Manifest, origintest.GET, isSent), origin.Count(origintest.Blob, origintest.GET, isSent)
+	x.begin(origin)
+	r.pulled = f.pullOnNewNode(ctx)
+	return r, ctx.Err()
+}
