@@ -50,7 +50,8 @@ func TestRefusalCancelsQueuedPermission(t *testing.T) {
 		if _, err := s.Open(content.WithAsking(s.as("dave")), s.tag, Whole); !errors.Is(err, ErrDenied) {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); s.allowsIfDown("dave") {
+		synctest.Wait()
+		if s.allowsIfDown("dave") {
 			t.Error("the permission was saved after its refusal")
 		}
 	})

@@ -158,7 +158,8 @@ func (c *Cache) saveAnswer(req Request, err error) {
 			c.savePermission(req, c.o.Now())
 		}
 	case errors.Is(err, ErrDenied), errors.Is(err, ErrNotFound) && c.wasFoundByAnybody(req):
-		if c.saved.queue.cancel(req); c.hasSavedPermissions(req.Ref) {
+		c.saved.queue.cancel(req)
+		if c.hasSavedPermissions(req.Ref) {
 			c.endPermission(req, err)
 		}
 	}

@@ -151,7 +151,8 @@ func (g *gate) judge(ctx context.Context, refusal error, works func() bool) erro
 	}
 	g.mu.Unlock()
 	if !isDown && !isUp {
-		if isDown = !works(); ctx.Err() != nil {
+		isDown = !works()
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		g.setVerdict(isDown, refusal)
@@ -172,7 +173,8 @@ func (g *gate) setVerdict(isDown bool, refusal error) {
 		g.endRefusing()
 		return
 	}
-	if v.checked = time.Now(); v.why == "" {
+	v.checked = time.Now()
+	if v.why == "" {
 		v.since = v.checked
 		g.client.shared.Log.Warn("upstream refuses everything: taking that for an outage", zap.String("registry", g.client.name),
 			zap.Stringer("endpoint", g.at.origin), zap.Error(refusal))

@@ -31,7 +31,8 @@ func Open(path string, changed func(before, after *Record)) (l *List, err error)
 	l = &List{repos: map[repoName][]*Record{}, platforms: map[string]int{}}
 	l.List, err = keyed.Open(path, func(records []*Record) {
 		for _, r := range records {
-			if before := l.replace(r.Ref(), r); l.List != nil {
+			before := l.replace(r.Ref(), r)
+			if l.List != nil {
 				changed(before, r)
 			}
 		}
@@ -53,7 +54,8 @@ func (l *List) replace(name content.Ref, next *Record) (before *Record) {
 		all = append(all, next)
 		l.countPlatforms(next, 1)
 	}
-	if l.repos[repoOf(name)] = all; len(all) == 0 {
+	l.repos[repoOf(name)] = all
+	if len(all) == 0 {
 		delete(l.repos, repoOf(name))
 	}
 	return before
@@ -121,7 +123,8 @@ func (l *List) Platforms() func(*Record) string {
 		fetched, known := byRepo[repoOf(r.Ref())]
 		if !known {
 			all := l.In(r.Ref())
-			if fetched = fetchedPlatforms(all); len(all) > 1 {
+			fetched = fetchedPlatforms(all)
+			if len(all) > 1 {
 				byRepo[repoOf(r.Ref())] = fetched
 			}
 		}

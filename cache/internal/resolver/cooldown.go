@@ -59,7 +59,8 @@ func keepSaved[E keyed.Entry[E]](ctx context.Context, list *keyed.List[E], log *
 		if err != nil && !hasFailed {
 			log.Error("cannot save what an outage depends on: a restart would forget the latest changes", zap.Error(err))
 		}
-		if hasFailed = err != nil; isLast {
+		hasFailed = err != nil
+		if isLast {
 			return
 		}
 		_ = system.Sleep(ctx, savePause)

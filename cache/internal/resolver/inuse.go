@@ -280,7 +280,8 @@ func (u *InUse) interpret(ctx context.Context, s sighted) {
 			if now.Sub(v.Used) > 2*inuse.Coarsest || !isPart && (v.Digest != d || was.Tag == "") {
 				continue
 			}
-			if isCovered = true; isRuntime && platform != "" {
+			isCovered = true
+			if isRuntime && platform != "" {
 				u.recordPlatform(was, platform, now)
 				u.platforms.Add(s.client, platform)
 			}

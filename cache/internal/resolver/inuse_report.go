@@ -129,7 +129,8 @@ func (u *InUse) Report(ctx context.Context, maxAge time.Duration) (r Report, ok 
 	r, _, err := u.reports.making.Do(ctx, struct{}{}, quickReport, func(ctx context.Context) (all Report, _ error) {
 		began := time.Now()
 		for records := range slices.Chunk(u.owned(u.records.All()), imagesAtOnce) {
-			if all.Add(u.assess(ctx, records)); ctx.Err() != nil {
+			all.Add(u.assess(ctx, records))
+			if ctx.Err() != nil {
 				return all, ctx.Err()
 			}
 		}
@@ -178,7 +179,8 @@ func (u *InUse) offered(name Ref) (Digest, Problem) {
 		} else if !known.exists() {
 			return d, Problem{Reason: Expired}
 		}
-		if d = known.Digest; set != nil || u.admitRule(name) != nil {
+		d = known.Digest
+		if set != nil || u.admitRule(name) != nil {
 			history := u.store.History(name)
 			slices.Reverse(history)
 			d = u.givenBy(set, name, append(history, TagVersion{Digest: d}))

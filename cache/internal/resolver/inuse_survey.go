@@ -192,7 +192,8 @@ func (u *InUse) visit(ctx context.Context, images []look, states []state, parts 
 			if slices.Contains(*list, w.Digest) { // platforms may share layers
 				continue
 			}
-			if *list = append(*list, w.Digest); !found[i].Servable {
+			*list = append(*list, w.Digest)
+			if !found[i].Servable {
 				s.missing, s.isLazy, s.isUncertain = append(s.missing, w.Entry), s.isLazy || found[i].Ranged, s.isUncertain || !complete
 			}
 			for _, entry := range forPlatforms(found[i].Entries, images[w.image].platforms) {

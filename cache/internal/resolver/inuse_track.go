@@ -159,7 +159,8 @@ func (u *InUse) check(ctx context.Context, records []*inuse.Record) {
 
 // storedOf returns what is to be recorded of an image's content. An earlier complete version stays until the newest one is complete.
 func storedOf(x *inuse.Record, platforms string, newest state) inuse.Stored {
-	if v := x.Newest(); newest.isComplete() {
+	v := x.Newest()
+	if newest.isComplete() {
 		return inuse.Stored{
 			Complete: v.Digest, Named: v.Named, Platforms: platforms,
 			Manifests: len(newest.manifests), Blobs: len(newest.blobs), Parts: slices.Concat(newest.manifests, newest.blobs),

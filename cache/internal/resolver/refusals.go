@@ -86,7 +86,8 @@ func (r *Resolver) applyRefusals(changed []Refusal) {
 		switch {
 		case x.Repo == "":
 			next := maps.Clone(*r.refusing.Load())
-			if next[x.Registry] = x.Since; x.Kind == lifted {
+			next[x.Registry] = x.Since
+			if x.Kind == lifted {
 				delete(next, x.Registry)
 			}
 			r.refusing.Store(&next)

@@ -97,7 +97,8 @@ func TestLazilyReadImageIsLeftAlone(t *testing.T) {
 		w.get(manifestPath("1"), asRuntime...).is(t, http.StatusOK)
 		w.get(blobPath(image.Variants[0].Layers[0].Digest), "Range", "bytes=100-199").is(t, http.StatusPartialContent)
 		time.Sleep(time.Hour)
-		if w.survives("0 of 1, lazy loading"); o.Bytes(origintest.Blob) > 4<<20 {
+		w.survives("0 of 1, lazy loading")
+		if o.Bytes(origintest.Blob) > 4<<20 {
 			t.Errorf("%d bytes were downloaded for a range of 100", o.Bytes(origintest.Blob))
 		}
 	})
@@ -113,7 +114,8 @@ func TestMovedTagIsPrefetchedOnRequest(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			w.resolvesTo("1", moved)
 			time.Sleep(time.Minute)
-			if w.survives("1 of 1"); w.store.Holds(moved.Variants[0].Layers[0].Digest) != prefetch {
+			w.survives("1 of 1")
+			if w.store.Holds(moved.Variants[0].Layers[0].Digest) != prefetch {
 				t.Errorf("the new layer is stored: %t, want %t", !prefetch, prefetch)
 			}
 		})

@@ -56,7 +56,8 @@ func TestVanishedListKeepsWhatMatters(t *testing.T) {
 		o.Untag(repo, "base")
 		w.get(manifestPath("base")).is(t, http.StatusNotFound)
 		w.hasVanished("base kept")
-		if synctest.Wait(); w.store.VanishedList().Len() != 2000 {
+		synctest.Wait()
+		if w.store.VanishedList().Len() != 2000 {
 			t.Errorf("the list has %d records, want 2000", w.store.VanishedList().Len())
 		}
 	})
