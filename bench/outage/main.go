@@ -1,5 +1,5 @@
 // Outage runs a month of a small fleet through several caches, lets the registry fail in several ways, and counts the images that a new
-// node still gets. docs/outage.md has the results.
+// node still gets.
 //
 //	go run ./bench/outage [-tidepool BINARY] [-registry BINARY] [-seed N]
 //

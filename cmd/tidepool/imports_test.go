@@ -79,13 +79,19 @@ var importRules = []importRule{
 	{"cache/internal/vanished", []string{"cache/content"}, nil, "it says what members know of a deleted tag, and makes no request"},
 	{"cache/internal/admission", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it decides by what it is told, and has no clock"},
+	{"cache/internal/inuse", []string{"cache/content", "cache/internal/keyed"}, nil, "it says which images are in use, and does not know what is stored"},
+	{"cache/internal/resolver", []string{
+		"cache/content", "cache/merge", "cache/signature", "cache/system", "cache/internal/admission", "cache/internal/disk", "cache/internal/hosted",
+		"cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/recall", "cache/internal/vanished",
+	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
+		"it decides which digests are served and retained, and knows the cache only by an interface"},
 	{"cache/signature", []string{"cache/content"}, []string{"github.com/sigstore/"},
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache", []string{
-		"cache/signature", "cache/internal/admission", "cache/internal/recall", "cache/content", "cache/merge", "cache/system",
+		"cache/internal/resolver", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
 		"cache/internal/keyed", "cache/internal/delta", "cache/internal/delta/earlier", "cache/internal/delta/sender",
-		"cache/internal/delta/receiver", "cache/internal/vanished",
+		"cache/internal/delta/receiver",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},
