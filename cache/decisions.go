@@ -151,7 +151,3 @@ type (
 
 // InUse returns what keeps the images in use ready for an outage; nil: Options.InUse is not set.
 func (c *Cache) InUse() *resolver.InUse { return c.resolver.InUse() }
-
-// Restricts reports whether a recall or an admit rule could decide what clients get for ref. A recall names digests, which any repository
-// may have.
-func (c *Cache) Restricts(ref Ref) bool { return c.resolver.Restricts(ref) }

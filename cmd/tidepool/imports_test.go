@@ -79,7 +79,8 @@ var importRules = []importRule{
 	{"cache/internal/vanished", []string{"cache/content"}, nil, "it says what members know of a deleted tag, and makes no request"},
 	{"cache/internal/admission", []string{"cache/content", "cache/internal/keyed"}, nil,
 		"it decides by what it is told, and has no clock"},
-	{"cache/internal/inuse", []string{"cache/content", "cache/internal/keyed"}, nil, "it says which images are in use, and does not know what is stored"},
+	{"cache/internal/inuse", []string{"cache/content", "cache/internal/keyed"}, nil,
+		"it says which images are in use, and does not know what is stored"},
 	{"cache/internal/resolver", []string{
 		"cache/content", "cache/merge", "cache/signature", "cache/system", "cache/internal/admission", "cache/internal/disk", "cache/internal/hosted",
 		"cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/recall", "cache/internal/vanished",
