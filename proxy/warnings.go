@@ -50,11 +50,15 @@ func explain(tag content.Ref, r *content.Reason) string {
 	if !r.Time.IsZero() {
 		noticed = " (noticed " + at + ")"
 	}
+	scan := ""
+	if r.Detail != "" {
+		scan = " (" + r.Detail + ")"
+	}
 	switch {
 	case r.Cause == content.NewerWaits && r.Time.IsZero():
-		return name + " is an earlier image: a newer one waits until it is admitted"
+		return name + " is an earlier image: a newer one waits until it is admitted" + scan
 	case r.Cause == content.NewerWaits:
-		return name + " is an earlier image: a newer one waits until " + at
+		return name + " is an earlier image: a newer one waits until " + at + scan
 	case r.Cause == content.NewerRecalled:
 		return name + " is an earlier image: the newer one was recalled: " + r.Detail
 	case r.Cause == content.NewerUnavailable:

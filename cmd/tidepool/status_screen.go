@@ -119,6 +119,9 @@ func (p page) waiting(all []server.WaitingImage) {
 		case x.Served == "":
 			m, gives = bad, "a refusal"
 		}
+		if x.Scan != nil {
+			gives += " (" + x.Scan.String() + ")"
+		}
 		p.row(m, x.Image, from, gives)
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// trivyStandIn pulls the image with the login that Trivy would use. It finds something in the digests that the file harmful has, and
-// fails for those in the file broken.
+// trivyStandIn pulls the image with the login that Trivy would use. Its report is the file that is named after the digest, or else that
+// of a clean Alpine. It fails once if there is a file DIGEST.fails.
 const trivyStandIn = `#!/bin/sh
 set -eu
-dir=$(dirname "$0")
+dir=$(dirname "$0") command=$1
 while [ $# -gt 1 ]; do
   case $1 in
   --output) report=$2 ;;
@@ -28,11 +28,24 @@ while [ $# -gt 1 ]; do
   esac
   shift
 done
+if [ "$command" = convert ]; then exec cp "$1" "$report"; fi
 skopeo copy --quiet --insecure-policy --src-tls-verify=false --authfile "$DOCKER_CONFIG/config.json" "docker://$1" "dir:$DOCKER_CONFIG/image"
-if grep -q "${1#*@}" "$dir/broken"; then exit 1; fi
-echo "{\"version\": \"2.1.0\", \"scanned\": \"${1#*@}\"}" >"$report"
-if grep -q "${1#*@}" "$dir/harmful"; then exit "$found"; fi
+digest=${1#*@}
+if rm "$dir/$digest.fails" 2>/dev/null; then exit 1; fi
+echo "{\"ArtifactName\": \"$digest\", $(cat "$dir/$digest" 2>/dev/null || cat "$dir/clean")}" >"$report"
+if grep -q VulnerabilityID "$report"; then exit "$found"; fi
 `
+
+// The parts of Trivy's JSON reports that the script reads. It exits with 0 for all but the second.
+const (
+	alpine          = `"Metadata": {"OS": {"Family": "alpine", "Name": "3.23.0"}}`
+	cleanReport     = alpine + `, "Results": [{"Class": "os-pkgs", "Packages": [{}]}]`
+	harmfulReport   = alpine + `, "Results": [{"Class": "os-pkgs", "Packages": [{}], "Vulnerabilities": [{"VulnerabilityID": "CVE-2026-1"}]}]`
+	noPackageReport = alpine + `, "Results": [{"Class": "os-pkgs"}]`
+	fedoraReport    = `"Metadata": {"OS": {"Family": "fedora", "Name": "42"}}, "Results": [{"Class": "lang-pkgs", "Packages": [{}]}]`
+	endOfLifeReport = `"Metadata": {"OS": {"Family": "alpine", "Name": "3.8.0", "EOSL": true}}, "Results": [{"Class": "os-pkgs", "Packages": [{}]}]`
+	noOSReport      = `"Metadata": {}, "Results": [{"Class": "lang-pkgs", "Packages": [{}]}]`
+)
 
 // TestScanBeforeUse runs the manual's section about scans: its configuration, its commands and its script.
 func TestScanBeforeUse(t *testing.T) {
@@ -41,11 +54,17 @@ func TestScanBeforeUse(t *testing.T) {
 	o, dir, hook := origintest.New(), t.TempDir(), address(t)
 	both := []string{"linux/amd64", "linux/arm64"}
 	good := o.PutImage("library/app", "1", origintest.Spec{Platforms: both})
-	harmful := o.PutImage("library/app", "2", origintest.Spec{Platforms: both, Seed: 1})
-	broken := o.PutImage("library/app", "3", origintest.Spec{Platforms: both, Seed: 2})
-	untagged := o.PutImage("library/app", "4", origintest.Spec{Platforms: both, Seed: 3})
-	mustWrite(t, filepath.Join(dir, "harmful"), harmful.Variants[1].Manifest.Digest.String())
-	mustWrite(t, filepath.Join(dir, "broken"), broken.Variants[0].Manifest.Digest.String())
+	seed := uint64(0)
+	reported := func(repo, tag, report string, platforms ...string) *origintest.Image { // the report is that of the last platform
+		seed++
+		img := o.PutImage(repo, tag, origintest.Spec{Platforms: platforms, Seed: seed})
+		mustWrite(t, filepath.Join(dir, img.Variants[len(img.Variants)-1].Manifest.Digest.String()), report)
+		return img
+	}
+	flaky, untagged := reported("library/app", "flaky", cleanReport), reported("library/app", "untagged", cleanReport)
+	missed, scratch := reported("library/app", "missed", cleanReport), reported("library/static", "1", noOSReport)
+	mustWrite(t, filepath.Join(dir, flaky.Top.Digest.String()+".fails"), "")
+	mustWrite(t, filepath.Join(dir, "clean"), cleanReport)
 	must(t, os.WriteFile(filepath.Join(dir, "trivy"), []byte(trivyStandIn), 0o700))
 	binary, err := programtest.Binary()
 	must(t, err)
@@ -55,23 +74,19 @@ func TestScanBeforeUse(t *testing.T) {
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "## Scan images")
 	section = strings.NewReplacer("/etc/tidepool", dir, "127.0.0.1:5010", hook, "deploy/", "../../../deploy/").Replace(section)
-	blocks := regexp.MustCompile("(?ms)^```\\w*\n(.*?)\n```").FindAllStringSubmatch(section, 2)
+	blocks := regexp.MustCompile("(?ms)^```\\w*\n(.*?)\n```").FindAllStringSubmatch(section, 3)
 	commands := strings.Split(blocks[1][1], "\n")
 	pool := prepare(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL, "--config", mustWrite(t, filepath.Join(dir, "config.yaml"), blocks[0][1]))
-	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "SCAN_LISTEN=" + hook,
+	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "SCAN_LISTEN=" + hook, "SCAN_RETRY=0.5", "SCAN_WITHOUT_OS=docker.io/*/static",
 		"TIDEPOOL_REGISTRY=http://" + pool.addr, "TIDEPOOL_SERVER=http://" + pool.admin}
 	run(t, env[:1], "sh", "-ec", strings.Join(commands[:2], "\n"))
 	pool.restart()
-	script := start(t, func(cmd *exec.Cmd) { cmd.Env = append(os.Environ(), env...) }, "sh", "-c", "exec env "+commands[2])
-	prints := func(text string) {
-		t.Helper()
-		script.await(t, text, func() bool { return strings.Contains(programtest.Tail(script.Log), text) })
-	}
-	prints("listening at " + hook)
-
 	get := func(path string, status int) []byte {
 		t.Helper()
-		res, err := http.Get("http://" + pool.addr + "/v2/library/app/" + path)
+		if !strings.HasPrefix(path, "static/") {
+			path = "app/" + path
+		}
+		res, err := http.Get("http://" + pool.addr + "/v2/library/" + path)
 		must(t, err)
 		defer res.Body.Close()
 		body, err := io.ReadAll(res.Body)
@@ -80,24 +95,47 @@ func TestScanBeforeUse(t *testing.T) {
 		}
 		return body
 	}
+	get("manifests/missed", http.StatusForbidden)
+	pool.stop(t) // its event is lost
+	pool.restart()
+	script := start(t, func(cmd *exec.Cmd) { cmd.Env = append(os.Environ(), env...) }, "sh", "-c", "exec env "+commands[2])
+	prints := func(text string) {
+		t.Helper()
+		script.await(t, text, func() bool { return strings.Contains(read(t, script.Log), text) })
+	}
+	prints(missed.Top.Digest.String() + " is admitted")
+	get("static/manifests/1", http.StatusForbidden)
+	prints(scratch.Top.Digest.String() + " is admitted")
+
+	harmful := reported("library/app", "harmful", harmfulReport, both...)
 	for _, x := range []struct {
 		reference string
 		image     *origintest.Image
-		result    string
-		status    int
+		objection string
 		reports   int
 	}{
-		{"2", harmful, "stays held back, see the report", http.StatusForbidden, 1},
-		{"3", broken, "stays held back, because it cannot be scanned", http.StatusForbidden, 0},
-		{"1", good, "is admitted", http.StatusOK, 1},
-		{untagged.Top.Digest.String(), untagged, "is admitted", http.StatusOK, 1},
+		{"harmful", harmful, "Trivy found CVE-2026-1", 1},
+		{"fedora", reported("library/app", "fedora", fedoraReport), "Trivy has not checked the packages of fedora 42", 1},
+		{"stripped", reported("library/app", "stripped", noPackageReport), "Trivy has not checked the packages of alpine", 1},
+		{"old", reported("library/app", "old", endOfLifeReport), "alpine 3.8.0 is past its end of life", 1},
+		{"arch", reported("library/app", "arch", noOSReport), "Trivy recognizes no OS", 1},
+		{"windows", reported("library/app", "windows", cleanReport, "windows/amd64"), "Trivy scans only Linux images", 0},
+		{"hidden", reported("library/app", "hidden", harmfulReport, "linux/amd64", "unknown/unknown"), "Trivy scans only Linux images", 1},
+		{"flaky", flaky, "", 1},
+		{"1", good, "", 1},
+		{untagged.Top.Digest.String(), untagged, "", 1},
 	} {
-		digest := x.image.Top.Digest.String()
+		digest, result, status := x.image.Top.Digest.String(), "is admitted", http.StatusOK
+		if x.objection != "" {
+			result, status = "stays held back: "+x.objection, http.StatusForbidden
+		}
 		get("manifests/"+x.reference, http.StatusForbidden)
-		prints(digest + " " + x.result)
-		get("manifests/"+x.reference, x.status)
-		get("manifests/"+x.image.Variants[0].Manifest.Digest.String(), x.status)
-		get("blobs/"+x.image.Variants[0].Layers[0].Digest.String(), x.status)
+		prints(digest + " " + result)
+		if body := get("manifests/"+x.reference, status); x.objection != "" && !strings.Contains(string(body), "rejected by the scan: "+x.objection) {
+			t.Errorf("%s: the refusal does not say %q: %s", x.reference, x.objection, body)
+		}
+		get("manifests/"+x.image.Variants[0].Manifest.Digest.String(), status)
+		get("blobs/"+x.image.Variants[0].Layers[0].Digest.String(), status)
 
 		var referrers, report struct{ Manifests, Layers []struct{ Digest string } }
 		must(t, json.Unmarshal(get("referrers/"+digest+"?artifactType=application/sarif+json", http.StatusOK), &referrers))
@@ -107,12 +145,25 @@ func TestScanBeforeUse(t *testing.T) {
 		for _, m := range referrers.Manifests {
 			must(t, json.Unmarshal(get("manifests/"+m.Digest, http.StatusOK), &report))
 			for i, platform := range x.image.Variants {
+				if !strings.HasPrefix(platform.Platform, "linux/") {
+					continue
+				}
 				if text := get("blobs/"+report.Layers[i].Digest, http.StatusOK); !strings.Contains(string(text), platform.Manifest.Digest.String()) {
 					t.Errorf("%s: %s", x.reference, text)
 				}
 			}
 		}
 	}
+	prints(flaky.Top.Digest.String() + " stays held back, because it cannot be scanned")
+
+	// The operator's commands, but for that of oras. The second scan finds nothing.
+	mustWrite(t, filepath.Join(dir, harmful.Variants[1].Manifest.Digest.String()), cleanReport)
+	operator, _, _ := strings.Cut(strings.ReplaceAll(blocks[2][1], "NAME@DIGEST", "docker.io/library/app@"+harmful.Top.Digest.String()), "\noras ")
+	if out := run(t, env, "sh", "-ec", operator); !strings.Contains(out, "CVE-2026-1") {
+		t.Errorf("the status does not have the finding:\n%s", out)
+	}
+	get("manifests/harmful", http.StatusOK)
+
 	res, err := http.Post("http://"+hook, "application/json", nil)
 	must(t, err)
 	defer res.Body.Close()

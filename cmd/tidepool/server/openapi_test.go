@@ -179,6 +179,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		ask("/api/v1/pulls", `{}`)
 		ask("/api/v1/lost", `{"member":"c"}`)
 		ask("/api/v1/admit", `{"image":"app","dry_run":true}`)
+		ask("/api/v1/scan", `{"image":"app@`+img.Top.Digest.String()+`","state":"scanning"}`)
 		d.check(t, "GET", "/api/v1/recalls", "")
 		ask("/api/v1/recall", `{"images":["app@`+img.Top.Digest.String()+`"],"undo":true}`)
 		disk.full.Store(true)

@@ -84,7 +84,8 @@ function failures(all, now, hasCard) {
 function waiting(s, waitsSince, now) {
   return (s.waiting ?? []).filter(x => !x.dry_run).map(x => ({title: `A new image of ${x.image} waits`, notice: Boolean(x.served),
     when: since(waitsSince.get(x.image + x.newest), now) + (x.from ? ` It is served from ${time(x.from)} on.` : " It waits until it is admitted."),
-    why: (x.served ? "Clients get the image before it" : "Clients are refused, because there is no earlier image") + `, by ${x.rule}.`,
+    why: (x.served ? "Clients get the image before it" : "Clients are refused, because there is no earlier image") + `, by ${x.rule}.` +
+      (x.scan ? ` Scan: ${x.scan.state}${x.scan.because ? ", " + x.scan.because : ""}.` : ""),
     advice: "To serve it now:", command: `tidepool admit ${word(x.image)} --because REASON`}));
 }
 

@@ -5,7 +5,10 @@ package newimages
 import (
 	"context"
 	_ "embed"
+	"path/filepath"
 	"sync/atomic"
+
+	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -19,8 +22,9 @@ import (
 type service struct {
 	feature.Base
 	*feature.Host
-	list  *shared.List[cache.AdmissionRecord]
-	rules atomic.Pointer[rules] // of the configuration in force; nil: there are none
+	list       *shared.List[cache.AdmissionRecord]
+	quarantine *shared.List[quarantined]
+	rules      atomic.Pointer[rules] // of the configuration in force; nil: there are none
 }
 
 // rules returns the rule for new images of a repository; nil: there is none.
@@ -76,6 +80,11 @@ func (s *service) Start() error {
 		sharing.Bucket = s.Bucket.Admissions()
 	}
 	s.list = shared.Share(s.Lists, s.Store.AdmissionList(), sharing)
+	own, err := cache.OpenKeyedList[quarantined](filepath.Join(s.Config.Data, quarantineFile))
+	if err != nil {
+		s.Log.Warn("cannot read the state of some quarantined images", zap.Error(err))
+	}
+	s.quarantine = shared.Share(s.Lists, own, shared.Options[quarantined]{Name: "quarantine"})
 	if s.Cluster != nil {
 		s.Cluster.BeforeReady = append(s.Cluster.BeforeReady, s.learn)
 	}
@@ -114,6 +123,9 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 			return rule != nil && rule.HasExceptions && exceptions[rule.Name](client)
 		}
 	}
+	if next != nil {
+		r.Proxy.Store = explainedStore{s.Store, s}
+	}
 	r.Begin(func() {
 		if next != nil {
 			s.Store.BeginRules(l.Config.AdmitNames(), next)
@@ -123,6 +135,7 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	find := feature.Finder(l.Config)
 	r.Describe(description)
 	r.Handle("POST "+admitPath, admin.Ordered(func(ctx context.Context, o Order) (Admitted, error) { return s.order(ctx, o, find) }))
+	r.Handle("POST "+scanPath, admin.Ordered(func(ctx context.Context, o ScanOrder) (Scanned, error) { return s.reportScan(ctx, o, find) }))
 	r.Members.Handle("POST "+listPath, shared.Answer(s.list.Answer))
 	r.Members.Handle("POST "+admitsPath, shared.Answer(func(_ context.Context, ref content.Ref) (bool, error) { return s.Store.Admits(ref), nil }))
 	r.Members.Handle("POST "+holdsPath, shared.Answer(func(ctx context.Context, blob content.Ref) (bool, error) {

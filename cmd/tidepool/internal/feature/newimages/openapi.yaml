@@ -12,9 +12,33 @@ paths:
         "400": {$ref: "#/components/responses/error"}
         "403": {$ref: "#/components/responses/error"}
         "415": {$ref: "#/components/responses/error"}
+  /api/v1/scan:
+    post:
+      operationId: reportScan
+      summary: Report the state of a scan, which those who pull the quarantined image then see. It admits nothing
+      requestBody: {$ref: "#/components/requestBodies/scan"}
+      responses:
+        "200":
+          description: What was recorded.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Scanned"}}}
+        "400": {$ref: "#/components/responses/error"}
+        "403": {$ref: "#/components/responses/error"}
+        "415": {$ref: "#/components/responses/error"}
 
 components:
   requestBodies:
+    scan:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            required: [image, state]
+            properties:
+              image: {type: string, description: With its digest.}
+              state: {type: string, enum: [scanning, failed, rejected]}
+              because: {type: string, description: Cut to 500 bytes.}
     admit:
       required: true
       content:
@@ -30,6 +54,23 @@ components:
               by: {type: string, description: "Who gave the order, if another member passes it on."}
               here: {type: boolean, default: false, description: "In a cluster: at this member, even if another one owns the tag."}
   schemas:
+    Scan:
+      type: object
+      description: A scanner's last report.
+      additionalProperties: false
+      required: [state]
+      properties:
+        state: {type: string, description: "scanning, failed or rejected."}
+        because: {type: string}
+        at: {type: string, format: date-time}
+    Scanned:
+      type: object
+      additionalProperties: false
+      required: [schema, image, scan]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        image: {type: string}
+        scan: {$ref: "#/components/schemas/Scan"}
     Admitted:
       type: object
       additionalProperties: false
@@ -48,7 +89,7 @@ components:
       properties:
         waiting:
           type: array
-          description: "Tags that do not give what their registries name, because of a rule (admit.rules). 100 at most."
+          description: "Tags that do not give what their registries name, and digests that are refused, because of a rule (admit.rules). 100 at most."
           items:
             type: object
             additionalProperties: false
@@ -60,3 +101,4 @@ components:
               from: {type: string, format: date-time, description: "When clients get the newest one; none: after it was admitted."}
               rule: {type: string}
               dry_run: {type: boolean, description: Clients get the newest one in spite of the rule.}
+              scan: {$ref: "#/components/schemas/Scan"}
