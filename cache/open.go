@@ -162,6 +162,9 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 }
 
 func (c *Cache) openAny(ctx context.Context, req Request, want Want) (*Blob, error) {
+	if req.Ref.Kind == KindTags && want.Page > 0 {
+		return c.openTagPage(ctx, req, want)
+	}
 	if req.Ref.Kind != KindBlob {
 		return c.openDocument(ctx, req)
 	}

@@ -15,7 +15,7 @@ import (
 // The protocol between members is HTTP/1.1 over TLS 1.3. It has the two requests of a content.Source.
 //
 //	GET /v1/resolve?registry=…&repo=…&kind=…&tag=…|digest=…[&known=…][&asking=1]
-//	GET /v1/open?…[&off=…][&n=…][&held=1[&vouched=1]][&shared=1]
+//	GET /v1/open?…[&off=…][&n=…][&held=1[&vouched=1]][&shared=1][&page=…[&after=…]]
 //
 // The response is 200 with the description in headers, and with the body from Tidepool-Off on. Otherwise, it is an
 // error document. A 103 before it says that the member has to ask the registry, which may take long.
@@ -72,6 +72,8 @@ func (q peerRequest) path() string {
 	set("known", q.want.Known.String(), !q.want.Known.IsZero())
 	set("off", strconv.FormatInt(q.want.Off, 10), q.want.Off > 0)
 	set("n", strconv.FormatInt(q.want.N, 10), q.want.N >= 0)
+	set("page", strconv.Itoa(q.want.Page), q.want.Page > 0)
+	set("after", q.want.After, q.want.After != "")
 	set("held", "1", q.want.HeldOnly)
 	set("vouched", "1", q.authorized)
 	set("shared", "1", q.shared)
@@ -124,6 +126,11 @@ func parseRequest(r *http.Request) (q peerRequest, err error) {
 				return q, errInvalidRequest
 			}
 		}
+	}
+	page, _ := strconv.ParseUint(v.Get("page"), 10, 31)
+	q.want.Page, q.want.After = int(page), v.Get("after")
+	if q.want.After != "" && !content.ValidTag(q.want.After) {
+		return q, errInvalidRequest
 	}
 	q.revalidate, q.shared = v.Get("asking") == "1", v.Get("shared") == "1"
 	u, _ := strconv.ParseUint(v.Get("urgency"), 10, 8)

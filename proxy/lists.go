@@ -10,19 +10,23 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // tags sends a page of the tag list (distribution-spec, "Listing Tags"). Pages are cut from the complete list in the
-// Store, so that any page size works, even while the upstream is down.
+// Store, so that any page size works, even while the upstream is down. Longer lists are relayed (tagpages.go).
 func (h *Handler) tags(ctx context.Context, a *response) error {
 	n, err := a.ask.count()
 	if err != nil {
 		return err
 	}
-	tags, found, err := h.allTags(ctx, a, a.ask.last.text, oneMore(n))
+	tags, found, mustRelay, err := h.cachedTags(ctx, a, n)
+	if mustRelay {
+		return h.relayTags(ctx, a, n)
+	}
 	if err != nil {
 		return err
 	}
@@ -30,6 +34,10 @@ func (h *Handler) tags(ctx context.Context, a *response) error {
 	if more {
 		a.set("Link", a.ask.next(n, page[len(page)-1]))
 	}
+	return a.sendTags(found, page)
+}
+
+func (a *response) sendTags(found cache.Found, page []string) error {
 	body, err := json.Marshal(content.TagList{Name: a.ask.name, Tags: append([]string{}, page...)}) // an empty list must be [], not null
 	if err != nil {
 		return err
@@ -105,9 +113,13 @@ func paged(tags []string, n int, last string) (page []string, more bool) {
 	return page[:n], n > 0
 }
 
-// next returns the Link header for the page after last, in the same form as the client's request.
-func (a *parsedRequest) next(n int, last string) string {
-	q := "?n=" + strconv.Itoa(n) + "&last=" + url.QueryEscape(last)
+// next returns the Link header for the page after last, in the same form as the client's request. more has further parameters.
+func (a *parsedRequest) next(n int, last string, more ...string) string {
+	q := "?"
+	if n >= 0 {
+		q += "n=" + strconv.Itoa(n) + "&"
+	}
+	q += "last=" + url.QueryEscape(last) + strings.Join(more, "")
 	if a.ns.given {
 		q += "&ns=" + url.QueryEscape(a.ns.text)
 	}

@@ -30,6 +30,7 @@ type parsedRequest struct {
 
 	place                  // how the client named the repository
 	n, last       param    // page size and last tag of the previous page
+	part          param    // of a relayed list of tags: see tagpages.go
 	artifactTypes []string // filter for referrers; empty: all types
 }
 
@@ -256,6 +257,8 @@ func (a *parsedRequest) parameter(key string) *param {
 		return &a.n
 	case "last":
 		return &a.last
+	case "part":
+		return &a.part
 	}
 	return nil
 }

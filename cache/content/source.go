@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 )
 
@@ -18,6 +20,11 @@ type Want struct {
 	// HeldOnly allows only stored content. If there is none, the error is ErrNotHeld. No request is made and no
 	// download is started or joined.
 	HeldOnly bool
+
+	// Page, if it is above 0, requests one page of a list of tags that is too long to be returned whole (ErrUnsupported): about so many tags,
+	// in the registry's own order. After is the TagList.Next of the previous page, and empty for the first one.
+	Page  int
+	After string
 }
 
 // Whole requests the complete content.
@@ -69,7 +76,7 @@ type Parts interface {
 //
 // Resolve returns the digest of a tag, or checks whether a digest exists. It makes a HEAD request. It returns a Body
 // only where a GET was necessary, as for lists. Open returns content. KindTags and KindReferrers refs are mutable, even
-// if Digest is set. Their Body is the complete list with all its pages. ctx also applies to reading the Body. If a Body
+// if Digest is set. Their Body is the complete list, unless Want.Page is set. ctx also applies to reading the Body. If a Body
 // ends early or fails, reading it returns an error other than io.EOF, provided that the source can detect it.
 //
 // Errors match one of the kinds in errors.go by errors.Is.
@@ -132,17 +139,49 @@ const MaxList = 1 << 30
 type TagList struct {
 	Name string   `json:"name"`
 	Tags []string `json:"tags"`
+	Next string   `json:"next,omitempty"` // in a page that is not the last one: see Want.Page
 }
 
 // ReadTags returns the tags of a repository.
-func ReadTags(ctx context.Context, src Source, repo Ref) ([]string, error) {
-	_, text, err := ReadAll(ctx, src, repo.TagList(), MaxList)
+func ReadTags(ctx context.Context, src Source, repo Ref) (tags []string, err error) {
+	err = WalkTags(repo, func(want Want) ([]byte, error) {
+		a, err := src.Open(ctx, repo.TagList(), want)
+		if err != nil {
+			return nil, err
+		}
+		text, err := io.ReadAll(io.LimitReader(a.Body, MaxList))
+		return text, cmp.Or(err, a.Body.Close())
+	}, func(page []string) { tags = append(tags, page...) })
 	if err != nil {
 		return nil, err
 	}
-	var list struct{ Tags []string }
-	if err := json.Unmarshal(text, &list); err != nil {
-		return nil, fmt.Errorf("%s: %w", repo.TagList(), err)
+	return tags, nil
+}
+
+// WalkTags passes the tags of a repository to add: all at once, or page by page if the list is too long for that. read returns the document
+// that a Source or a cache has for the repository's list. A tag may come twice.
+func WalkTags(repo Ref, read func(Want) ([]byte, error), add func(tags []string)) error {
+	want, seen, size := Whole, map[string]bool{}, 0
+	for {
+		text, err := read(want)
+		if errors.Is(err, ErrUnsupported) && want.Page == 0 {
+			want.Page = math.MaxInt32
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var list TagList
+		if err := json.Unmarshal(text, &list); err != nil {
+			return fmt.Errorf("%s: %w", repo.TagList(), err)
+		}
+		add(list.Tags)
+		if list.Next == "" {
+			return nil
+		}
+		if size += len(text); seen[list.Next] || size > MaxList {
+			return fmt.Errorf("%s: the pages of the list do not end: %w", repo.TagList(), ErrUnavailable)
+		}
+		seen[list.Next], want.After = true, list.Next
 	}
-	return list.Tags, nil
 }

@@ -1,9 +1,9 @@
 package warm
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,7 +49,7 @@ func (w *Warmer) expand(ctx context.Context, repo content.Ref, item Item, newest
 		places, err := w.places(repo)
 		return [][]content.Ref{places}, err
 	}
-	tags, err := w.tagsAnywhere(ctx, repo)
+	tags, err := w.tagsAnywhere(ctx, repo, item.match)
 	if err != nil {
 		return nil, err
 	}
@@ -86,43 +86,45 @@ func (i Item) Choose(tags []string, newest int) []string {
 	return tags
 }
 
-// tagsAnywhere returns the tags from all places where repo may be.
-func (w *Warmer) tagsAnywhere(ctx context.Context, repo content.Ref) (all []string, err error) {
+// tagsAnywhere returns the matching tags from all places where repo may be.
+func (w *Warmer) tagsAnywhere(ctx context.Context, repo content.Ref, match func(tag string) bool) (all []string, err error) {
 	repo.Kind = content.KindTags
 	places, err := w.places(repo)
 	if err != nil {
 		return nil, err
 	}
 	var missing error
+	exists := false
 	for _, ref := range places {
-		tags, err := w.tags(ctx, ref)
+		tags, err := w.tags(ctx, ref, match)
 		switch {
 		case errors.Is(err, content.ErrNotFound):
 			missing = err
 		case err != nil:
 			return nil, err
 		}
-		all = append(all, tags...)
+		all, exists = append(all, tags...), exists || err == nil
 	}
-	if len(all) == 0 {
+	if !exists {
 		return nil, missing
 	}
 	slices.Sort(all)
 	return slices.Compact(all), nil
 }
 
-// tags returns the tags that the registry lists.
-func (w *Warmer) tags(ctx context.Context, repo content.Ref) ([]string, error) {
-	b, err := w.Store.Open(ctx, repo, content.Whole)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = b.Close() }()
-	var list struct{ Tags []string }
-	if err := json.Unmarshal(b.Bytes(), &list); err != nil {
-		return nil, fmt.Errorf("%s: %w", repo, err)
-	}
-	return list.Tags, nil
+// tags returns those of the registry's tags that match. Only these are kept, because a list may have millions.
+func (w *Warmer) tags(ctx context.Context, repo content.Ref, match func(tag string) bool) (matching []string, err error) {
+	err = content.WalkTags(repo, func(want content.Want) ([]byte, error) {
+		b, err := w.Store.Open(ctx, repo, want)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = b.Close() }()
+		return bytes.Clone(b.Bytes()), nil
+	}, func(page []string) {
+		matching = append(matching, slices.DeleteFunc(page, func(tag string) bool { return !match(tag) })...)
+	})
+	return matching, err
 }
 
 // CompareTags orders tags by age, as far as their names show it. Numbers are compared as numbers. A tag with an

@@ -32,7 +32,7 @@ func newRegistryClient(conf Config, s *shared, written bool) (*registryClient, e
 	conf.Guests = max(0, conf.Guests)
 	c := &registryClient{
 		name: conf.Name, conf: conf, shared: s, count: s.Counters.of(conf.Name, written), slots: make(chan struct{}, conf.Fetches),
-		lines: lines{{rate: func(time.Time) int64 { return conf.Limit }}, &s.uplink},
+		lines: lines{{rate: func(time.Time) int64 { return conf.Limit }}, &s.uplink}, long: newLongLists(),
 	}
 	c.marks, _ = lru.New[credential, mark](maxMarks) // fails only for a size below 1
 	c.offline.Store(conf.Offline)

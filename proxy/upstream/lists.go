@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,16 +23,24 @@ const (
 	listTime     = 10      // times what a document may take, for all pages together
 	maxLink      = 2 << 10 // bytes of the query of a link to the next page
 	maxReferrers = 10000   // as many as an index may list
-	pageSize     = "n=1000"
+	largestPage  = 1000    // tags that a page is asked to have
 )
+
+var pageSize = "n=" + strconv.Itoa(largestPage)
 
 // list fetches a whole list and writes it as a document of its own, so that equal lists have equal digests.
 func (c *registryClient) list(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	if ref.Kind == content.KindTags && want.Page == 0 && c.long.isKnownLong(ref.Repo) {
+		return content.Answer{}, refused(content.ErrUnsupported, "%s: too long to be fetched whole", ref)
+	}
 	a, err := c.try(ctx, ref, func(e *endpoint) (content.Answer, error) {
-		if ref.Kind == content.KindTags {
-			return c.tags(ctx, e, ref)
+		switch {
+		case ref.Kind != content.KindTags:
+			return c.referrers(ctx, e, ref)
+		case want.Page > 0:
+			return c.tagPage(ctx, e, ref, want)
 		}
-		return c.referrers(ctx, e, ref)
+		return c.wholeTags(ctx, e, ref)
 	})
 	if ref.Kind == content.KindReferrers && errors.Is(err, content.ErrNotFound) {
 		a, err = listAnswer(content.TypeIndex, content.NewIndex(nil)) // a digest that nothing refers to, known or not (spec, "Listing Referrers")
@@ -44,7 +53,7 @@ func (c *registryClient) list(ctx context.Context, ref content.Ref, want content
 
 // tags fetches every page of a repository's tags, in the order of the specification.
 func (c *registryClient) tags(ctx context.Context, e *endpoint, ref content.Ref) (content.Answer, error) {
-	all := []string{}
+	all, began := []string{}, time.Now()
 	q := query{method: http.MethodGet, repo: ref.Repo, tail: "tags/list", params: pageSize, accept: "application/json"}
 	since, err := c.pages(ctx, e, q, func(doc *document) error {
 		var page struct{ Tags []string }
@@ -55,6 +64,9 @@ func (c *registryClient) tags(ctx context.Context, e *endpoint, ref content.Ref)
 			if content.ValidTag(t) {
 				all = append(all, t)
 			}
+		}
+		if next, _ := nextPage(doc.header); next != "" && time.Since(began) > wholeListTime {
+			return errSlowList
 		}
 		return nil
 	})
@@ -134,8 +146,8 @@ func (c *registryClient) pages(ctx context.Context, e *endpoint, q query, add fu
 		if errors.Is(err, content.ErrUnsupported) {
 			return since, tooLarge(e, maxList)
 		}
-		if q.params == pageSize && doubtful(err) && !errors.Is(err, content.ErrNotFound) {
-			q.params = "" // some refuse pages of this size, or to be told one
+		if q.params == pageSize && refusesPageSize(err) {
+			q.params = ""
 			continue
 		}
 		if err != nil {
@@ -160,6 +172,9 @@ func (c *registryClient) pages(ctx context.Context, e *endpoint, q query, add fu
 	}
 	return since, refused(content.ErrUnsupported, "%s has more than %d pages of it", e.origin, maxPages)
 }
+
+// refusesPageSize reports whether err may be about the parameter n: some registries refuse large pages, or to be told a size.
+func refusesPageSize(err error) bool { return doubtful(err) && !errors.Is(err, content.ErrNotFound) }
 
 var (
 	link   = regexp.MustCompile(`<([^>]*)>([^<]*)`)

@@ -100,7 +100,7 @@ func (r *Registries) Resolve(ctx context.Context, ref content.Ref, want content.
 	return one.resolve(waitingSince(ctx, time.Now()), ref, want)
 }
 
-// Open fetches content. Manifests and lists are always returned whole. See content.Source.
+// Open fetches content. Manifests are always returned whole. See content.Source.
 func (r *Registries) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	one, err := r.clientFor(ref, want)
 	if err != nil {

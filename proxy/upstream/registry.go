@@ -27,6 +27,7 @@ type registryClient struct {
 	transports transports
 	slots      chan struct{} // one for each blob download
 	lines      lines         // that bodies come by
+	long       longLists
 
 	shared  *shared
 	offline atomic.Bool // this upstream alone

@@ -1,0 +1,115 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// A list of tags that is too long to be cached, or is still being fetched, is relayed page by page. Its order is the upstream's, so a client
+// must not switch to the sorted, cached list on the way. The parameter part in the Link header keeps it on relayed pages, and says which of a
+// name's candidates they come from.
+
+const (
+	// pagePatience is how long the first page waits for the whole list, which goes on being fetched for later clients.
+	pagePatience = 3 * time.Second
+	// listPatience is the same for a client that asks for all tags at once. It may be a script that follows no Link.
+	listPatience = 30 * time.Second
+)
+
+var errListPending = errors.New("the whole list has not arrived yet")
+
+// cachedTags returns the tags of all candidates, unless they must be relayed.
+func (h *Handler) cachedTags(ctx context.Context, a *response, n int) (tags []string, found cache.Found, mustRelay bool, err error) {
+	if a.ask.part.given {
+		return nil, found, true, nil
+	}
+	patience := pagePatience
+	if n < 0 {
+		patience = listPatience
+	}
+	isFirst := a.ask.last.text == "" // a later page continues the sorted list
+	if isFirst && slices.ContainsFunc(a.ask.allRefs(), h.hasUpstreamList) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, patience, errListPending)
+		defer cancel()
+	}
+	tags, found, err = h.allTags(ctx, a, a.ask.last.text, oneMore(n))
+	return tags, found, errors.Is(err, content.ErrUnsupported) || err != nil && context.Cause(ctx) == errListPending, err
+}
+
+func (h *Handler) hasUpstreamList(repo content.Ref) bool {
+	return (h.Pushes == nil || !h.isHosted(repo.Registry)) && !h.hasNoUpstream(repo.Registry)
+}
+
+// relayTags sends the next page that has tags, from the candidate that the request names or a later one.
+func (h *Handler) relayTags(ctx context.Context, a *response, n int) error {
+	refs, last := a.ask.allRefs(), a.ask.last.text
+	part, err := strconv.Atoi(cmp.Or(a.ask.part.text, "0"))
+	if err != nil || part < 0 || part >= len(refs) || last != "" && !content.ValidTag(last) {
+		return refuse(paramInvalid, "last and part do not name a page of this list: follow the Link header of the previous page")
+	}
+	var page content.TagList
+	var found cache.Found
+	var notFound error
+	exists := a.ask.part.given && last == "" // an earlier candidate had tags
+	for ; part < len(refs) && len(page.Tags) == 0; part, last = part+1, "" {
+		page, found, err = h.pageAt(ctx, a, refs[part], last, n)
+		switch {
+		case err == nil:
+			exists = true
+		case last == "" && h.missing(a, err):
+			notFound = joinNotFound(notFound, refs[part], err)
+		default:
+			return err
+		}
+	}
+	switch {
+	case !exists:
+		return notFound
+	case n == 0:
+		page.Tags = nil
+	case page.Next != "":
+		a.set("Link", a.ask.next(n, page.Next, "&part="+strconv.Itoa(part-1)))
+	case part < len(refs):
+		a.set("Link", a.ask.next(n, "", "&part="+strconv.Itoa(part)))
+	}
+	return a.sendTags(found, page.Tags)
+}
+
+// pageAt returns one candidate's page after a tag.
+func (h *Handler) pageAt(ctx context.Context, a *response, repo content.Ref, last string, n int) (page content.TagList, _ cache.Found, _ error) {
+	if !h.hasUpstreamList(repo) {
+		all, found, err := h.tagsAt(ctx, a, repo, last, oneMore(n))
+		var more bool
+		if page.Tags, more = paged(all, n, last); more {
+			page.Next = page.Tags[len(page.Tags)-1]
+		}
+		return page, found, err
+	}
+	ctx, err := h.withTarget(ctx, a, repo)
+	if err != nil {
+		return page, cache.Found{}, err
+	}
+	want := content.Want{N: -1, Page: max(1, n), After: last}
+	if n < 0 {
+		want.Page = math.MaxInt32
+	}
+	b, err := h.Store.Open(ctx, repo, want)
+	if err != nil {
+		return page, cache.Found{}, err
+	}
+	defer b.Close()
+	if err := json.Unmarshal(b.Bytes(), &page); err != nil {
+		return page, b.Found, unreadable(err)
+	}
+	return page, b.Found, nil
+}
