@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 
@@ -91,6 +92,8 @@ func (p *pool) observe(x proxy.Exchange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.seen = append(p.seen, x)
+	// A client has its response before the handler reports it, so on a busy host the next request can be reported first.
+	slices.SortStableFunc(p.seen, func(a, b proxy.Exchange) int { return a.Began.Compare(b.Began) })
 	p.more.Broadcast()
 }
 
