@@ -269,7 +269,7 @@ func operations(t *testing.T) (n int) {
 }
 
 // triedOperations is how many operations of a workload are tested with each fault. Each takes about 50 ms.
-var triedOperations = flag.Int("faults", 10, "operations to try with each fault; 0: all")
+var triedOperations = flag.Int("faults", map[bool]int{true: 10, false: 6}[longTests], "operations to try with each fault; 0: all")
 
 // testStep returns the distance between the tested operations.
 func testStep(total int) int {

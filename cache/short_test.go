@@ -1,6 +1,12 @@
 package cache
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
+
+// longTests is set by .ci/run long. Tests then try every cell of their matrix.
+var longTests = os.Getenv("TIDEPOOL_LONG") != ""
 
 // skipInShort leaves a slow test out of go test -short.
 func skipInShort(t *testing.T) {

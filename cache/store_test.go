@@ -475,10 +475,13 @@ func TestDamaged(t *testing.T) {
 			return errors.Join(os.RemoveAll(filepath.Dir(p)), keep(b)(filepath.Dir(p)))
 		}},
 	}
-	for _, kind := range kinds {
-		for _, size := range []int{1000, 100 << 10, 2 << 20} {
-			for _, when := range []string{"clean", "unclean", "running"} {
+	for i, kind := range kinds {
+		for j, size := range []int{1000, 100 << 10, 2 << 20} {
+			for k, when := range []string{"clean", "unclean", "running"} {
 				if kind.trusted && when != "unclean" && size > smallBlob {
+					continue
+				}
+				if !longTests && !kind.trusted && (i+j+k)%3 != 0 { // each kind still meets each size and each moment
 					continue
 				}
 				for _, part := range []int64{-1, 900} {

@@ -13,10 +13,10 @@ import (
 )
 
 // TestEachByteOnce checks that each object is fetched once and stored about once if all members get requests for
-// everything. There are ten members only in the long tests.
+// everything. There are five and ten members only in the long tests.
 func TestEachByteOnce(t *testing.T) {
 	for _, n := range []int{1, 3, 5, 10} {
-		if !long && n > 5 {
+		if !long && n > 3 {
 			continue
 		}
 		inBubble(t, fmt.Sprint(n), func(t *testing.T) {

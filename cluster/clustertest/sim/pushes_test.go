@@ -35,8 +35,11 @@ func runPushes(t *testing.T, o sim.PushOptions) (r sim.PushResult) {
 // TestPushesByEvent checks the answers while one thing happens to the cluster, and how many requests that costs. With -v it prints a
 // row of the table in docs/push.md for each.
 func TestPushesByEvent(t *testing.T) {
-	for _, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
+	for i, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
 		for _, copies := range []int{1, 2} {
+			if copies == 1 && i%4 != 0 && *eventRuns == 1 { // two is the default
+				continue
+			}
 			t.Run(fmt.Sprintf("%s/copies=%d", event, copies), func(t *testing.T) {
 				if testing.Short() && (event != "kill" || copies != 2) {
 					t.Skip("-short runs only one event")
