@@ -105,6 +105,7 @@ func TestWorkIsLimited(t *testing.T) {
 		}
 		close(l.proceed)
 		time.Sleep(time.Hour)
+		synctest.Wait() // orders the senders' writes before these reads
 		if made := s.Stats().Made; made != 3 || l.open != 0 {
 			t.Errorf("%d deltas were made, and %d layers are open", made, l.open)
 		}
