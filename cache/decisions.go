@@ -150,4 +150,9 @@ type (
 )
 
 // InUse returns what keeps the images in use ready for an outage; nil: Options.InUse is not set.
-func (c *Cache) InUse() *resolver.InUse { return c.resolver.InUse() }
+func (c *Cache) InUse() resolver.Watcher {
+	if u := c.resolver.InUse(); u != nil {
+		return u
+	}
+	return nil
+}
