@@ -19,8 +19,9 @@ func (testSigner) String() string { return "a" }
 
 // TestSignedWhileStored checks that it is known for as long as an image is stored that it is signed. The signature may be evicted before.
 func TestSignedWhileStored(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := mustOpen(t, newFakeRegistry(), Options{Dir: ramDir(t), ScrubRate: -1})
+		c := mustOpen(t, newFakeRegistry(), Options{Dir: t.TempDir(), ScrubRate: -1, FS: steadyDisk{}})
 		stored, gone := manifestOf(1), manifestOf(2)
 		if err := c.disk.StoreBytes(Sum(stored), stored, disk.Kept); err != nil {
 			t.Fatal(err)
@@ -42,7 +43,7 @@ func TestUnsignedAfterMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := newFakeRegistry()
 		rule := &AdmitRule{SignedBy: []signature.Signer{testSigner{}}}
-		c := mustOpen(t, registry, Options{Dir: ramDir(t), ScrubRate: -1, Admit: func(Ref) *AdmitRule { return rule }})
+		c := mustOpen(t, registry, Options{Dir: t.TempDir(), ScrubRate: -1, Admit: func(Ref) *AdmitRule { return rule }})
 		tag := registry.addTag("docker.io", "library/a", "1", manifestOf(1))
 		for _, ref := range []Ref{tag, tag.At(Sum(manifestOf(1)))} {
 			for range 3 {

@@ -34,7 +34,7 @@ func (x *agedTag) open(dir string) *Cache {
 
 // lose has another member take the place of the first one, whose disk is lost. It has learned what that one knew.
 func (x *agedTag) lose() {
-	other := x.open(ramDir(x.t))
+	other := x.open(x.t.TempDir())
 	records, _ := x.member.AdmissionsSince(0)
 	other.AddAdmissions(records...)
 	mustClose(x.t, x.member)
@@ -112,7 +112,7 @@ func TestAgeOfImages(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				x := &agedTag{t: t, registry: newFakeRegistry(), rule: &AdmitRule{Rule: admission.Rule{Name: "a", Age: 3 * day, Refuse: one.refuse}},
 					since: map[Digest]time.Time{}, bad: map[Digest]bool{}}
-				x.member = x.open(ramDir(t))
+				x.member = x.open(t.TempDir())
 				image := 0
 				for hour := range one.days * 24 {
 					now := time.Duration(hour) * time.Hour

@@ -32,7 +32,7 @@ var byteSources = []struct {
 		return c
 	}},
 	{"disk, unproven", func(t *testing.T, h *fakeRegistry, ref Ref, data blobContent) *Cache {
-		dir := ramDir(t)
+		dir := t.TempDir()
 		c := open(t, h, Options{Dir: dir, ScrubRate: -1})
 		if n, _, err := fetch(t.Context(), c, ref, 0, -1, data); err != nil {
 			t.Fatalf("%d bytes, %v", n, err)
@@ -195,7 +195,7 @@ func (x unreadable) run(t *testing.T, late bool) {
 	blob := newComputedContent(3, 4<<20)
 	h := newFakeRegistry()
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
-	dir := ramDir(t)
+	dir := t.TempDir()
 	var second atomic.Pointer[Cache]
 	disk := &faulty{delay: func(a operation) time.Duration {
 		if c := second.Load(); late && c != nil && a.verb == "open" && strings.Contains(a.name, "/partial/") && c.Stats().Landed == 0 {

@@ -24,7 +24,7 @@ func TestBudgetUnderLoad(t *testing.T) {
 		b := staticContent()[i : i+(i*i%37+1)*50<<10]
 		w.add(w.put(b), b)
 	}
-	dir := ramDir(t)
+	dir := t.TempDir()
 	c := mustOpen(t, w, Options{Dir: dir, Disk: budget})
 	done, over := make(chan struct{}), make(chan int64)
 	go func() {
@@ -99,7 +99,7 @@ func onDisk(t *testing.T, dir string) (n int64) {
 func TestReadWhileEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(2<<20, 2<<20, 2<<20)
-		c := mustOpen(t, w, Options{Dir: ramDir(t), Disk: 7 << 20})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 7 << 20})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestLayersInUseAreEvictedLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(1<<20, 1<<20+1)
 		used := w.image("used")
-		c := mustOpen(t, w, Options{Dir: ramDir(t), Disk: 5 << 20})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 5 << 20})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -181,7 +181,7 @@ func TestLayersInUseAreEvictedLast(t *testing.T) {
 func TestPartialsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects()
-		dir, data := ramDir(t), staticContent()
+		dir, data := t.TempDir(), staticContent()
 		ref := w.put(data)
 		w.stop[ref.Digest] = 7<<20 + 4096
 		c := mustOpen(t, w, Options{Dir: dir, Disk: 12 << 20, Fill: FillAsked})

@@ -120,7 +120,7 @@ func TestStall(t *testing.T) {
 			}
 			return fault{}
 		}
-		dir := ramDir(t)
+		dir := t.TempDir()
 		c := open(t, h, Options{Dir: dir, ScrubRate: -1})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -160,7 +160,7 @@ func TestCloseDuringDownloads(t *testing.T) {
 		h.readDelay = time.Millisecond
 		blob := newComputedContent(4, 32<<20)
 		ref := h.addContent("docker.io", "library/a", blob.digest, blob)
-		dir := ramDir(t)
+		dir := t.TempDir()
 		var wg sync.WaitGroup
 		for range 3 {
 			c := open(t, h, Options{Dir: dir, ScrubRate: -1})

@@ -339,7 +339,7 @@ func (s *computedContent) ReadAt(p []byte, off int64) (n int, err error) {
 func open(t testing.TB, src Source, o Options) *Cache {
 	t.Helper()
 	if o.Dir == "" {
-		o.Dir = ramDir(t)
+		o.Dir = t.TempDir()
 	}
 	c, err := New(context.Background(), src, o)
 	if err != nil {

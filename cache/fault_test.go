@@ -95,7 +95,7 @@ const trialBudget = 6 << 20
 func newTrial(t *testing.T) *trial {
 	w := newTestObjects(10, 40<<10, 200<<10, 1<<20+7, 1<<20+9)
 	w.image("latest")
-	return &trial{t: t, dir: ramDir(t), fs: &faulty{dirty: map[string][]disk.Span{}}, testObjects: w}
+	return &trial{t: t, dir: t.TempDir(), fs: &faulty{dirty: map[string][]disk.Span{}}, testObjects: w}
 }
 
 // start opens the cache. The first try may fail because of the fault.

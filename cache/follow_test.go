@@ -182,7 +182,7 @@ func (p *plan) run(t *testing.T) {
 	for _, repo := range []string{"library/a", "library/b"} {
 		p.registry.addBlob("docker.io", repo, p.data)
 	}
-	p.options.Dir = ramDir(t)
+	p.options.Dir = t.TempDir()
 	c, err := New(t.Context(), p.registry, p.options)
 	if err != nil {
 		return // no space for a directory

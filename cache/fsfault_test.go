@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -269,7 +268,5 @@ func (f *faulty) powerFailure(r *rand.Rand) error {
 	}
 	return nil
 }
-
-func ramDir(t testing.TB) string { return t.TempDir() }
 
 var _ io.ReaderAt = (*faultyFile)(nil)

@@ -52,7 +52,7 @@ func TestIdleDownloads(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		files := &openFiles{FS: disk.OS{}}
-		c := mustOpen(t, w, Options{Dir: ramDir(t), FS: files, ScrubRate: -1})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: files, ScrubRate: -1})
 		time.Sleep(settleTime)
 		ranges := func() {
 			for _, ref := range w.refs {

@@ -94,7 +94,7 @@ func TestImageIsMovedUnlessBucketKnowsIt(t *testing.T) {
 				if deleted && since > 0 {
 					pushes = 0
 				}
-				r := &pushTrial{t: t, dir: ramDir(t), acked: map[Ref]Digest{}}
+				r := &pushTrial{t: t, dir: t.TempDir(), acked: map[Ref]Digest{}}
 				if err := errors.Join(r.start(disk.OS{}), r.push(tag, 1)); err != nil {
 					t.Fatal(err)
 				}

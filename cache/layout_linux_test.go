@@ -14,7 +14,7 @@ func TestReadOnlyStart(t *testing.T) {
 	w, more := newTestObjects(10, 100<<10, 2<<20), newTestObjects(11, 101<<10, 3<<20)
 	w.image("latest")
 	var dir string
-	synctest.Test(t, func(inner *testing.T) { dir = storedIn(inner, ramDir(t), w, true) })
+	synctest.Test(t, func(inner *testing.T) { dir = storedIn(inner, t.TempDir(), w, true) })
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		t.Skip("cannot mount: ", err)
 	}

@@ -112,7 +112,7 @@ func TestNewerFormat(t *testing.T) {
 
 // TestTwoProcesses checks that the second process gets an error that says who uses the directory and what to do.
 func TestTwoProcesses(t *testing.T) {
-	w, dir := newTestObjects(10), ramDir(t)
+	w, dir := newTestObjects(10), t.TempDir()
 	c := mustOpen(t, w, Options{Dir: dir})
 	_, err := New(t.Context(), w, Options{Dir: dir})
 	if err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "another tidepool") ||
@@ -130,7 +130,7 @@ func TestTwoProcesses(t *testing.T) {
 // directory.
 func TestStoreDirectoryIsPrivate(t *testing.T) {
 	defer unix.Umask(unix.Umask(0))
-	given := filepath.Join(ramDir(t), "volume")
+	given := filepath.Join(t.TempDir(), "volume")
 	root := filepath.Join(given, "store")
 	for range 2 {
 		mustClose(t, mustOpen(t, newFakeSource(), Options{Dir: given}))
@@ -170,7 +170,7 @@ func TestSlowSync(t *testing.T) {
 		}}
 		w := newTestObjects(10, 100<<10, 2<<20, 3<<20)
 		w.image("latest")
-		c := mustOpen(t, w, Options{Dir: ramDir(t), FS: files})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: files})
 		at := time.Now()
 		for range 3 {
 			if err := w.pullAll(t.Context(), c); err != nil {
@@ -245,7 +245,7 @@ func TestReadError(t *testing.T) {
 func TestCloseUnderLoad(t *testing.T) {
 	w := newTestObjects(10, 10<<10, 100<<10, 2<<20)
 	w.image("latest")
-	c := mustOpen(t, w, Options{Dir: ramDir(t)})
+	c := mustOpen(t, w, Options{Dir: t.TempDir()})
 	var wg sync.WaitGroup
 	closing := make(chan struct{})
 	for range 8 {

@@ -89,7 +89,7 @@ func TestStoredTags(t *testing.T) {
 func TestHints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var later atomic.Int64
-		o := Options{Dir: ramDir(t), Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }}
+		o := Options{Dir: t.TempDir(), Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }}
 		c := open(t, newFakeRegistry(), o)
 		c.LeaveHint("a", "x/y")
 		c.LeaveHint("b", "z")

@@ -22,7 +22,7 @@ func TestOneOffContent(t *testing.T) {
 	const size = 256 << 10
 	for _, restarts := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			h, o := newFakeRegistry(), Options{Dir: ramDir(t), Disk: 8 * size, ScrubRate: -1}
+			h, o := newFakeRegistry(), Options{Dir: t.TempDir(), Disk: 8 * size, ScrubRate: -1}
 			c := mustOpen(t, h, o)
 			pullNew := func(seed uint64, times int) Ref {
 				data := randomBytes(seed, size)
@@ -65,7 +65,7 @@ func TestLargeOneOff(t *testing.T) {
 	for _, part := range []int64{large, large / 4} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newFakeRegistry()
-			c := mustOpen(t, h, Options{Dir: ramDir(t), Disk: 16 * size, ScrubRate: -1})
+			c := mustOpen(t, h, Options{Dir: t.TempDir(), Disk: 16 * size, ScrubRate: -1})
 			var layers []Ref
 			for seed := range uint64(14) {
 				data := randomBytes(seed, size)

@@ -18,7 +18,7 @@ import (
 // stopped cleanly.
 func interruptedDownload(t *testing.T, w *testObjects, data []byte, stop int64, killed bool) (dir string, ref Ref) {
 	t.Helper()
-	dir, ref = ramDir(t), w.put(data)
+	dir, ref = t.TempDir(), w.put(data)
 	w.set(func(s *fakeSource) { s.stop[ref.Digest] = stop })
 	c := mustOpen(t, w, Options{Dir: dir})
 	if err := read(t.Context(), c, ref, 0, -1, data); !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrCorrupt) {
@@ -140,7 +140,7 @@ func tamper(file, log string, do func(file, log *os.File) error) error {
 func TestKilledBeforeCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		data := staticContent()[:3<<20]
-		w, dir := newTestObjects(), ramDir(t)
+		w, dir := newTestObjects(), t.TempDir()
 		ref := w.put(data)
 		files := &faulty{dirty: map[string][]disk.Span{}, fault: func(a operation) error {
 			if a.verb == "sync" || a.verb == "syncfs" || a.verb == "remove" {

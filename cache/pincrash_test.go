@@ -24,7 +24,7 @@ type pinTrial struct {
 
 func newPinTrial(t *testing.T) *pinTrial {
 	w := newTestObjects(10, 40<<10, 1<<20+7)
-	return &pinTrial{trial: &trial{t: t, dir: ramDir(t), fs: &faulty{dirty: map[string][]disk.Span{}}, testObjects: w}}
+	return &pinTrial{trial: &trial{t: t, dir: t.TempDir(), fs: &faulty{dirty: map[string][]disk.Span{}}, testObjects: w}}
 }
 
 func (r *pinTrial) work() error {

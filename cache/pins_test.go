@@ -60,7 +60,7 @@ func TestPinnedStays(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestObjects(10, 300<<10, 2<<20)
 			tag := w.image("latest")
-			dir := ramDir(t)
+			dir := t.TempDir()
 			o := Options{Dir: dir, Disk: 8 << 20, ScrubRate: -1, Private: func(string) bool { return private }}
 			c := mustOpen(t, w, o)
 			if err := w.pullAll(t.Context(), c); err != nil {
@@ -116,7 +116,7 @@ func TestUnpinned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(10, 300<<10)
 		tag := w.image("latest")
-		c := mustOpen(t, w, Options{Dir: ramDir(t), Disk: 8 << 20, ScrubRate: -1})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 8 << 20, ScrubRate: -1})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +158,7 @@ func TestPinsAndSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(10, 3<<20)
 		tag := w.image("latest")
-		c := mustOpen(t, w, Options{Dir: ramDir(t), Disk: 4 << 20, ScrubRate: -1})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 4 << 20, ScrubRate: -1})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestPinNeedsCompleteContent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(10, 300<<10)
 		tag := w.image("latest")
-		dir := ramDir(t)
+		dir := t.TempDir()
 		c := mustOpen(t, w, Options{Dir: dir, ScrubRate: -1})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -246,7 +246,7 @@ func TestBadPins(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newTestObjects(10, 300<<10)
 				tag := w.image("latest")
-				dir := ramDir(t)
+				dir := t.TempDir()
 				c := mustOpen(t, w, Options{Dir: dir, ScrubRate: -1})
 				if err := w.pullAll(t.Context(), c); err != nil {
 					t.Fatal(err)
@@ -297,7 +297,7 @@ func TestUnreadablePins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(10, 1<<20)
 		tag := w.image("latest")
-		o := Options{Dir: ramDir(t), Disk: 3 << 20, ScrubRate: -1}
+		o := Options{Dir: t.TempDir(), Disk: 3 << 20, ScrubRate: -1}
 		c := mustOpen(t, w, o)
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)

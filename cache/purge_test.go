@@ -134,7 +134,7 @@ func TestPurge(t *testing.T) {
 // After a purge the registry is asked again, and no permission is left. A restart does not restore anything.
 func TestPurgedIsAskedForAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := Options{Dir: ramDir(t), Aging: func(Ref) Aging { return Aging{Fresh: Forever} }}
+		o := Options{Dir: t.TempDir(), Aging: func(Ref) Aging { return Aging{Fresh: Forever} }}
 		s := newSite(t, o)
 		time.Sleep(time.Second)
 		s.purge(t, Ref{Registry: "docker.io", Repo: "a", Kind: KindManifest})

@@ -16,7 +16,7 @@ func TestDeletedBlobLeavesCopies(t *testing.T) {
 		var members [2]*Cache
 		tag := Ref{Registry: ownRegistry, Repo: "app", Kind: KindManifest, Tag: "latest"}
 		for i := range members {
-			r := &pushTrial{t: t, dir: ramDir(t), acked: map[Ref]Digest{}}
+			r := &pushTrial{t: t, dir: t.TempDir(), acked: map[Ref]Digest{}}
 			if err := errors.Join(r.start(disk.OS{}), r.push(tag, 1)); err != nil {
 				t.Fatal(err)
 			}
@@ -70,7 +70,7 @@ func TestReplacedImageStaysAtOtherMember(t *testing.T) {
 				return err
 			},
 		} {
-			r := &pushTrial{t: t, dir: ramDir(t), acked: map[Ref]Digest{}}
+			r := &pushTrial{t: t, dir: t.TempDir(), acked: map[Ref]Digest{}}
 			if err := errors.Join(r.start(disk.OS{}), r.push(tag, 1), r.push(second, 2)); err != nil {
 				t.Fatal(err)
 			}

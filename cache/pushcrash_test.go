@@ -115,7 +115,7 @@ func (r *pushTrial) verify() error {
 func TestPushCrash(t *testing.T) {
 	skipInShort(t)
 	trial := func(t *testing.T) *pushTrial {
-		return &pushTrial{t: t, dir: ramDir(t), fs: &faulty{dirty: map[string][]disk.Span{}}, acked: map[Ref]Digest{}}
+		return &pushTrial{t: t, dir: t.TempDir(), fs: &faulty{dirty: map[string][]disk.Span{}}, acked: map[Ref]Digest{}}
 	}
 	total := 0
 	synctest.Test(t, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestPushCrash(t *testing.T) {
 // it is committed. The pushed one is served.
 func TestDamagedPullKeepsPushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, dir, data := newFakeRegistry(), ramDir(t), randomBytes(1, 100)
+		h, dir, data := newFakeRegistry(), t.TempDir(), randomBytes(1, 100)
 		c := open(t, h, Options{Dir: dir, ScrubRate: -1, Hosted: func(name string) bool { return name == ownRegistry }})
 		pushed, pulled := Ref{Registry: ownRegistry, Repo: "app", Kind: KindBlob, Digest: Sum(data)}, h.addBlob("docker.io", "library/a", data)
 		u, err := c.StartUpload(pushed, "")

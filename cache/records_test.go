@@ -23,7 +23,7 @@ func TestPrune(t *testing.T) {
 			w.put(gone.data[ref])
 		}
 		w.tag("lost", gone.data[lost])
-		dir := ramDir(t)
+		dir := t.TempDir()
 		var later atomic.Int64
 		c := mustOpen(t, w, Options{Dir: dir, Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }})
 		if err := errors.Join(w.pullAll(t.Context(), c), gone.pullAll(t.Context(), c)); err != nil {

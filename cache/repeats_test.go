@@ -15,7 +15,7 @@ func TestAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients = 50
 		w, files := newTestObjects(3<<20), &openFiles{FS: disk.OS{}}
-		c := mustOpen(t, w, Options{Dir: ramDir(t), FS: files, ScrubRate: -1})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: files, ScrubRate: -1})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

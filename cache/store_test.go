@@ -22,7 +22,7 @@ import (
 
 // stored returns a data directory with the files of an earlier process. It must be used inside a synctest bubble.
 func stored(t *testing.T, w *testObjects, clean bool) (dir string) {
-	return storedIn(t, ramDir(t), w, clean)
+	return storedIn(t, t.TempDir(), w, clean)
 }
 
 func storedIn(t *testing.T, dir string, w *testObjects, clean bool) string {
@@ -90,7 +90,7 @@ func TestFailedSync(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, files := newTestObjects(size), &faulty{dirty: map[string][]disk.Span{}}
-				c := mustOpen(t, w, Options{Dir: ramDir(t), FS: files})
+				c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: files})
 				files.when(func(a operation) error {
 					if a.verb == "sync" || a.verb == "syncfs" {
 						return unix.EIO
@@ -136,7 +136,7 @@ func TestFullDisk(t *testing.T) {
 				}
 				core, logs := observer.New(zap.WarnLevel)
 				files := &faulty{dirty: map[string][]disk.Span{}}
-				c := mustOpen(t, held, Options{Dir: ramDir(t), FS: files, Log: zap.New(core)})
+				c := mustOpen(t, held, Options{Dir: t.TempDir(), FS: files, Log: zap.New(core)})
 				if err := held.pullAll(t.Context(), c); err != nil {
 					t.Fatal(err)
 				}
@@ -188,7 +188,7 @@ func TestInodesExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 64
 		w, files := newTestObjects(), &faulty{dirty: map[string][]disk.Span{}}
-		dir := ramDir(t)
+		dir := t.TempDir()
 		files.fault = func(a operation) error {
 			if a.verb != "create" || strings.HasSuffix(a.name, disk.MapSuffix) {
 				return nil
@@ -227,7 +227,7 @@ func countFiles(dir string) (n int) {
 func TestOutOfDescriptors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, files := newTestObjects(100<<10), &faulty{dirty: map[string][]disk.Span{}}
-		c := mustOpen(t, w, Options{Dir: ramDir(t), FS: files})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: files})
 		ref := w.refs[0]
 		for _, fault := range []error{nil, unix.EMFILE, nil} {
 			files.when(func(a operation) error {
@@ -327,7 +327,7 @@ func TestOthersFillDisk(t *testing.T) {
 		w := newTestObjects(1<<20, 1<<20+1)
 		core, logs := observer.New(zap.WarnLevel)
 		tight := &space{total: 1 << 30}
-		c := mustOpen(t, w, Options{Dir: ramDir(t), FS: tight, Log: zap.New(core)})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), FS: tight, Log: zap.New(core)})
 		time.Sleep(2 * disk.CheckInterval)
 		if err := c.Health(); err == nil || !c.Stats().DiskFailed {
 			t.Errorf("health %v, %+v", err, c.Stats())

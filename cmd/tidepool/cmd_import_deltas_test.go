@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -33,6 +34,7 @@ func (g *airGap) bringWanted(layers int) {
 }
 
 func TestOldLayerIsGone(t *testing.T) {
+	testenv.Slow(t)
 	g, next := visited(t)
 	g.registry.Put("org/tool", "1", updated(1, 9))
 	g.exportNext(2, "2.tar", "app:2", tool+":1")
@@ -51,6 +53,7 @@ func TestOldLayerIsGone(t *testing.T) {
 }
 
 func TestDamagedDelta(t *testing.T) {
+	testenv.Slow(t)
 	g, next := visited(t)
 	d := g.exportNext(2, "2.tar", "app:2", "--sign-key", g.signer).Deltas[0]
 	b, err := bundle.Open(g.file("2.tar"), nil)
@@ -84,6 +87,7 @@ func TestDamagedDelta(t *testing.T) {
 
 // TestDeltasToAnotherRegistry imports into a registry that forgets old layers as soon as a tag moves. Two repositories need the same delta.
 func TestDeltasToAnotherRegistry(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	const second = "docker.io/library/second"
 	put := func(version int) *origintest.Image {
@@ -132,6 +136,7 @@ func TestDeltasToAnotherRegistry(t *testing.T) {
 
 // TestChainOfDeltas imports three files at once, of which each has the old layers of the next.
 func TestChainOfDeltas(t *testing.T) {
+	testenv.Slow(t)
 	g, _ := visited(t)
 	last := updated(3, 1, 2)
 	g.registry.Put("library/app", "3", last)

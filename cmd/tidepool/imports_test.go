@@ -209,6 +209,7 @@ var importRules = []importRule{
 		},
 		"it is the command line, and asks a running tidepool by its admin listener"},
 	{"cmd/tidepool/internal/testenv", nil, []string{"golang.org/x/sys"}, "tests need it, and nothing else"},
+	{"cmd/tidepool/tunetest", nil, []string{"golang.org/x/sys"}, "the tests of any package may import it"},
 	{"cmd/tidepool/programtest", []string{"proxy/origintest"}, nil, "it knows tidepool only as a process, so it can run earlier versions"},
 	{"cmd/tidepool/networktest", nil, nil, "it carries bytes, and knows nothing of what they say"},
 	{"proxy/origintest", []string{"cache/content", "cmd/tidepool/networktest"}, []string{"golang.org/x/"},

@@ -54,6 +54,7 @@ exec "$TIDEPOOL" "$@"`,
 // TestManualCommands runs the manual's commands in a shell, page by page, beside a server with the images that they name. A
 // configuration on a page is in force for the commands after it.
 func TestManualCommands(t *testing.T) {
+	testenv.Slow(t)
 	files := exampleFiles(t)
 	pages := map[string][]example{}
 	for _, e := range examples(t, "sh", "console", "", "yaml", "json") {

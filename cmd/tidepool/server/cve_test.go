@@ -171,7 +171,7 @@ func TestCVE_2022_47747_PathsStayInTheStore(t *testing.T) {
 	bubble(t, "corpus", func(t *testing.T) {
 		o := origintest.New()
 		img := o.PutImage(repo, "latest", origintest.Spec{})
-		disk := &watchedFS{diskFS: new(diskFS), root: dir(t, true)}
+		disk := &watchedFS{diskFS: new(diskFS), root: t.TempDir()}
 		w := inBubble(t, o, plan{dir: disk.root, environment: Environment{FS: disk}})
 		w.pulls("latest", img)
 		steps := []string{"..", "%2e%2e", "%2E%2e", "..%2f", "%2f..", "..%5c", `..\`, "%252e%252e", "%c0%ae%c0%ae", "..;", ".../", "%00", "....//", "%2F%2F..", "~", "*", "$HOME"}

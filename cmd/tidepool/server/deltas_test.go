@@ -219,7 +219,7 @@ func TestLayerFlowsWhileDeltaIsMade(t *testing.T) {
 		o, centre, s := updating(t)
 		old := layerOf(versions()[0]).Digest
 		centre.close()
-		centre.plan.dir = dir(t, true)
+		centre.plan.dir = t.TempDir()
 		centre.open()
 		o.When(origintest.GET, origintest.Of(old)).Delay(3 * time.Second)
 		between(t, s.takes(o, "1", versions()[1]), 35, 55) // 300 KB in these three seconds
@@ -259,7 +259,7 @@ func TestLayersWithoutDelta(t *testing.T) {
 	old := layerOf(versions()[0]).Digest
 	forget := func(w *pool) {
 		w.close()
-		w.plan.dir = dir(w.t, true)
+		w.plan.dir = w.t.TempDir()
 		w.open()
 	}
 	for name, update := range map[string]func(*origintest.Origin, *pool, site) *origintest.Image{

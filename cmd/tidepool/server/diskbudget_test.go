@@ -45,7 +45,7 @@ func TestShareOfFree(t *testing.T) {
 
 // TestDiskSmallerThanBudget checks that a server starts when its disk became smaller, and not when the volume for its images may not be mounted.
 func TestDiskSmallerThanBudget(t *testing.T) {
-	p := plan{dir: dir(t, true), registries: map[string]string{"docker.io": "http://hub.test"}}
+	p := plan{dir: t.TempDir(), registries: map[string]string{"docker.io": "http://hub.test"}}
 	large := map[string][]string{"disk": {fmt.Sprint(config.Space(p.dir) * 2)}}
 	p.flags = large
 	w := &pool{t: t, plan: p}

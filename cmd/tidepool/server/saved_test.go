@@ -75,7 +75,7 @@ func TestDamagedStateFiles(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			o := origintest.New()
 			img := o.PutImage(repo, "latest", origintest.Spec{})
-			d := dir(t, true)
+			d := t.TempDir()
 			if err := spoil(filepath.Join(d, "saved.json")); err != nil {
 				t.Fatal(err)
 			}

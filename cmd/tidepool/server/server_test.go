@@ -78,7 +78,7 @@ type pool struct {
 func fill(t *testing.T, p plan) *pool {
 	t.Helper()
 	if p.dir == "" {
-		p.dir = dir(t, p.net != nil)
+		p.dir = t.TempDir()
 	}
 	if p.registries == nil {
 		p.registries = map[string]string{"docker.io": "http://hub.test"}
@@ -94,9 +94,6 @@ func fill(t *testing.T, p plan) *pool {
 	t.Cleanup(w.close)
 	return w
 }
-
-// dir returns a new directory for a test.
-func dir(t *testing.T, _ bool) string { return t.TempDir() }
 
 // inBubble starts a server whose upstream docker.io is o, in a new network in memory.
 func inBubble(t *testing.T, o *origintest.Origin, plans ...plan) *pool {

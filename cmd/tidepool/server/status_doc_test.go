@@ -94,7 +94,7 @@ func TestStatusOfRunningServer(t *testing.T) {
 		o.RateLimit(100, 6*time.Hour, "192.0.2.7")
 		o.RequireBasic()
 		o.Account("acme", "hunter2")
-		secret := filepath.Join(dir(t, true), "secret")
+		secret := filepath.Join(t.TempDir(), "secret")
 		if err := os.WriteFile(secret, []byte("hunter2"), 0o600); err != nil {
 			t.Fatal(err)
 		}
