@@ -26,9 +26,11 @@ var suiteOf = map[string]string{
 
 // withoutSuite says why the suite does not run on a content.Source.
 var withoutSuite = map[string]string{
-	"feature.SourceOf": "it passes each call on to one of the others",
-	"main.ownImage":    "it passes each call on to one of the others",
-	"bundle.store":     "it is read only to list and copy the images of a file, and has neither repositories nor lists of tags",
+	"feature.SourceOf":       "it passes each call on to one of the others",
+	"cache.cacheForResolver": "it passes each call on to one of the others",
+	"resolver.Resolver":      "it is no Source: its Resolve chooses among the digests of a tag",
+	"main.ownImage":          "it passes each call on to one of the others",
+	"bundle.store":           "it is read only to list and copy the images of a file, and has neither repositories nor lists of tags",
 }
 
 // TestEachSourceRunsTheSuite fails for a new content.Source until cache/sourcetest runs on it.

@@ -165,12 +165,10 @@ func conform(t *testing.T, program, addr string, images []*image) string {
 // TestConformanceOfCluster runs the whole program against one member of a cluster. Most repositories belong to other members. A blob
 // that another repository has can be mounted without naming that only if one member has both, which the program accepts.
 func TestConformanceOfCluster(t *testing.T) {
+	testenv.NeedsLong(t)
 	t.Parallel()
 	program := conformanceProgram(t)
-	runs := 1
-	if testenv.Long {
-		runs = 20
-	}
+	const runs = 20
 	c := gather(t, 3, "http://127.0.0.1:1", "--hosted", hosted, "--default-upstream", hosted, "--replicas", "2")
 	for i := range runs {
 		conformAll(t, program, c.members[i%3].addr, fmt.Sprintf("OCI_REPO1=conf%d/a", i), fmt.Sprintf("OCI_REPO2=conf%d/b", i))

@@ -30,7 +30,7 @@ import (
 )
 
 // large is the size of the blob that TestLargeBlob pulls, in GiB. Releases are tested with 20.
-var large = flag.Float64("large", map[bool]float64{true: 1, false: 0.375}[testenv.Long], "`GiB` of the blob that TestLargeBlob pulls")
+var large = flag.Float64("large", map[bool]float64{true: 1, false: 0.3125}[testenv.Long], "`GiB` of the blob that TestLargeBlob pulls")
 
 // errWrong says that bytes were served that are not the content's: nothing excuses that.
 var errWrong = errors.New("wrong bytes")

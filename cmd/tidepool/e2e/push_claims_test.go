@@ -131,8 +131,8 @@ func TestPushedImagesStayRight(t *testing.T) {
 		long    bool
 		happen  func(c *checked)
 	}{
-		{"1 to 2", 1, true, func(c *checked) { c.grow(2) }},
-		{"3 to 4", 3, false, func(c *checked) { c.grow(4) }},
+		{"1 to 2", 1, false, func(c *checked) { c.grow(2) }},
+		{"3 to 4", 3, true, func(c *checked) { c.grow(4) }},
 		{"2 to 10", 2, true, func(c *checked) { c.grow(10) }},
 		{"one killed", 3, true, func(c *checked) {
 			c.members[0].Kill()
