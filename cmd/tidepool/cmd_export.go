@@ -337,12 +337,12 @@ func (r exported) say(out io.Writer, asJSON bool) error {
 	if asJSON {
 		return printJSON(out, r)
 	}
-	text := fmt.Sprintf("%s: %s, %s", r.File, counting(r.Images, "image"), humanize.Bytes(positive(r.Bytes)))
+	text := fmt.Sprintf("%s: %s, %s", r.File, counting(r.Images, "image"), humanize.IBytes(positive(r.Bytes)))
 	if r.Kept > 0 {
-		text += ", of which an earlier run had written " + humanize.Bytes(positive(r.Kept))
+		text += ", of which an earlier run had written " + humanize.IBytes(positive(r.Kept))
 	}
 	if r.Deltas > 0 {
-		text += fmt.Sprintf("; %s saved %s", counting(r.Deltas, "delta"), humanize.Bytes(positive(r.Saved)))
+		text += fmt.Sprintf("; %s saved %s", counting(r.Deltas, "delta"), humanize.IBytes(positive(r.Saved)))
 	}
 	_, err := fmt.Fprintln(out, text)
 	return err

@@ -125,7 +125,7 @@ func newRecord(file string, b *bundle.Bundle, trusted bool) record {
 func (r record) say(out io.Writer) error {
 	var text strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
-	line("file:      %s, %s", r.File, humanize.Bytes(positive(r.Bytes)))
+	line("file:      %s, %s", r.File, humanize.IBytes(positive(r.Bytes)))
 	line("written:   %s", r.Created.Format(time.RFC3339))
 	line("signed by: %s", signedBy(r.Signer, r.Trusted))
 	if r.List != "" {

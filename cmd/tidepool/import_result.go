@@ -117,7 +117,7 @@ func (r *imported) state(n int) string {
 	case r.DryRun && e.Bytes == 0:
 		return e.Image + ": all of it is there"
 	case r.DryRun:
-		return e.Image + ": to be imported, " + humanize.Bytes(positive(e.Bytes)) + " to send"
+		return e.Image + ": to be imported, " + humanize.IBytes(positive(e.Bytes)) + " to send"
 	case e.Error != "":
 		return e.Image + ": not imported: " + e.Error
 	case e.Bytes == 0 && !r.done[n].Replaced.IsZero():
@@ -125,7 +125,7 @@ func (r *imported) state(n int) string {
 	case e.Bytes == 0:
 		return e.Image + ": all of it was there"
 	}
-	return e.Image + ": imported, " + humanize.Bytes(positive(e.Bytes)) + " sent"
+	return e.Image + ": imported, " + humanize.IBytes(positive(e.Bytes)) + " sent"
 }
 
 // end prints the result, and returns the error for images that failed.
@@ -138,9 +138,9 @@ func (r *imported) end(cmd *cobra.Command, asJSON bool, deleteCommand func(names
 			form = "%s: %d can be imported (%s to send), %d cannot\n"
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), form, counting(r.Images, "image"), r.Images-r.Failed,
-			humanize.Bytes(positive(r.Bytes)), r.Failed)
+			humanize.IBytes(positive(r.Bytes)), r.Failed)
 		if r.Saved > 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "deltas saved %s on the medium\n", humanize.Bytes(positive(r.Saved)))
+			fmt.Fprintf(cmd.OutOrStdout(), "deltas saved %s on the medium\n", humanize.IBytes(positive(r.Saved)))
 		}
 		err = errors.Join(err, r.sayLists(cmd.OutOrStdout()))
 		if len(r.NeverListed) > 0 {

@@ -39,7 +39,7 @@ func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, 
 	peak, moving := x.peakNeed(ctx)
 	if room := free + s.Disk.Replaced; peak > room {
 		return nil, fmt.Errorf("the images need %s, and tidepool has room for %s more, so nothing was imported: %s",
-			humanize.Bytes(positive(peak)), humanize.Bytes(positive(room)), x.adviseOnRoom(ctx))
+			humanize.IBytes(positive(peak)), humanize.IBytes(positive(room)), x.adviseOnRoom(ctx))
 	}
 	var candidates []sizedImage
 	for _, i := range replaced.all {
@@ -64,7 +64,7 @@ type sizedImage struct {
 }
 
 func (i sizedImage) String() string {
-	return fmt.Sprintf("%s (%s)", i.name, humanize.Bytes(positive(i.bytes)))
+	return fmt.Sprintf("%s (%s)", i.name, humanize.IBytes(positive(i.bytes)))
 }
 
 // peakNeed returns the most room that the import needs at one time, and the images that it replaces: each of these can give way to the

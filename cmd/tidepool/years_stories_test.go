@@ -243,7 +243,7 @@ func TestDiskUseFollowsTheLists(t *testing.T) {
 		s.carry(0, old...)
 		names, next := three(s, "2")
 		file := s.write(names...)
-		s.command(failed, "import --remove --yes "+file, "nothing was imported", simTool+":1 (49 kB)", "tidepool delete "+strings.Join(old, " "))
+		s.command(failed, "import --remove --yes "+file, "nothing was imported", simTool+":1 (48 KiB)", "tidepool delete "+strings.Join(old, " "))
 		s.command(0, "delete --yes "+strings.Join(old, " "))
 		s.command(0, "import --remove --yes "+file)
 		s.serves(names[2], next[2])

@@ -98,7 +98,7 @@ func room(file string, need int64) error {
 		return nil // what cannot be known shows when it is written
 	}
 	return fmt.Errorf("%s: the bundle needs %s more, and there are %s: free some, write to another disk, or leave out what the site has (--have)",
-		file, humanize.Bytes(uint64(max(0, need))), humanize.Bytes(uint64(max(0, free))))
+		file, humanize.IBytes(uint64(max(0, need))), humanize.IBytes(uint64(max(0, free))))
 }
 
 // head returns the list and everything before the objects. From an earlier run it takes the time.
@@ -146,7 +146,7 @@ func (p *Plan) head(o Output, before *List) (*List, []byte, error) {
 	}
 	if o.PartSize > 0 && int64(b.Len()) > o.PartSize {
 		return nil, nil, fmt.Errorf("the list of contents takes %s and must fit into the first part: make the parts larger (--part-size)",
-			humanize.Bytes(uint64(b.Len())))
+			humanize.IBytes(uint64(b.Len())))
 	}
 	return l, b.Bytes(), nil
 }
