@@ -13,7 +13,7 @@ const (
 	// maxUnsaved limits the queue. What does not fit is saved at the login's next pull.
 	maxUnsaved = 4096
 
-	// saveAtClose is how long a shutdown goes on saving.
+	// saveAtClose is how long a shutdown keeps saving.
 	saveAtClose = 2 * time.Second
 )
 

@@ -70,7 +70,7 @@ func (c *Cache) openName(ctx context.Context, req Request) (answer, error) {
 
 var setHere = &content.Reason{Cause: content.TagSetHere}
 
-// current finds what a tag or a list stands for: what its registry names (see latest), unless the resolver chooses another digest.
+// current resolves a tag or a list: to what its registry names (see latest), unless the resolver chooses another digest.
 func (c *Cache) current(ctx context.Context, req Request) (answer, error) {
 	a, err := c.latest(ctx, req)
 	if err != nil || req.Ref.Kind != KindManifest {

@@ -19,7 +19,7 @@ import (
 // name's candidates they come from.
 
 const (
-	// pagePatience is how long the first page waits for the whole list, which goes on being fetched for later clients.
+	// pagePatience is how long the first page waits for the whole list, whose download continues for later clients.
 	pagePatience = 3 * time.Second
 	// listPatience is the same for a client that asks for all tags at once. It may be a script that follows no Link.
 	listPatience = 30 * time.Second

@@ -21,7 +21,7 @@ type Request struct {
 	Keep    bool   // the content is to be stored here: see WithKeep
 	Exempt  bool   // the rule for new images does not apply to this client: see WithExempt
 	Runtime bool   // the client is a container runtime: see WithRuntime
-	Reads   bool   // what a tag stands for is read too, so one request to the source can fetch both
+	Reads   bool   // the manifest of a tag is read too, so one request to the source can fetch both
 
 	HeldOnly bool // only stored content is wanted: see Want
 

@@ -13,7 +13,7 @@ import (
 )
 
 // Want is what a site lacks of images that it has in part. It is a text file of images, each with its digest its
-// platforms if they were chosen, and followed by the digests of the blobs to bring. The image's own digest among these stands for all of them.
+// platforms if they were chosen, and followed by the digests of the blobs to bring. The image's own digest among these means all of them.
 type Want struct {
 	Images []Wanted
 	blobs  map[content.Digest]bool

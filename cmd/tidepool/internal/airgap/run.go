@@ -249,7 +249,7 @@ func (x *Import) outcomeOf(t *try) Outcome {
 	return o
 }
 
-// blobsToBring returns the blobs of a failed image that the site does not have for good. What this import has sent belongs to no
+// blobsToBring returns the blobs of a failed image that the site does not have permanently. What this import has sent belongs to no
 // manifest, so the registry deletes it long before the next visit.
 func (x *Import) blobsToBring(r bundle.Result) []bundle.Object {
 	return slices.DeleteFunc(slices.Clone(r.Blobs), func(blob bundle.Object) bool {

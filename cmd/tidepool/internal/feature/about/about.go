@@ -115,7 +115,7 @@ func (s *service) withAbout(l *feature.Live, next http.Handler) http.Handler {
 func isCacheOnly(l *feature.Live, repo content.Ref) bool {
 	places := []content.Ref{repo}
 	if candidates := l.Config.Candidates(); candidates != nil {
-		more, _ := candidates(repo) // a name that is denied stands for itself
+		more, _ := candidates(repo) // a name that is denied maps to itself
 		places = append(places, more...)
 	}
 	_, isUpstream := feature.Names(l.Config).Upstreams[repo.Registry]

@@ -34,7 +34,7 @@ func (s *service) Status(context.Context) any {
 	return all
 }
 
-// waitingDigests returns the images that were refused by their digest and still would be, unless one of the tags stands for them.
+// waitingDigests returns the images that were refused by their digest and still would be, unless one of the tags points to them.
 func (s *service) waitingDigests(tags []cache.HeldTag) (all []cache.HeldTag) {
 	hasTag := map[content.Ref]bool{}
 	for _, x := range tags {
