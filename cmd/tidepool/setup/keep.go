@@ -43,7 +43,7 @@ func Check(root, name string) (problems []string, err error) {
 		if c.failsOnIPv6(f.text) {
 			problems = append(problems, f.path+" has an IPv6 address, with which containerd 1 cannot read it: use a host name")
 		}
-		if f.record != nil {
+		if f.record != nil && path.Ext(name) != ".crt" { // Write installs the CA certificate first, and that alone leads nowhere
 			to.Address = f.record.Address
 		}
 	}

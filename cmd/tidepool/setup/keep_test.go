@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -137,4 +138,28 @@ func TestKeep(t *testing.T) {
 		second.end(t)
 		equal(t, "ended", tree(t, root), before)
 	})
+}
+
+// A readiness probe may run while Write has installed only the CA certificate, and a failed Write leaves the same state.
+func TestCertificateAloneIsNoInstallation(t *testing.T) {
+	root := t.TempDir()
+	put(t, root, "etc/containerd/config.toml", readsOurs)
+	put(t, root, "etc/containerd/certs.d/mirror.test:5000/ca.crt", "a certificate\n")
+	to := deploy.Server{Address: "https://mirror.test:5000", Registries: []string{"docker.io"}}
+	c, err := find(root, "containerd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.write(target{deploy.CAFile("containerd", to), own{text: "another certificate\n"}}, to.Address); err != nil {
+		t.Fatal(err)
+	}
+	if problems, err := Check(root, "containerd"); !errors.Is(err, ErrNotInstalled) {
+		t.Errorf("with only the certificate: got %q and %v, want ErrNotInstalled", problems, err)
+	}
+	if _, err := Write(root, "containerd", to); err != nil {
+		t.Fatal(err)
+	}
+	if problems, err := Check(root, "containerd"); err != nil || len(problems) > 0 {
+		t.Errorf("with all files: got %q and %v, want no problem", problems, err)
+	}
 }
