@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"crypto/tls"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -79,7 +81,10 @@ func TestPushClients(t *testing.T) {
 // pushed checks that an image is there whole, and has a digest.
 func pushed(t *testing.T, ref, digest string) {
 	t.Helper()
-	img, err := crane.Pull(ref, crane.Insecure)
+	// crane would leave a connection open for each call, and a client may have only so many.
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	defer transport.CloseIdleConnections()
+	img, err := crane.Pull(ref, crane.Insecure, crane.WithTransport(transport))
 	must(t, err)
 	got, err := img.Digest()
 	must(t, err)

@@ -22,8 +22,9 @@ func TestPushSurvivesKill(t *testing.T) {
 	done := map[string]string{} // digests by tag
 	k := &kitchen{t: t, repo: "app", seed: 41 << 32}
 	once := remote.WithRetryBackoff(remote.Backoff{Duration: time.Millisecond, Steps: 1})
-	for round := 0; round < 5 || len(done) < 5 && round < 50; round++ { // a busy machine pushes few at a time
+	for round := range 5 {
 		var clients sync.WaitGroup
+		enough := len(done) + 2 + rand.IntN(10)
 		for client := range 2 {
 			img := k.oci(own(), types.OCILayer, 2, 200<<10)
 			clients.Go(func() {
@@ -41,13 +42,14 @@ func TestPushSurvivesKill(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(time.Duration(100+rand.IntN(200)) * time.Millisecond) // it is killed at any moment
+		eventually(t, "some more images are pushed", func() bool { // it polls, so the kill comes at any moment of a push
+			mu.Lock()
+			defer mu.Unlock()
+			return len(done) >= enough
+		})
 		pool.Kill()
 		clients.Wait()
 		pool.restart()
-	}
-	if len(done) < 5 {
-		t.Errorf("only %d images were pushed", len(done))
 	}
 	for tag, digest := range done {
 		pushed(t, at(tag), digest)
