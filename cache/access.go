@@ -299,6 +299,9 @@ func randomOffset(n int64) int64 {
 	return int64(binary.LittleEndian.Uint64(b[:]) % uint64(n))
 }
 
+// accessPrefix begins the keys of permissions: registry, repository, kind, digest → when the registry last allowed access.
+const accessPrefix = "l"
+
 // accessRecord records that a registry has allowed a caller to read a digest in a repository. With an empty repository
 // it records that the registry has proven that it has the content.
 type accessRecord struct {

@@ -39,7 +39,7 @@ func (c *Cache) renewImage(image Request, at time.Time) {
 		return
 	}
 	c.renewed.begin(image, renewEvery)
-	manifests, blobs := c.contents(image.Ref.Digest)
+	manifests, blobs := c.catalog.Contents(image.Ref.Digest)
 	c.renew(image.Ref, append(manifests, blobs...), at)
 }
 
@@ -64,8 +64,8 @@ func (c *Cache) confirmImage(image Request, n tagRecord) {
 		return
 	}
 	// Another member's answer may be old, and the clock may have been set back.
-	if last, _ := c.lastAccess(image); last.at.Before(n.asOf) || last.at.After(c.o.Now()) {
-		c.metadata.Put(accessRecordKey(image), accessRecord{at: n.asOf, size: n.Size}.encode())
-		c.renewImage(image, n.asOf)
+	if last, _ := c.lastAccess(image); last.at.Before(n.AsOf) || last.at.After(c.o.Now()) {
+		c.metadata.Put(accessRecordKey(image), accessRecord{at: n.AsOf, size: n.Size}.encode())
+		c.renewImage(image, n.AsOf)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 )
 
@@ -26,7 +26,7 @@ func TestSignedWhileStored(t *testing.T) {
 		if err := c.disk.StoreBytes(Sum(stored), stored, disk.Kept); err != nil {
 			t.Fatal(err)
 		}
-		key := func(d Digest) string { return resolver.SignedHint + d.Key() + testSigner{}.ID() }
+		key := func(d Digest) string { return catalog.SignedHint + d.Key() + testSigner{}.ID() }
 		for _, d := range []Digest{Sum(stored), Sum(gone)} {
 			c.LeaveHint(key(d), "yes")
 		}

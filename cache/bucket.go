@@ -53,7 +53,7 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	for _, name := range p.Names(doc.Digest) {
 		if name.Tag != "" {
 			_ = cacheForHosted{c}.SetTag(name, doc.Desc, at, func() error {
-				c.recordChange(watches[name], name, &tagRecord{doc.Desc, at})
+				c.recordChange(watches[name], name, &tagRecord{Desc: doc.Desc, AsOf: at})
 				return nil
 			})
 		}
@@ -98,7 +98,7 @@ func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 	}
 	c.o.Bucket.Forget(ref)
 	c.metadata.Put(accessRecordKey(Request{Ref: ref}), nil)
-	c.eachTag(tagKey(Request{Ref: ref.Repository()}), func(tag Ref, n tagRecord) {
+	c.catalog.EachTag(ref, func(tag Ref, n tagRecord) {
 		if n.Digest == ref.Digest && ref.Kind == KindManifest {
 			tags = append(tags, tag)
 		}

@@ -82,7 +82,7 @@ func (c *Cache) updateBucketTag(ctx context.Context, req Request, known answer) 
 		w.tag.mu.Lock()
 		isCurrent = w.tag.changes == w.seen
 		if isCurrent && err == nil {
-			c.storeTag(req, tagRecord{a.Desc, a.AsOf})
+			c.storeTag(req, tagRecord{Desc: a.Desc, AsOf: a.AsOf})
 		}
 		w.tag.mu.Unlock()
 		w.end()

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
@@ -141,6 +142,7 @@ type Cache struct {
 	disk          *disk.Store
 	memory        *memory
 	metadata      *metadata.DB
+	catalog       *catalog.Catalog
 	hosted        *hosted.Store // what clients have pushed, and all pins
 	moving        atomic.Pointer[Moving]
 	resolver      *resolver.Resolver // decides which digests are served and retained
@@ -198,6 +200,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),
 		metadata: metadata.Open(d.In("facts.db"), o.Log),
 	}
+	c.catalog = c.openCatalog()
 	c.downloads = download.New(cacheForDownloads{c}, download.Options{
 		Source: cacheForDownloads{c}, Disk: d, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges,
 	})

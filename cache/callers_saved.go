@@ -16,6 +16,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -121,7 +122,7 @@ func permissionKey(repo Ref, hash Caller) string {
 	return permissionPrefix + repo.Registry + "\x00" + repo.Repo + "\x00" + string(hash)
 }
 
-func savedTagKey(tag Ref, hash Caller) string { return tagKey(Request{Ref: tag, Caller: hash}) }
+func savedTagKey(tag Ref, hash Caller) string { return catalog.TagKey(Request{Ref: tag, Caller: hash}) }
 
 // hasSavedPermissions reports whether any login has one for a repository. If none has, no hash needs to be computed to find it.
 func (c *Cache) hasSavedPermissions(repo Ref) (has bool) {
@@ -258,7 +259,7 @@ func (c *Cache) recheckIfUp(ctx context.Context, req Request, size int64) error 
 
 // loginOfKey returns the repository and the hash of the login that a saved permission or tag is for.
 func loginOfKey(key string) (repo Ref, hash Caller, ok bool) {
-	if !strings.HasPrefix(key, permissionPrefix) && !strings.HasPrefix(key, tagPrefix) {
+	if !strings.HasPrefix(key, permissionPrefix) && !strings.HasPrefix(key, catalog.TagPrefix) {
 		return repo, "", false
 	}
 	parts := strings.SplitN(key[1:], "\x00", 3)

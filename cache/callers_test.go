@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 )
 
 const permissionTTL = 5 * time.Minute
@@ -259,7 +261,7 @@ func TestSharedLoginAfterCallers(t *testing.T) {
 			if found, err := c.Stat(ctx, ref); !errors.Is(err, ErrDenied) {
 				t.Errorf("%s: %+v, %v", ref, found, err)
 			}
-			if c.metadata.Get(tagKey(Request{Ref: tag, Caller: "alice"})) != nil {
+			if c.metadata.Get(catalog.TagKey(Request{Ref: tag, Caller: "alice"})) != nil {
 				t.Error("what nobody can ask for any more was written down")
 			}
 			closeCache(t, c)

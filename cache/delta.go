@@ -79,7 +79,7 @@ func (c *Cache) EarlierLayers(_ context.Context, layer Ref) content.Earlier {
 		}
 		return true
 	})
-	c.eachTag(tagKey(Request{Ref: layer.Repository()}), func(tag Ref, n tagRecord) { repo.Tags[tag.Tag] = n.Digest })
+	c.catalog.EachTag(layer, func(tag Ref, n tagRecord) { repo.Tags[tag.Tag] = n.Digest })
 	repo.History = func(tag string) (all []Digest) {
 		for _, version := range c.History(Ref{Registry: layer.Registry, Repo: layer.Repo, Kind: KindManifest, Tag: tag}) {
 			all = append(all, version.Digest)

@@ -190,7 +190,7 @@ func (c *Cache) storeDocument(req Request, doc *document) {
 	c.stats.stored.Add(1)
 	if req.Ref.Kind == KindManifest {
 		c.recordProof(req.At(doc.Digest), doc.Size)
-		c.recordChildren(doc)
+		c.catalog.RecordParts(&doc.Document)
 	}
 }
 

@@ -317,7 +317,7 @@ func (c *Cache) pinnedName(req Request) (n tagRecord, ok bool) {
 		return n, false
 	}
 	x, ok := c.hosted.Name(req.Ref)
-	return tagRecord{x.Desc, x.AsOf}, ok
+	return tagRecord{Desc: x.Desc, AsOf: x.AsOf}, ok
 }
 
 // isPushed reports whether a client has pushed this tag.
@@ -386,7 +386,7 @@ func (h cacheForHosted) Persist(d Digest) error {
 func (h cacheForHosted) Add(doc manifest.Document) {
 	o := &document{Document: doc}
 	h.c.memory.put(o, disk.Kept)
-	h.c.recordChildren(o)
+	h.c.catalog.RecordParts(&o.Document)
 }
 
 func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) error {
@@ -395,7 +395,7 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 	if err := set(); err != nil {
 		return err
 	}
-	h.c.recordHistory(req, tagRecord{d, at})
+	h.c.recordHistory(req, tagRecord{Desc: d, AsOf: at})
 	h.c.notifyTagChanged(req, known.Digest, d.Digest, at)
 	return nil
 }

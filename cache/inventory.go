@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
@@ -61,26 +60,10 @@ func (c *Cache) Room() float64 {
 
 // Names calls fn for all known tags, with their digest and the time when the registry last confirmed it.
 func (c *Cache) Names(fn func(ref Ref, d Desc, asOf time.Time)) {
-	c.eachTag(tagPrefix, func(ref Ref, n tagRecord) {
-		if c.stillValid(ref.Registry, n.asOf) {
-			fn(ref, n.Desc, n.asOf)
+	c.catalog.EachTag(Ref{}, func(ref Ref, n tagRecord) {
+		if c.stillValid(ref.Registry, n.AsOf) {
+			fn(ref, n.Desc, n.AsOf)
 		}
-	})
-}
-
-// eachTag calls fn for the tags whose keys begin with prefix.
-func (c *Cache) eachTag(prefix string, fn func(ref Ref, n tagRecord)) {
-	c.metadata.Scan(prefix, func(key string, value []byte) bool {
-		parts := strings.SplitN(key[len(tagPrefix):], "\x00", 3)
-		if len(parts) < 3 || parts[2] == "" {
-			return true
-		}
-		ref := Ref{Registry: parts[0], Repo: parts[1], Kind: Kind(parts[2][0] - '0'), Tag: parts[2][1:]}
-		// A record for one caller has that caller in its key. Such a key is not a valid tag.
-		if n, ok := decodeTag(value); ok && ref.Kind == KindManifest && ref.Tag != "" && ref.Check() == nil {
-			fn(ref, n)
-		}
-		return true
 	})
 }
 
@@ -95,7 +78,7 @@ func (c *Cache) Learn(ref Ref, d Desc, asOf time.Time) {
 		return // purged here; the other member does not know this yet
 	}
 	if r := c.lookupTag(req); !r.exists() || r.AsOf.Before(asOf) {
-		c.storeTag(req, tagRecord{d, asOf})
+		c.storeTag(req, tagRecord{Desc: d, AsOf: asOf})
 	}
 }
 

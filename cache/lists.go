@@ -118,8 +118,8 @@ func (c *Cache) openTags(ctx context.Context, req Request) (answer, error) {
 
 // storedTags returns the tags of a repository that can be served without the registry.
 func (c *Cache) storedTags(req Request) (tags []string) {
-	c.eachTag(tagKey(Request{Ref: req.Ref.Repository()}), func(ref Ref, n tagRecord) {
-		if c.freshnessOf(Request{Ref: ref}, n.asOf) != unusable && c.holds(n.Digest) {
+	c.catalog.EachTag(req.Ref, func(ref Ref, n tagRecord) {
+		if c.freshnessOf(Request{Ref: ref}, n.AsOf) != unusable && c.holds(n.Digest) {
 			tags = append(tags, ref.Tag)
 		}
 	})

@@ -7,18 +7,14 @@ import (
 
 // This file has when tags were pulled, and the rules that keep pushed tags.
 
-const (
-	// pulledHint is the prefix of the hints that record when a tag was last asked for.
-	pulledHint = "pulled\x00"
-	// pulledEvery is how exactly that is known.
-	pulledEvery = time.Minute
-)
+// pulledEvery is how exactly the last pull of a tag is known.
+const pulledEvery = time.Minute
 
 // MarkPulled records that a client has asked for a tag.
 func (c *Cache) MarkPulled(tag Ref) {
 	if req := (Request{Ref: tag}); !c.pulled.isActive(req) {
 		c.pulled.begin(req, pulledEvery)
-		c.LeaveHint(pulledHint+tag.String(), c.o.Now().UTC().Format(time.RFC3339))
+		c.catalog.MarkPulled(tag)
 		if c.inBucket(tag.Registry) {
 			c.o.Bucket.KeepPulled(tag, cacheForBucket{c})
 		}
@@ -26,10 +22,7 @@ func (c *Cache) MarkPulled(tag Ref) {
 }
 
 // Pulled returns when a client last asked this cache for a tag, to the minute; zero: it is not known.
-func (c *Cache) Pulled(tag Ref) time.Time {
-	at, _ := time.Parse(time.RFC3339, c.Hint(pulledHint+tag.String())) // zero if there is none
-	return at
-}
+func (c *Cache) Pulled(tag Ref) time.Time { return c.catalog.Pulled(tag) }
 
 // pulledAnywhere is Pulled for all members of the cluster.
 func (c *Cache) pulledAnywhere(ctx context.Context, tags []Ref) (at []time.Time, err error) {

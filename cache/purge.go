@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -210,17 +211,17 @@ func (p *purge) repos(d Digest) []Ref {
 
 // findTags finds the tags and lists to delete, and their content.
 func (c *Cache) findTags(p *purge) {
-	prefix := tagPrefix + p.scope.Registry + "\x00" + p.scope.Repo + "\x00"
+	prefix := catalog.TagPrefix + p.scope.Registry + "\x00" + p.scope.Repo + "\x00"
 	switch {
 	case p.whole():
 	case p.scope.Tag == "":
 		return
 	default:
-		prefix = tagKey(Request{Ref: p.scope})
+		prefix = catalog.TagKey(Request{Ref: p.scope})
 	}
 	c.metadata.Each(prefix, func(key string, value []byte) {
-		n, ok := decodeTag(value)
-		if rest := key[len(prefix):]; !ok || n.asOf.After(p.upTo) || !p.whole() && rest != "" && rest[0] != 0xff {
+		n, ok := catalog.DecodeTag(value)
+		if rest := key[len(prefix):]; !ok || n.AsOf.After(p.upTo) || !p.whole() && rest != "" && rest[0] != 0xff {
 			return // newer, or another tag with the same beginning
 		}
 		p.tagKeys[key] = true
@@ -275,7 +276,7 @@ func (c *Cache) execute(ctx context.Context, p *purge, dry bool) (done Purged, e
 // addChildren adds the children of all manifests that may be deleted.
 func (c *Cache) addChildren(p *purge) {
 	for i := 0; i < len(p.found); i++ {
-		for _, child := range c.children(p.found[i]) {
+		for _, child := range c.catalog.Children(p.found[i]) {
 			p.add(child, false)
 		}
 	}
@@ -283,8 +284,8 @@ func (c *Cache) addChildren(p *purge) {
 
 // keepTagged keeps content that other tags stand for, and pinned content.
 func (c *Cache) keepTagged(p *purge) {
-	c.metadata.Each(tagPrefix, func(key string, value []byte) {
-		if n, ok := decodeTag(value); ok && !p.tagKeys[key] {
+	c.metadata.Each(catalog.TagPrefix, func(key string, value []byte) {
+		if n, ok := catalog.DecodeTag(value); ok && !p.tagKeys[key] {
 			c.keep(p, n.Digest, false)
 		}
 	})
@@ -301,7 +302,7 @@ func (c *Cache) keep(p *purge, d Digest, always bool) {
 		return
 	}
 	delete(p.going, d)
-	for _, child := range c.children(d) {
+	for _, child := range c.catalog.Children(d) {
 		c.keep(p, child, false)
 	}
 }
@@ -365,10 +366,7 @@ func (c *Cache) discard(p *purge, d Digest, dry bool) (bytes int64, stored bool)
 	if dry {
 		return bytes, inMemory || onDisk
 	}
-	for _, child := range c.children(d) {
-		c.metadata.Put(childPrefix+d.Key()+child.Key(), nil)
-		c.metadata.Put(parentPrefix+child.Key()+d.Key(), nil)
-	}
+	c.catalog.ForgetParts(d)
 	for _, repo := range p.repos(d) {
 		c.metadata.Put(proofKey(repo.Registry, d), nil)
 		c.disk.Remove(disk.Key{Digest: d, Partial: disk.RegistryMark(repo.Registry)})

@@ -196,8 +196,9 @@ func TestDrop(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		// The state of a member that never had the manifests.
-		s.c.metadata.Each(childPrefix, func(key string, _ []byte) { s.c.metadata.Put(key, nil) })
-		s.c.metadata.Each(parentPrefix, func(key string, _ []byte) { s.c.metadata.Put(key, nil) })
+		for _, relations := range []string{"c", "p"} {
+			s.c.metadata.Each(relations, func(key string, _ []byte) { s.c.metadata.Put(key, nil) })
+		}
 		p, err := s.c.Drop(t.Context(), s.refs["a:1"], all, time.Now())
 		if got := strings.Join(s.holds(layersOfSite...), " "); err != nil || p.Things != 3 || got != "a/both b/both" {
 			t.Errorf("%v, %+v, held are %q", err, p, got)

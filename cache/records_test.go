@@ -41,8 +41,8 @@ func TestPrune(t *testing.T) {
 		}
 		before := count()
 		families := func() (n int) {
-			c.metadata.Scan(parentPrefix, func(string, []byte) bool { n++; return true })
-			c.metadata.Scan(childPrefix, func(string, []byte) bool { n++; return true })
+			c.metadata.Scan("p", func(string, []byte) bool { n++; return true })
+			c.metadata.Scan("c", func(string, []byte) bool { n++; return true })
 			return n
 		}
 		if families() != 4 {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 )
 
@@ -13,9 +12,10 @@ import (
 
 func (c *Cache) openResolver() *resolver.Resolver {
 	o := &c.o
-	return resolver.Open(cacheForResolver{c}, c.disk, resolver.Options{
+	return resolver.Open(cacheForResolver{c}, c.catalog, c.disk, resolver.Options{
 		Now: o.Now, Log: o.Log, InUse: o.InUse, Owns: o.Owns, Admit: o.Admit, Held: o.Held, KeepVanished: o.KeepVanished,
 		UserElsewhere: o.UserElsewhere, AdmittedElsewhere: o.AdmittedElsewhere, WithheldElsewhere: o.WithheldElsewhere,
+		Upstream: c.upstreamUse, Policy: c.tagPolicy, Keeps: c.Keeps, TagChanged: c.notifyTagChanged, PulledAnywhere: c.pulledAnywhere,
 	})
 }
 
@@ -63,11 +63,7 @@ func (c cacheForResolver) Blob(ctx context.Context, req Request) (resolver.Blob,
 	return c.openAny(ctx, req, Whole)
 }
 
-func (c cacheForResolver) TagChanged(req Request, was, now Digest, asOf time.Time) {
-	c.notifyTagChanged(req, was, now, asOf)
-}
-
-func (c cacheForResolver) Upstream(registry string) resolver.Upstream {
+func (c *Cache) upstreamUse(registry string) resolver.Upstream {
 	up := resolver.Upstream{Hosted: c.isHosted(registry) || c.inBucket(registry), Private: c.private(registry), ByCaller: c.byCaller(registry)}
 	if up.Private && c.o.CallersIfDown != nil {
 		up.IfDown = c.o.CallersIfDown(registry)
@@ -76,18 +72,10 @@ func (c cacheForResolver) Upstream(registry string) resolver.Upstream {
 	return up
 }
 
-func (c cacheForResolver) Policy(tag Ref) resolver.Policy {
+func (c *Cache) tagPolicy(tag Ref) resolver.Policy {
 	rule := c.aging(tag)
 	maxAge := rule.Fresh + min(max(rule.Stale, rule.Grace), Forever-rule.Fresh)
 	return resolver.Policy{Keep: rule.Keep, Frozen: rule.Fresh == Forever, NoFallback: rule.NoFallback, MaxAge: maxAge}
-}
-
-func (c cacheForResolver) EachTag(repo Ref, fn func(Ref, resolver.Answer)) {
-	prefix := tagPrefix
-	if repo != (Ref{}) {
-		prefix = tagKey(Request{Ref: repo.Repository()})
-	}
-	c.eachTag(prefix, func(tag Ref, n tagRecord) { fn(tag, resolver.Answer{Desc: n.Desc, AsOf: n.asOf}) })
 }
 
 func (c cacheForResolver) Stored(ref Ref, d Digest) *resolver.Manifest {
@@ -111,19 +99,15 @@ func (c cacheForResolver) KnownIfDown(tag Ref) resolver.Answer {
 	return resolver.Answer{}
 }
 
-func (c cacheForResolver) EachManifest(fn func(Ref)) {
-	c.metadata.Each(accessPrefix, func(key string, _ []byte) {
-		if ref, _, ok := parseAccessKey(key); ok && ref.Repo != "" && ref.Kind == KindManifest {
-			fn(ref)
-		}
-	})
-}
-
-func (c cacheForResolver) EachConfirmed(registry string, fn func(Ref, time.Time) bool) {
-	c.metadata.Scan(accessPrefix+registry+"\x00", func(key string, value []byte) bool {
+func (c cacheForResolver) EachConfirmed(registry string, fn func(Request, time.Time) bool) {
+	prefix := accessPrefix
+	if registry != "" {
+		prefix += registry + "\x00"
+	}
+	c.metadata.Scan(prefix, func(key string, value []byte) bool {
 		ref, caller, ok := parseAccessKey(key)
 		last, sound := decodeAccess(value)
-		return !ok || !sound || caller != "" || ref.Repo == "" || ref.Kind != KindManifest || fn(ref, last.at)
+		return !ok || !sound || ref.Repo == "" || ref.Kind != KindManifest || fn(Request{Ref: ref, Caller: caller}, last.at)
 	})
 }
 
@@ -140,28 +124,12 @@ func (c cacheForResolver) Forget(ref Ref) {
 	}
 }
 
-func (c cacheForResolver) RecordParent(part, parent Digest) {
-	c.metadata.Put(parentPrefix+part.Key()+parent.Key(), []byte{1}) // of another length than a size
-}
-
-func (c cacheForResolver) PulledAnywhere(ctx context.Context, tags []Ref) ([]time.Time, error) {
-	return c.pulledAnywhere(ctx, tags)
-}
-
 func (c cacheForResolver) Revoke(repo Ref, upTo time.Time, except map[Digest]bool) {
 	c.revokeUpTo(Request{Ref: repo}, upTo, except)
 }
 
-func (c cacheForResolver) WasInRepository(ref Ref) bool                 { return c.wasInRepository(Request{Ref: ref}) }
 func (c cacheForResolver) HasAccess(ref Ref) bool                       { return c.hasAccess(Request{Ref: ref}) }
 func (c cacheForResolver) ServesIfDown(ref Ref) bool                    { return c.servesIfDown(Request{Ref: ref}) }
 func (c cacheForResolver) Renew(repo Ref, parts []Digest, at time.Time) { c.renew(repo, parts, at) }
 func (c cacheForResolver) Known(tag Request) resolver.Answer            { return c.lookupTag(tag).brief() }
-func (c cacheForResolver) EachHistory(fn func(Ref, []TagVersion))       { c.eachHistory(fn) }
 func (c cacheForResolver) IsInRepository(req Request) bool              { return c.isInRepository(req) }
-func (c cacheForResolver) StillValid(registry string, at time.Time) bool {
-	return c.stillValid(registry, at)
-}
-func (c cacheForResolver) PartsOf(d Digest) []manifest.Child             { return c.partsOf(d) }
-func (c cacheForResolver) Contents(d Digest) (manifests, blobs []Digest) { return c.contents(d) }
-func (c cacheForResolver) RecordParts(doc *resolver.Manifest)            { c.recordChildren(doc) }

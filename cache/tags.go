@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/merge"
@@ -99,7 +100,7 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 		}
 	}
 	known, state := c.knownTag(req)
-	if state == fresh && c.metadata.Get(buildCachePrefix+known.Digest.Key()) != nil && !c.aging(req.Ref).BuildCache {
+	if state == fresh && c.catalog.IsBuildCache(known.Digest) && !c.aging(req.Ref).BuildCache {
 		req.Asking = true
 	}
 	if req.Asking && state > staleIfError {
@@ -197,14 +198,14 @@ func (c *Cache) revalidateWithin(ctx context.Context, req Request, known answer,
 
 // lookupTag returns what is known of a tag or a list; the zero answer if nothing is. A list is known only if its content is stored.
 func (c *Cache) lookupTag(req Request) (a answer) {
-	n, ok := decodeTag(c.metadata.Get(tagKey(req)))
+	n, ok := c.catalog.Tag(req)
 	if !ok {
-		n, _ = decodeTag(c.savedTag(req))
+		n, _ = catalog.DecodeTag(c.savedTag(req))
 	}
-	if pinned, ok := c.pinnedName(req); ok && (n.Digest.IsZero() || pinned.asOf.After(n.asOf)) {
+	if pinned, ok := c.pinnedName(req); ok && (n.Digest.IsZero() || pinned.AsOf.After(n.AsOf)) {
 		n = pinned
 	}
-	a.Desc, a.AsOf = n.Desc, n.asOf
+	a.Desc, a.AsOf = n.Desc, n.AsOf
 	if a.exists() && req.Ref.Kind != KindManifest {
 		if a.doc, _ = c.storedDocument(req.Ref, a.Digest); a.doc == nil {
 			return answer{}
@@ -316,7 +317,7 @@ func (c *Cache) updateTag(ctx context.Context, req Request, known answer) (answe
 	}
 	a, err := c.fetchTag(ctx, req, known)
 	if err == nil {
-		c.storeTag(req, tagRecord{a.Desc, a.AsOf})
+		c.storeTag(req, tagRecord{Desc: a.Desc, AsOf: a.AsOf})
 	}
 	return a, err
 }
@@ -389,7 +390,7 @@ func (c *Cache) confirmedAt(a Answer) time.Time {
 // storeTag records what a tag stands for. If the registry has proven that it has the content, it also records the
 // permission to read it.
 func (c *Cache) storeTag(req Request, n tagRecord) {
-	c.setTag(req, n.encode())
+	c.setTag(req, n.Encode())
 	c.recordHistory(req, n)
 	if req.Ref.Kind == KindManifest && c.provenBy(req.Ref.Registry, n.Digest) {
 		c.confirmImage(req.At(n.Digest), n)
@@ -420,12 +421,12 @@ func (c *Cache) notifyTagChanged(req Request, was, d Digest, asOf time.Time) {
 // that the tag is known, and is never used to answer a request.
 func (c *Cache) setTag(req Request, value []byte) {
 	if !c.byCaller(req.Ref.Registry) {
-		c.metadata.Put(tagKey(req), value)
+		c.metadata.Put(catalog.TagKey(req), value)
 		return
 	}
-	c.metadata.PutMemory(tagKey(req), value)
+	c.metadata.PutMemory(catalog.TagKey(req), value)
 	if req.Ref.Kind == KindManifest {
-		c.metadata.Put(tagKey(Request{Ref: req.Ref, Caller: anyCaller}), value)
+		c.metadata.Put(catalog.TagKey(Request{Ref: req.Ref, Caller: anyCaller}), value)
 		c.saveTag(req, value)
 	}
 }
@@ -436,6 +437,6 @@ func (c *Cache) knownToOthers(req Request) bool {
 	if !c.byCaller(req.Ref.Registry) || req.Ref.Kind != KindManifest {
 		return false
 	}
-	n, ok := decodeTag(c.metadata.Get(tagKey(Request{Ref: req.Ref, Caller: anyCaller})))
+	n, ok := c.catalog.Tag(Request{Ref: req.Ref, Caller: anyCaller})
 	return ok && c.disk.Holds(n.Digest)
 }

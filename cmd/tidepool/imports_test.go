@@ -58,6 +58,8 @@ var importRules = []importRule{
 		"it stores files, and knows neither permissions nor where content comes from"},
 	{"cache/internal/manifest", []string{"cache/content"}, nil,
 		"it reads bytes, and does not know where they come from or are stored"},
+	{"cache/internal/catalog", []string{"cache/content", "cache/internal/manifest", "cache/internal/metadata"}, nil,
+		"it records tags and what manifests contain, and decides nothing"},
 	{"cache/internal/hosted", []string{"cache/content", "cache/system", "cache/internal/disk", "cache/internal/keyed", "cache/internal/manifest"},
 		[]string{"github.com/google/btree", "go.uber.org/zap", "golang.org/x/"},
 		"it stores what clients push and pin, and knows neither who may do that nor any registry"},
@@ -84,12 +86,13 @@ var importRules = []importRule{
 	{"cache/internal/resolver", []string{
 		"cache/content", "cache/merge", "cache/signature", "cache/system", "cache/internal/admission", "cache/internal/disk", "cache/internal/hosted",
 		"cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/recall", "cache/internal/vanished",
+		"cache/internal/catalog",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it decides which digests are served and retained, and knows the cache only by an interface"},
 	{"cache/signature", []string{"cache/content"}, []string{"github.com/sigstore/"},
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache", []string{
-		"cache/internal/resolver", "cache/content", "cache/merge", "cache/system",
+		"cache/internal/resolver", "cache/internal/catalog", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
 		"cache/internal/keyed", "cache/internal/delta", "cache/internal/delta/earlier", "cache/internal/delta/sender",
 		"cache/internal/delta/receiver",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 	"github.com/tidepool-oci/tidepool/cache/system"
@@ -97,20 +98,20 @@ func (r *Resolver) followOnce(ctx context.Context, rules admitRules) {
 	now := r.o.Now()
 	for ref, last := range r.admissions.history.Names() {
 		rule := r.ruleOf(ref, rules)
-		if ctx.Err() != nil || rule == nil || rule.Age == 0 || !r.isOwner(ref) || now.Sub(last) > inUse && now.Sub(r.store.Pulled(ref)) > inUse {
+		if ctx.Err() != nil || rule == nil || rule.Age == 0 || !r.isOwner(ref) || now.Sub(last) > inUse && now.Sub(r.catalog.Pulled(ref)) > inUse {
 			r.keepAnswer(ref, Digest{})
 			continue
 		}
 		req := Request{Ref: ref}.WithUrgency(content.Revalidation)
 		r.listTags(ctx, req, rule)
-		if ref.Tag == "" || now.Sub(r.store.Pulled(ref)) > inUse {
+		if ref.Tag == "" || now.Sub(r.catalog.Pulled(ref)) > inUse {
 			r.keepAnswer(ref, Digest{})
 		} else if now.Sub(last) >= askRuledEvery {
 			_, _ = r.store.Find(ctx, req) // the next round asks again
 		}
 	}
 	r.admissions.history.ForgetOld(func(ref Ref, last time.Time) bool {
-		return now.Sub(last) > forgetTags && now.Sub(r.store.Pulled(ref)) > forgetTags
+		return now.Sub(last) > forgetTags && now.Sub(r.catalog.Pulled(ref)) > forgetTags
 	})
 }
 
@@ -160,10 +161,10 @@ func (r *Resolver) recordNamed(ref Ref, d Digest) {
 // BeginRules counts what was served before as old, for rules that this cache has not had before. names is another text for others.
 func (r *Resolver) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
 	hint := "rules\x00" + content.Sum([]byte(names)).Hex()
-	if r.store.Hint(hint) == "" {
+	if r.catalog.Hint(hint) == "" {
 		r.recordServed(rules)
 	}
-	r.store.LeaveHint(hint, "begun")
+	r.catalog.LeaveHint(hint, "begun")
 	select {
 	case r.admissions.begun <- rules:
 	default: // the next round has them
@@ -177,7 +178,7 @@ func (r *Resolver) recordServed(rules admitRules) {
 		rule := r.ruleOf(ref, rules)
 		return rule != nil && rule.Age != 0 && !h.Knows(ref)
 	}
-	r.store.EachHistory(func(tag Ref, was []TagVersion) {
+	r.catalog.EachHistory(func(tag Ref, was []catalog.Version) {
 		if !applies(tag) {
 			return
 		}
@@ -191,13 +192,14 @@ func (r *Resolver) recordServed(rules admitRules) {
 		h.Old(tag, visits...)
 	})
 	var served []Ref
-	r.store.EachManifest(func(ref Ref) {
-		if applies(ref) {
-			served = append(served, ref)
+	r.store.EachConfirmed("", func(manifest Request, _ time.Time) bool {
+		if applies(manifest.Ref) {
+			served = append(served, manifest.Ref)
 		}
+		return true
 	})
 	for _, ref := range served {
-		if len(r.store.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
+		if len(r.catalog.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
 			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: r.o.Now()})
 		}
 	}

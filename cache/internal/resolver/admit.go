@@ -81,7 +81,7 @@ func hasManifests(doc *Manifest) bool {
 func (r *Resolver) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a Answer) (Answer, error) {
 	h, isOwner := r.admissions.history, r.isOwner(req.Ref)
 	if req.Urgency() == content.Interactive {
-		r.store.MarkPulled(req.Ref) // also for the clients of other members
+		r.catalog.MarkPulled(req.Ref) // also for the clients of other members
 	}
 	if isOwner && !req.HeldOnly {
 		r.listTags(ctx, req, rule)
@@ -261,7 +261,7 @@ func (r *Resolver) recordAsked(ctx context.Context, req Request) error {
 // RememberChildren makes sure that a rule finds the image of a blob, also after the metadata was lost.
 func (r *Resolver) RememberChildren(ref Ref, doc *Manifest) {
 	if ref.Kind == content.KindManifest && r.o.Admit != nil && !doc.remembered.Load() && r.admitRule(ref) != nil && !doc.remembered.Swap(true) {
-		r.store.RecordParts(doc)
+		r.catalog.RecordParts(&doc.Document)
 	}
 }
 
@@ -274,7 +274,7 @@ func (r *Resolver) knownParents(h *admission.History, ref Ref) (all []Ref) {
 	for range maxNesting {
 		var next []Digest
 		for _, d := range level {
-			for _, parent := range r.store.ParentsOf(d) {
+			for _, parent := range r.catalog.ParentsOf(d) {
 				at := ref.Repository().At(parent)
 				if h.Knows(at) {
 					all = append(all, at)

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 )
 
@@ -24,7 +25,6 @@ const (
 	maxSignatures = 1000
 	// maxParents is for how many images with a blob a signature is looked for, and maxSignature the size of one.
 	maxParents, maxSignature = 50, 4 << 20
-	SignedHint               = "signed\x00"
 )
 
 // checkSigned returns an error if a manifest or a blob has no signature that its rule asks for.
@@ -61,10 +61,10 @@ func unsignedError(rule *AdmitRule) error {
 }
 
 // signedKey returns the key under which it is remembered that an image is signed, for as long as it is stored.
-func signedKey(d Digest, by signature.Signer) string { return SignedHint + d.Key() + by.ID() }
+func signedKey(d Digest, by signature.Signer) string { return catalog.SignedHint + d.Key() + by.ID() }
 
 func (r *Resolver) isSigned(d Digest, rule *AdmitRule) bool {
-	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return r.store.Hint(signedKey(d, s)) != "" })
+	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return r.catalog.Hint(signedKey(d, s)) != "" })
 }
 
 // parentsIn returns the manifests of a repository that need a manifest or a blob, those around them too.
@@ -73,7 +73,7 @@ func (r *Resolver) parentsIn(req Request) (all []Digest) {
 	for range maxNesting {
 		var next []Digest
 		for _, d := range level {
-			for _, parent := range r.store.ParentsOf(d) {
+			for _, parent := range r.catalog.ParentsOf(d) {
 				at := req.Ref.Repository().At(parent)
 				if len(all) < maxParents && !slices.Contains(all, parent) && r.store.IsInRepository(req.For(at)) {
 					all, next = append(all, parent), append(next, parent)
@@ -103,7 +103,7 @@ func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRu
 	for _, place := range places {
 		by, err := r.findSigner(ctx, place, rule)
 		if by != nil {
-			r.store.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
+			r.catalog.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
 			return nil
 		}
 		failed = errors.Join(failed, err)

@@ -21,7 +21,7 @@ func (r *Resolver) reportWithheld(x HeldTag) {
 	if !x.DryRun {
 		r.keepAnswer(x.Ref, x.Served)
 	}
-	if was.Newest == x.Newest && was.Served == x.Served || !r.store.Keeps(x.Ref) {
+	if was.Newest == x.Newest && was.Served == x.Served || !r.o.Keeps(x.Ref) {
 		return
 	}
 	r.log.Info("a new image is held back", zap.Stringer("image", x.Ref), zap.Stringer("newest", x.Newest), zap.Stringer("served", x.Served),
@@ -104,7 +104,7 @@ func (r *Resolver) HeldTags() []HeldTag {
 func (r *Resolver) CountWithheld() (earlier, none int) {
 	for _, x := range r.HeldTags() {
 		switch {
-		case x.DryRun || !r.store.Keeps(x.Ref):
+		case x.DryRun || !r.o.Keeps(x.Ref):
 		case x.Served.IsZero():
 			none++
 		default:

@@ -33,7 +33,7 @@ func (r *Resolver) takesBack(ref Ref, refusal error) bool {
 	case errors.Is(refusal, content.ErrDenied): // it would end all permissions for the repository
 		return (known.exists() || r.isInUse(ref.Repository()) || r.store.HasServed(ref)) && r.refusalOf(ref.Repository()).Kind != denied
 	case !ref.Mutable():
-		return r.store.WasInRepository(ref)
+		return r.wasInRepository(ref)
 	case ref.Kind == content.KindReferrers: // a registry without that API answers 404 every time
 		return known.Doc != nil && len(known.Doc.Fields().Manifests) > 0
 	}
@@ -93,8 +93,8 @@ func (r *Resolver) witnessesOf(registry string) []witness {
 		return last.all
 	}
 	byRepo, searched := map[string]witness{}, 0
-	r.store.EachConfirmed(registry, func(ref Ref, at time.Time) bool {
-		if at.After(byRepo[ref.Repo].at) {
+	r.store.EachConfirmed(registry, func(manifest Request, at time.Time) bool {
+		if ref := manifest.Ref; manifest.Caller == "" && at.After(byRepo[ref.Repo].at) {
 			byRepo[ref.Repo] = witness{ref, at}
 		}
 		searched++

@@ -138,7 +138,7 @@ func (u *InUse) counts(req Request) bool {
 // isCached reports whether a digest that a name resolves to is an image of another registry. Pushed ones need no registry.
 func (u *InUse) isCached(name Ref, d Digest) bool {
 	_, attached := content.AttachedTo(name.Tag)
-	return !attached && !u.store.Upstream(name.Registry).Hosted && !u.hosted.IsFromHere(name.At(d))
+	return !attached && !u.o.Upstream(name.Registry).Hosted && !u.hosted.IsFromHere(name.At(d))
 }
 
 // Served records that a client gets a manifest. For a runtime and a tag, the record is in force when Served returns: from then on a node
@@ -185,7 +185,7 @@ const rangedHint = "ranged\x00"
 func (u *InUse) Ranged(req Request) {
 	if u.counts(req) && !u.ranged.isActive(req) {
 		u.ranged.begin(req, time.Hour)
-		u.store.LeaveHint(rangedHint+req.Ref.Digest.Key(), "yes")
+		u.catalog.LeaveHint(rangedHint+req.Ref.Digest.Key(), "yes")
 	}
 }
 
@@ -263,7 +263,7 @@ func (u *InUse) LastNamed(req Request) (a Answer) {
 func (u *InUse) interpret(ctx context.Context, s sighted) {
 	d, isRuntime := s.manifest.Digest, s.blob.IsZero()
 	isLayer := func(part manifest.Child) bool { return part.Layer && part.Digest == s.blob }
-	if !u.isCached(s.manifest, d) || !isRuntime && !slices.ContainsFunc(u.store.PartsOf(d), isLayer) {
+	if !u.isCached(s.manifest, d) || !isRuntime && !slices.ContainsFunc(u.catalog.PartsOf(d), isLayer) {
 		return
 	}
 	records, indexes := u.records.In(s.manifest), u.indexesWith(ctx, s)
@@ -304,7 +304,7 @@ const maxRecent = 16
 // indexesWith returns the indexes that have a sighted manifest, and its platform in each.
 func (u *InUse) indexesWith(ctx context.Context, s sighted) map[Digest]string {
 	var refs []Ref
-	for _, parent := range u.store.ParentsOf(s.manifest.Digest) {
+	for _, parent := range u.catalog.ParentsOf(s.manifest.Digest) {
 		refs = append(refs, s.manifest.At(parent))
 	}
 	if u.options.Peers != nil {

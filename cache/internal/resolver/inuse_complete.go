@@ -231,7 +231,7 @@ func (u *InUse) needsConfirmation(x *inuse.Record) bool {
 		return false
 	}
 	isRefused := u.refusalOf(x.Ref().Repository()).Kind != lifted || !u.RefusingSince(x.Registry).IsZero() // only a success ends that
-	if !u.store.Upstream(x.Registry).Private {
+	if !u.o.Upstream(x.Registry).Private {
 		return isRefused && u.options.Complete()
 	}
 	return isRefused || u.o.Now().Sub(x.Confirmed.At).Abs() >= confirmEvery
@@ -255,7 +255,7 @@ func (u *InUse) confirm(ctx context.Context, x *inuse.Record) (err error) {
 			return err
 		}
 	}
-	if err = head(newest); err != nil || !u.store.Upstream(x.Registry).Private {
+	if err = head(newest); err != nil || !u.o.Upstream(x.Registry).Private {
 		return err
 	}
 	newest.Anonymous = true

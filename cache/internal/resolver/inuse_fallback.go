@@ -74,7 +74,7 @@ func (u *InUse) earlierThan(current Digest, req Request, record *inuse.Record) (
 	if len(versions) == 0 && !isPinned {
 		return nil
 	}
-	policy, now := u.store.Policy(req.Ref), u.o.Now()
+	policy, now := u.o.Policy(req.Ref), u.o.Now()
 	for _, v := range versions {
 		if isPinned && (v.Digest == pin.Digest || v.Named.Before(pin.AsOf)) {
 			earlier, isPinned = append(earlier, pin.Digest), false

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
@@ -181,9 +182,9 @@ func (u *InUse) offered(name Ref) (Digest, Problem) {
 		}
 		d = known.Digest
 		if set != nil || u.admitRule(name) != nil {
-			history := u.store.History(name)
+			history := u.catalog.History(name)
 			slices.Reverse(history)
-			d = u.givenBy(set, name, append(history, TagVersion{Digest: d}))
+			d = u.givenBy(set, name, append(history, catalog.Version{Digest: d}))
 		}
 	}
 	if d.IsZero() || u.judgeDigest(set, name, d) != nil {

@@ -47,11 +47,11 @@ func (u *InUse) Answer(q Question) Reply {
 		h.Handed = q.Handed && u.wasHanded(part)
 		if u.isOwner(part) {
 			// Public content is served without a recorded permission, but only after a request for one has failed, which may take long.
-			h.Servable = u.store.ServesIfDown(part) && (u.store.WasInRepository(part) || u.store.HasAccess(part) || !u.options.Complete())
+			h.Servable = u.store.ServesIfDown(part) && (u.wasInRepository(part) || u.store.HasAccess(part) || !u.options.Complete())
 		} else { // the owner gets it from here only by a permission that is still valid
 			h.Servable = u.disk.Holds(part.Digest) && u.options.Peers.IsNear(part) && u.store.HasAccess(part)
 		}
-		h.Ranged = !h.Servable && part.Kind == content.KindBlob && u.store.Hint(rangedHint+part.Digest.Key()) != ""
+		h.Ranged = !h.Servable && part.Kind == content.KindBlob && u.catalog.Hint(rangedHint+part.Digest.Key()) != ""
 		if q.Contents && part.Kind == content.KindManifest && u.disk.Holds(part.Digest) {
 			doc := u.store.Peek(part)
 			h.Entries, h.Servable = entriesOf(doc), h.Servable && doc != nil

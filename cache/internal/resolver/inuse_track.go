@@ -225,7 +225,7 @@ func (u *InUse) renew(ctx context.Context, x *inuse.Record) {
 	u.store.Renew(x.Ref(), x.Stored.Parts, x.Confirmed.At)
 	for _, d := range x.Stored.Parts[x.Stored.Manifests:][:x.Stored.Blobs] {
 		blob := x.Ref().Blob(d)
-		if u.isOwner(blob) || !u.store.Keeps(blob) || !u.disk.Holds(d) || u.store.WasInRepository(blob) {
+		if u.isOwner(blob) || !u.o.Keeps(blob) || !u.disk.Holds(d) || u.wasInRepository(blob) {
 			continue
 		}
 		if b, err := u.store.Blob(ctx, background(blob)); err == nil { // otherwise the next confirmation tries again

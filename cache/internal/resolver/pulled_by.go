@@ -62,7 +62,7 @@ func (r *Resolver) savePulls() {
 	defer r.pulls.mu.Unlock()
 	for tag, p := range r.pulls.byTag {
 		if text, err := json.Marshal(p); err == nil && r.canVanish(Request{Ref: tag}) {
-			r.store.LeaveHint(pullHint+tag.String(), string(text))
+			r.catalog.LeaveHint(pullHint+tag.String(), string(text))
 		}
 	}
 	clear(r.pulls.byTag)
@@ -73,8 +73,8 @@ func (r *Resolver) lastPull(tag Ref) Pull {
 	r.pulls.mu.Lock()
 	p, ok := r.pulls.byTag[tag]
 	r.pulls.mu.Unlock()
-	if !ok && json.Unmarshal([]byte(r.store.Hint(pullHint+tag.String())), &p) != nil {
-		p = Pull{At: r.store.Pulled(tag)} // earlier versions have recorded only that
+	if !ok && json.Unmarshal([]byte(r.catalog.Hint(pullHint+tag.String())), &p) != nil {
+		p = Pull{At: r.catalog.Pulled(tag)} // earlier versions have recorded only that
 	}
 	p.At = p.At.UTC()
 	return p

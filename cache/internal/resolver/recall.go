@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
@@ -52,16 +53,16 @@ func (r *Resolver) AddRecalls(records ...Recall) (changed bool, err error) {
 
 // reportRecalledTags tells which tags give another digest, because an image was recalled or is not any more.
 func (r *Resolver) reportRecalledTags(before, after *recall.Set) {
-	r.store.EachHistory(func(tag Ref, history []TagVersion) {
+	r.catalog.EachHistory(func(tag Ref, history []catalog.Version) {
 		was, now := r.givenBy(before, tag, history), r.givenBy(after, tag, history)
 		if _, isPushed := r.hosted.Tag(tag); was != now && !now.IsZero() && (isPushed || r.store.Known(Request{Ref: tag}).exists()) {
-			r.store.TagChanged(Request{Ref: tag}, was, now, r.o.Now())
+			r.o.TagChanged(Request{Ref: tag}, was, now, r.o.Now())
 		}
 	})
 }
 
 // givenBy returns the digest that a tag gives by a list of recalled images, without a request; zero: none.
-func (r *Resolver) givenBy(set *recall.Set, tag Ref, history []TagVersion) Digest {
+func (r *Resolver) givenBy(set *recall.Set, tag Ref, history []catalog.Version) Digest {
 	if x := r.waiting(tag, set); x.Newest != x.Served && !x.DryRun {
 		return x.Served
 	}
@@ -92,7 +93,7 @@ func (r *Resolver) judge(set *recall.Set, doc *Manifest) *Recall {
 		by = nil
 	}
 	if by == nil && slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return set.Suspect(x.Digest) != nil }) {
-		r.store.RecordParts(doc) // so that these blobs are served
+		r.catalog.RecordParts(&doc.Document) // so that these blobs are served
 	}
 	doc.judged.Store(&judgement{set.ID, by})
 	return by
@@ -211,7 +212,7 @@ func (r *Resolver) isUsed(ctx context.Context, set *recall.Set, blob Digest) boo
 		r.unused.begin(asked, unusedFor)
 		return false
 	}
-	r.store.RecordParent(blob, user)
+	r.catalog.RecordParent(blob, user)
 	return true
 }
 
@@ -221,7 +222,7 @@ const unusedFor = 100 * time.Millisecond
 // UserOf returns an image that needs a blob and is not recalled, as far as this member knows; zero: none.
 func (r *Resolver) UserOf(blob Digest) (image Digest) {
 	set := r.recalls.Current.Load()
-	for _, parent := range r.store.ParentsOf(blob) {
+	for _, parent := range r.catalog.ParentsOf(blob) {
 		if r.judgeDigest(set, Ref{Kind: content.KindManifest}, parent) == nil {
 			return parent
 		}
@@ -244,12 +245,12 @@ func (r *Resolver) WithParts(records []Recall) []Recall {
 	for i, rec := range records {
 		if d, err := content.ParseDigest(rec.Digest); err == nil && !rec.Undone {
 			at[d] = i
-			manifests, blobs := r.store.Contents(d)
+			manifests, blobs := r.catalog.Contents(d)
 			records[i] = rec.With(texts(manifests), nil, texts(blobs))
 		}
 	}
 	set := r.recalls.Current.Load()
-	r.store.EachHistory(func(_ Ref, all []TagVersion) {
+	r.catalog.EachHistory(func(_ Ref, all []catalog.Version) {
 		for k, was := range all {
 			i, ok := at[was.Digest]
 			if !ok {
@@ -257,7 +258,7 @@ func (r *Resolver) WithParts(records []Recall) []Recall {
 			}
 			for _, earlier := range all[:k] {
 				if _, recalled := at[earlier.Digest]; !recalled && (set == nil || set.Refused(earlier.Digest) == nil) {
-					manifests, _ := r.store.Contents(earlier.Digest)
+					manifests, _ := r.catalog.Contents(earlier.Digest)
 					records[i] = records[i].With(nil, texts(manifests), nil)
 				}
 			}
@@ -284,7 +285,7 @@ func (r *Resolver) RecalledTags(records ...Recall) (tags []RecalledTag) {
 	for _, rec := range records {
 		asked[rec.Digest] = true
 	}
-	r.store.EachHistory(func(tag Ref, all []TagVersion) {
+	r.catalog.EachHistory(func(tag Ref, all []catalog.Version) {
 		by := r.judgeDigest(set, tag, all[len(all)-1].Digest)
 		if by == nil || !asked[by.Digest] {
 			return

@@ -129,7 +129,7 @@ func (r *Resolver) recordGranted(ref Ref) {
 
 // recordRefused remembers an error of the registry, if it takes something back.
 func (r *Resolver) recordRefused(req Request, err error) {
-	ref, up := req.Ref, r.store.Upstream(req.Ref.Registry)
+	ref, up := req.Ref, r.o.Upstream(req.Ref.Registry)
 	isContent := ref.Kind == content.KindManifest || ref.Kind == content.KindBlob
 	switch {
 	case up.Hosted || up.ByCaller || errors.Is(err, content.ErrRecalled):
@@ -158,8 +158,8 @@ const absentHint = "absent\x00"
 // reject the image if one of the requests fails.
 func (r *Resolver) recordUnsigned(tag Ref, err error) {
 	image, attached := content.AttachedTo(tag.Tag)
-	if attached && errors.Is(err, content.ErrNotFound) && r.store.WasInRepository(tag.At(image)) {
-		r.store.LeaveHint(absentHint+tag.String(), "yes")
+	if attached && errors.Is(err, content.ErrNotFound) && r.wasInRepository(tag.At(image)) {
+		r.catalog.LeaveHint(absentHint+tag.String(), "yes")
 	}
 }
 
@@ -171,7 +171,7 @@ func (r *Resolver) LastRefusal(ref Ref) error {
 		return fmt.Errorf(earlier, ref, ref.Registry, "401 or 403", content.ErrDenied)
 	case ref.Tag == "":
 		return nil
-	case r.refusalOf(ref).Kind == deleted, r.store.Hint(absentHint+ref.String()) != "" && !r.store.Known(Request{Ref: ref}).exists():
+	case r.refusalOf(ref).Kind == deleted, r.catalog.Hint(absentHint+ref.String()) != "" && !r.store.Known(Request{Ref: ref}).exists():
 		return fmt.Errorf(earlier, ref, ref.Registry, "404", content.ErrNotFound)
 	}
 	return nil
@@ -183,7 +183,7 @@ func (r *Resolver) MayServeIfDown(ref Ref, confirmed time.Time) bool {
 	if r.refusals.Len() == 0 {
 		return true
 	}
-	up, repo, since := r.store.Upstream(ref.Registry), r.refusalOf(ref.Repository()), r.RefusingSince(ref.Registry)
+	up, repo, since := r.o.Upstream(ref.Registry), r.refusalOf(ref.Repository()), r.RefusingSince(ref.Registry)
 	age := r.o.Now().Sub(confirmed)
 	switch {
 	case up.Hosted:
@@ -191,7 +191,7 @@ func (r *Resolver) MayServeIfDown(ref Ref, confirmed time.Time) bool {
 	case repo.Kind == denied:
 		return !up.Private && r.isKept(ref)
 	case ref.Tag != "" && r.refusalOf(ref).Kind == deleted:
-		return r.isKept(ref) && r.store.StillValid(ref.Registry, confirmed)
+		return r.isKept(ref) && r.stillValid(ref.Registry, confirmed)
 	case since.IsZero() && repo.Kind == lifted:
 		return true
 	case up.Private && (r.inUse == nil || !r.inUse.records.IsPublic(ref)):
@@ -213,14 +213,14 @@ func (r *Resolver) imageConfirmed(ref Ref) time.Time {
 // isKept reports whether on_delete: keep applies to a tag, or to a tag that needs a digest.
 func (r *Resolver) isKept(ref Ref) bool {
 	if ref.Mutable() {
-		return r.store.Policy(ref).Keep
+		return r.o.Policy(ref).Keep
 	}
 	return r.KeptContent(ref)[ref.Digest]
 }
 
 func (r *Resolver) forgetRefusals() {
 	isOld := func(x Refusal) bool {
-		return r.o.Now().Sub(x.Since) > forgetRefusals && (x.Kind == lifted || x.Kind == deleted && !r.store.Policy(x.ref()).Keep)
+		return r.o.Now().Sub(x.Since) > forgetRefusals && (x.Kind == lifted || x.Kind == deleted && !r.o.Policy(x.ref()).Keep)
 	}
 	for _, x := range r.refusals.All() {
 		if !isOld(x) {

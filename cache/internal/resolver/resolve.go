@@ -36,7 +36,7 @@ func (r *Resolver) notRecalled(ctx context.Context, req Request, a Answer) Answe
 		return a
 	}
 	var stored []Digest
-	for _, was := range r.store.History(req.Ref) {
+	for _, was := range r.catalog.History(req.Ref) {
 		if was.Digest != a.Digest && r.store.Stored(req.Ref, was.Digest) != nil {
 			stored = append(stored, was.Digest)
 		}

@@ -5,7 +5,7 @@
 //   - What must not be evicted? See retain.go, and InUse for what is evicted last.
 //
 // The answers depend on admit rules, recalls, what registries have deleted or refused, and which images are in use. The package stores
-// no content: it knows the cache only as a Store.
+// no content: it knows the cache only as a Store, and shares the catalog and the disk with it.
 package resolver
 
 import (
@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
@@ -32,7 +33,7 @@ type (
 	Request = content.Request
 )
 
-// Options configures a Resolver. The functions are those of cache.Options, which describes them.
+// Options configures a Resolver. The functions without a comment are those of cache.Options, which describes them.
 type Options struct {
 	Now func() time.Time
 	Log *zap.Logger
@@ -46,15 +47,22 @@ type Options struct {
 	UserElsewhere     func(ctx context.Context, blob Digest) Digest
 	AdmittedElsewhere func(ctx context.Context, content Ref) bool
 	WithheldElsewhere func(ctx context.Context, blob Ref) bool
+
+	Upstream       func(registry string) Upstream                             // how it is configured
+	Policy         func(tag Ref) Policy                                       // the rule that applies to it
+	Keeps          func(Ref) bool                                             // this member stores it after a fetch
+	PulledAnywhere func(ctx context.Context, tags []Ref) ([]time.Time, error) // the last pull of each, through any member
+	TagChanged     func(req Request, was, now Digest, asOf time.Time)         // announces that a tag resolves to another digest
 }
 
 // Resolver decides for one cache.
 type Resolver struct {
-	o      Options
-	log    *zap.Logger
-	store  Store
-	disk   *disk.Store
-	hosted *hosted.Store
+	o       Options
+	log     *zap.Logger
+	store   Store
+	catalog *catalog.Catalog
+	disk    *disk.Store
+	hosted  *hosted.Store
 
 	recalls    *recall.List
 	admissions *admissions
@@ -79,9 +87,10 @@ type Resolver struct {
 const maxRegistries = 256
 
 // Open reads the resolver's lists from the data directory. Call Start before the first request.
-func Open(store Store, d *disk.Store, o Options) *Resolver {
+func Open(store Store, c *catalog.Catalog, d *disk.Store, o Options) *Resolver {
 	r := &Resolver{
-		o: o, log: o.Log, store: store, disk: d, pulls: newLastPulls(), retained: retained{byHolder: map[Ref][]Digest{}},
+		o: o, log: o.Log, store: store, catalog: c, disk: d,
+		pulls: newLastPulls(), retained: retained{byHolder: map[Ref][]Digest{}},
 		cleared: newLRU[Ref, clearance](maxCleared), told: newLRU[Ref, Answer](maxTold),
 		unsigned: newCooldowns(), announced: newCooldowns(), unused: newCooldowns(), witnesses: newLRU[string, witnesses](maxRegistries),
 	}
@@ -192,7 +201,7 @@ func (r *Resolver) RefusingSince(registry string) time.Time { return (*r.refusin
 // operator has decided to do without it.
 func (r *Resolver) IsOverdue(registry string) bool {
 	since := r.RefusingSince(registry)
-	return !since.IsZero() && r.o.Now().Sub(since) >= publicTTL && !r.store.Upstream(registry).Offline
+	return !since.IsZero() && r.o.Now().Sub(since) >= publicTTL && !r.o.Upstream(registry).Offline
 }
 
 // IsPartOfKept reports whether content belongs to a vanished tag that a rule keeps, or that is being pinned. The refusal of its registry
@@ -200,9 +209,9 @@ func (r *Resolver) IsOverdue(registry string) bool {
 func (r *Resolver) IsPartOfKept(req Request) bool {
 	ref := req.Ref
 	isKept := func(tag Ref) bool {
-		return tag.Repository() == ref.Repository() && (r.store.Policy(tag).Keep || isPinning(req))
+		return tag.Repository() == ref.Repository() && (r.o.Policy(tag).Keep || isPinning(req))
 	}
-	return slices.ContainsFunc(r.vanished.view.Load().tagsOf[ref.Digest], isKept) && !r.store.Upstream(ref.Registry).Private
+	return slices.ContainsFunc(r.vanished.view.Load().tagsOf[ref.Digest], isKept) && !r.o.Upstream(ref.Registry).Private
 }
 
 // admitRule returns the rule for the images of a repository; nil: all are served.
@@ -212,7 +221,7 @@ func (r *Resolver) ruleOf(ref Ref, rules admitRules) *AdmitRule {
 	if rules == nil || ref.Kind != content.KindManifest && ref.Kind != content.KindBlob {
 		return nil
 	}
-	if rule := rules(ref.Repository()); rule != nil && !r.store.Upstream(ref.Registry).Hosted {
+	if rule := rules(ref.Repository()); rule != nil && !r.o.Upstream(ref.Registry).Hosted {
 		return rule
 	}
 	return nil

@@ -40,7 +40,7 @@ func (r *Resolver) keepAnswer(tag Ref, image Digest) {
 	case image.IsZero():
 		r.retain(tag, nil)
 	case len(was) == 0 || was[0] != image:
-		manifests, blobs := r.store.Contents(image)
+		manifests, blobs := r.catalog.Contents(image)
 		r.retain(tag, slices.Concat([]Digest{image}, manifests, blobs))
 	}
 }

@@ -11,12 +11,10 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 )
 
-// Store is the cache, as far as the resolver needs it.
+// Store is the cache, as far as the resolver needs it: it fetches and stores content, and keeps the permissions that registries have given.
 type Store interface {
 	// The Source asks the owning member or the registry, whatever is stored here.
 	content.Source
-	Catalog
-
 	// Latest returns what the registry names for a tag, before any decision of this package.
 	Latest(ctx context.Context, req Request) (Answer, error)
 	// Find returns a manifest or a list that req may read, and fetches it if necessary. A tag goes through Resolve, and has its
@@ -26,50 +24,29 @@ type Store interface {
 	Served(ctx context.Context, ref Ref) (Digest, error)
 	// Blob opens a blob that req may read, and fetches it if necessary.
 	Blob(ctx context.Context, req Request) (Blob, error)
-	// TagChanged announces that a tag resolves to another digest.
-	TagChanged(req Request, was, now Digest, asOf time.Time)
+
+	// These make no request, and check no permission.
+	Known(tag Request) Answer           // however old; zero: nothing is known
+	KnownIfDown(tag Ref) Answer         // zero: it would not be served if its registry were down
+	Stored(ref Ref, d Digest) *Manifest // nil: it is not stored
+	Peek(Ref) *Manifest                 // the same, but it does not count as a use
+
+	Permissions
 }
 
-// Catalog is what the cache knows without a request.
-type Catalog interface {
-	Upstream(registry string) Upstream
-	Policy(tag Ref) Policy
-	Keeps(Ref) bool // this member stores it after a fetch
+// Permissions are the registries' confirmations that content is in a repository.
+type Permissions interface {
+	HasAccess(Ref) bool          // it may be served without asking the registry
+	ServesIfDown(Ref) bool       // it is stored, and would be served if its registry were down
+	IsInRepository(Request) bool // it was confirmed recently enough, to any caller
+	ConfirmedAt(Ref) time.Time   // zero: never
+	HasServed(repo Ref) bool     // anything in the repository was confirmed
+	// EachConfirmed calls fn for the confirmed manifests of a registry, or of all if that is empty.
+	EachConfirmed(registry string, fn func(manifest Request, at time.Time) (more bool))
 
-	Known(tag Request) Answer               // however old; zero: nothing is known
-	KnownIfDown(tag Ref) Answer             // zero: it would not be served if its registry were down
-	EachTag(repo Ref, fn func(Ref, Answer)) // of all repositories for the zero Ref
-	History(tag Ref) []TagVersion           // the newest first
-	EachHistory(fn func(tag Ref, oldestFirst []TagVersion))
-
-	Stored(ref Ref, d Digest) *Manifest // without a permission check; nil: it is not stored
-	Peek(Ref) *Manifest                 // the same, but it does not count as a use
-	EachManifest(fn func(Ref))          // that a registry has served
-	EachConfirmed(registry string, fn func(manifest Ref, at time.Time) (more bool))
-
-	// These are about the permissions that registries have given.
-	HasAccess(Ref) bool
-	ServesIfDown(Ref) bool // it is stored, and would be served if its registry were down
 	Renew(repo Ref, parts []Digest, at time.Time)
-	IsInRepository(Request) bool
-	WasInRepository(Ref) bool // however long ago
-	ConfirmedAt(Ref) time.Time
-	HasServed(repo Ref) bool
 	Revoke(repo Ref, upTo time.Time, except map[Digest]bool)
-	Forget(Ref)                                           // a tag, or the permission for a digest
-	StillValid(registry string, confirmed time.Time) bool // a permission needs no new confirmation yet
-
-	PartsOf(d Digest) []manifest.Child
-	Contents(d Digest) (manifests, blobs []Digest) // of all levels
-	ParentsOf(d Digest) []Digest
-	RecordParts(*Manifest)
-	RecordParent(part, parent Digest)
-
-	MarkPulled(tag Ref)
-	Pulled(tag Ref) time.Time
-	PulledAnywhere(ctx context.Context, tags []Ref) ([]time.Time, error)
-	Hint(key string) string
-	LeaveHint(key, text string)
+	Forget(Ref) // a tag, or the permission for a digest
 }
 
 // Upstream says how a registry is used.
@@ -129,18 +106,12 @@ func ParseManifest(kind content.Kind, data []byte) (*Manifest, error) {
 	return &Manifest{Document: doc}, err
 }
 
-// TagVersion is a digest that a tag had, and since when.
-type TagVersion struct {
-	Digest Digest
-	Since  time.Time
-}
-
 // maxNesting is how deep a blob can be in an index: it is in an image, that in an index, and that in another one.
 const maxNesting = 3
 
 // isShared reports whether a tag resolves to the same digest for all callers and members.
 func (r *Resolver) isShared(req Request) bool {
-	return req.Caller == "" && req.Ref.Kind == content.KindManifest && req.Ref.Tag != "" && !r.store.Upstream(req.Ref.Registry).ByCaller
+	return req.Caller == "" && req.Ref.Kind == content.KindManifest && req.Ref.Tag != "" && !r.o.Upstream(req.Ref.Registry).ByCaller
 }
 
 // pinnedName returns the pin of a tag. Pins apply only to requests with tidepool's own credentials.
@@ -149,6 +120,15 @@ func (r *Resolver) pinnedName(req Request) (pin hosted.Part, ok bool) {
 		return pin, false
 	}
 	return r.hosted.Name(req.Ref)
+}
+
+// wasInRepository reports whether the registry has ever confirmed that content is in a repository.
+func (r *Resolver) wasInRepository(ref Ref) bool { return !r.store.ConfirmedAt(ref).IsZero() }
+
+// stillValid reports whether a permission needs no new confirmation yet. Setting the clock back does not make it last longer.
+func (r *Resolver) stillValid(registry string, confirmed time.Time) bool {
+	age := r.o.Now().Sub(confirmed)
+	return !r.o.Upstream(registry).Private || age >= 0 && age < PrivateTTL
 }
 
 func (r *Resolver) isPushed(req Request) bool { return req.Caller == "" && r.hosted.IsPushed(req.Ref) }

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/vanished"
 )
@@ -69,13 +70,13 @@ func (r *Resolver) vanishedPeriod() time.Duration {
 // repository. Where logins are used, a refusal may also take a permission away.
 func (r *Resolver) saysGone(registry string, err error) bool {
 	return errors.Is(err, content.ErrNotFound) ||
-		errors.Is(err, content.ErrDenied) && !r.store.Upstream(registry).Private && !errors.Is(err, content.ErrRecalled)
+		errors.Is(err, content.ErrDenied) && !r.o.Upstream(registry).Private && !errors.Is(err, content.ErrRecalled)
 }
 
 // canVanish reports whether a tag names an image of another registry, the same for all clients.
 func (r *Resolver) canVanish(req Request) bool {
 	_, attached := content.AttachedTo(req.Ref.Tag)
-	return r.vanishedPeriod() > 0 && r.isShared(req) && !attached && !r.store.Upstream(req.Ref.Registry).Hosted
+	return r.vanishedPeriod() > 0 && r.isShared(req) && !attached && !r.o.Upstream(req.Ref.Registry).Hosted
 }
 
 // RecordIfVanished records that a known tag has vanished, if the answer of its registry says so. In a cluster its owner does that.
@@ -104,7 +105,7 @@ func (r *Resolver) RecordIfVanished(req Request, known Answer, err error) {
 	_, rec.Pinned = r.pinnedName(req)
 	r.log.Warn("a registry has deleted a tag: this may be the last copy of its image", zap.Stringer("image", tag), zap.Stringer("digest", rec.Digest))
 	_, _ = r.vanished.list.Merge(r.withOwnFacts(rec)) // a tag that was asked for is valid
-	if r.vanished.list.Len() <= fewVanished || rec.Regular || rec.Pinned || r.store.Policy(tag).Keep {
+	if r.vanished.list.Len() <= fewVanished || rec.Regular || rec.Pinned || r.o.Policy(tag).Keep {
 		r.pinVanished() // otherwise followVanished does so in a moment, for many at once
 	}
 }
@@ -112,7 +113,7 @@ func (r *Resolver) RecordIfVanished(req Request, known Answer, err error) {
 // platformsOf returns the parts of each image in the last manifest of a path, with the manifests that lead to it.
 func (r *Resolver) platformsOf(path []Digest) (all [][]Digest) {
 	own := slices.Clone(path)
-	for _, part := range r.store.PartsOf(path[len(path)-1]) {
+	for _, part := range r.catalog.PartsOf(path[len(path)-1]) {
 		switch {
 		case part.Elsewhere:
 		case part.Kind != content.KindManifest:
@@ -164,7 +165,7 @@ func (r *Resolver) withVanishedReason(tag Ref, a Answer) Answer {
 // KeptVanished returns what a tag gave before it vanished, if a rule keeps it or it is being pinned. So an operator can save it afterwards.
 func (r *Resolver) KeptVanished(req Request) (a Answer) {
 	x, ok := r.vanished.view.Load().tags[req.Ref]
-	if !ok || !r.isShared(req) || !r.store.Policy(req.Ref).Keep && !isPinning(req) {
+	if !ok || !r.isShared(req) || !r.o.Policy(req.Ref).Keep && !isPinning(req) {
 		return a
 	}
 	if doc := r.store.Stored(req.Ref, x.Digest); doc != nil {
@@ -180,20 +181,20 @@ func (r *Resolver) Outlives(req Request, known Answer, err error) bool {
 		return false
 	}
 	_, pinned := r.pinnedName(req)
-	return (pinned || isPinning(req)) && !r.isPushed(req) || r.store.Policy(req.Ref).Keep && r.store.StillValid(req.Ref.Registry, known.AsOf)
+	return (pinned || isPinning(req)) && !r.isPushed(req) || r.o.Policy(req.Ref).Keep && r.stillValid(req.Ref.Registry, known.AsOf)
 }
 
 // KeptContent returns the content of a repository's tags that are served when their registry refuses them, see Outlives.
 func (r *Resolver) KeptContent(repo Ref) map[Digest]bool {
 	var images []Digest
-	r.store.EachTag(repo, func(tag Ref, n Answer) {
-		if r.store.Policy(tag).Keep && !r.store.Upstream(tag.Registry).Private {
+	r.catalog.EachTag(repo, func(tag Ref, n catalog.Tag) {
+		if r.o.Policy(tag).Keep && !r.o.Upstream(tag.Registry).Private {
 			images = append(images, n.Digest)
 		}
 	})
 	kept := map[Digest]bool{}
 	for _, image := range images {
-		manifests, blobs := r.store.Contents(image)
+		manifests, blobs := r.catalog.Contents(image)
 		for _, d := range slices.Concat(manifests, blobs, []Digest{image}) {
 			kept[d] = true
 		}

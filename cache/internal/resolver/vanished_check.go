@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -22,9 +23,9 @@ const (
 // checkTagsDaily finds tags that have vanished while no client asked for them, and those that are back, until ctx ends.
 func (r *Resolver) checkTagsDaily(ctx context.Context) {
 	for system.Sleep(ctx, time.Hour) == nil {
-		last, _ := time.Parse(time.RFC3339, r.store.Hint(checkedHint)) // zero if there was none
+		last, _ := time.Parse(time.RFC3339, r.catalog.Hint(checkedHint)) // zero if there was none
 		if now := r.o.Now(); now.Sub(last).Abs() >= checkTagsEvery {
-			r.store.LeaveHint(checkedHint, now.UTC().Format(time.RFC3339))
+			r.catalog.LeaveHint(checkedHint, now.UTC().Format(time.RFC3339))
 			r.checkTags(ctx)
 		}
 	}
@@ -55,7 +56,7 @@ func (r *Resolver) checkTags(ctx context.Context) {
 func (r *Resolver) tagsToCheck(ctx context.Context) (all []Ref) {
 	now, period, gone := r.o.Now(), r.vanishedPeriod(), r.vanished.view.Load().tags
 	var old []Ref
-	r.store.EachTag(Ref{}, func(tag Ref, n Answer) {
+	r.catalog.EachTag(Ref{}, func(tag Ref, n catalog.Tag) {
 		if _, isGone := gone[tag]; !isGone && now.Sub(n.AsOf) >= checkTagsEvery {
 			old = append(old, tag)
 		}
@@ -64,9 +65,9 @@ func (r *Resolver) tagsToCheck(ctx context.Context) (all []Ref) {
 		return !r.canVanish(Request{Ref: tag}) || r.isPushed(Request{Ref: tag}) || !r.isOwner(tag)
 	})
 	for tags := range slices.Chunk(old, tagsAtOnce) {
-		pulled, err := r.store.PulledAnywhere(ctx, tags)
+		pulled, err := r.o.PulledAnywhere(ctx, tags)
 		for i, tag := range tags {
-			last := r.store.Pulled(tag)
+			last := r.catalog.Pulled(tag)
 			if err == nil {
 				last = pulled[i]
 			}

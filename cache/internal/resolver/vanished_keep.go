@@ -45,8 +45,8 @@ func (r *Resolver) Vanished() (all []VanishedTag) {
 	r.updateVanished()
 	for tag, x := range r.vanished.view.Load().tags {
 		if x.IsCopy() && r.Recalled(tag.At(x.Digest)) == nil {
-			rule := r.store.Policy(tag)
-			x.Served = x.Pinned || (rule.Keep || rule.Frozen) && r.store.StillValid(tag.Registry, x.Confirmed)
+			rule := r.o.Policy(tag)
+			x.Served = x.Pinned || (rule.Keep || rule.Frozen) && r.stillValid(tag.Registry, x.Confirmed)
 			all = append(all, x)
 		}
 	}

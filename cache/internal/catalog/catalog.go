@@ -1,0 +1,61 @@
+// Package catalog records what the cache knows about content, as opposed to the content itself: the digest that each tag resolves to
+// and those it had before, which manifests contain what, and short hints. It defines how these records are laid out in the metadata
+// database, which is part of the format of the data directory.
+package catalog
+
+import (
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
+)
+
+// The first byte of a key is the type of its record. The cache uses "a", "l" and "s" for permissions.
+const (
+	TagPrefix        = "n" // a tag or a list → its digest and description
+	historyPrefix    = "w" // a tag → its digests in order, and since when it had each
+	parentPrefix     = "p" // a digest and a manifest that contains it → the size according to the manifest
+	childPrefix      = "c" // a manifest and a digest in it → the kind
+	buildCachePrefix = "b" // a manifest of BuildKit's cache → 1
+	hintPrefix       = "h" // any key → when the hint was set, and its text
+)
+
+// Catalog reads and writes the records. It is safe for concurrent use.
+type Catalog struct {
+	db     *metadata.DB
+	now    func() time.Time
+	stored func(content.Digest) *manifest.Document
+}
+
+// New returns the catalog in db. stored returns a manifest if the cache has it, and nil otherwise.
+func New(db *metadata.DB, now func() time.Time, stored func(content.Digest) *manifest.Document) *Catalog {
+	return &Catalog{db: db, now: now, stored: stored}
+}
+
+// Subject returns the digest that a record is about and the time it was written, which together decide when it is pruned. Relations
+// have no time. ok is false for a damaged record.
+func Subject(key string, value []byte) (d content.Digest, at time.Time, ok bool) {
+	if key == "" {
+		return d, at, false
+	}
+	kind, rest := key[:1], key[1:]
+	switch kind {
+	case historyPrefix:
+		all := decodeHistory(value)
+		if len(all) == 0 {
+			return d, at, false
+		}
+		last := all[len(all)-1]
+		return last.Digest, last.Since, true
+	case hintPrefix:
+		return hintSubject(rest, value)
+	case TagPrefix:
+		tag, ok := DecodeTag(value)
+		return tag.Digest, tag.AsOf, ok
+	case parentPrefix:
+		_, rest, _ = content.CutDigest(rest)
+	}
+	d, _, ok = content.CutDigest(rest)
+	return d, at, ok
+}
