@@ -15,7 +15,7 @@ import (
 // an error: a client with an old password must not be served as if it had none. Without own the header may be for an
 // upstream registry, and only tokens of known issuers count.
 func (g *Guard) Identify(r *http.Request, own bool) (*Identity, error) {
-	id := &Identity{login: noLogin, Certificates: g.o.Callers.certificates(r), Address: g.AddressOf(r),
+	id := &Identity{login: noLogin, Certificates: g.o.Callers.certificates(r), Address: g.AddressOf(r), sender: senderOf(r),
 		browser: len(r.Header["Origin"])+len(r.Header["Sec-Fetch-Site"]) > 0}
 	header := r.Header["Authorization"]
 	if len(header) == 0 {

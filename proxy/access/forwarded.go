@@ -78,9 +78,8 @@ type namedByProxy struct{}
 // address is the proxy's, and says nothing about the client. A request by way of another tidepool has Via, and counts as that
 // tidepool's own; but over loopback, anything may be behind it.
 func AddressOf(r *http.Request) netip.Addr {
-	at, err := netip.ParseAddrPort(r.RemoteAddr)
-	address := plain(at.Addr())
-	if err != nil || address.IsLoopback() && len(r.Header["Via"]) > 0 {
+	address := senderOf(r)
+	if address.IsLoopback() && len(r.Header["Via"]) > 0 {
 		return netip.Addr{}
 	}
 	for name := range r.Header {
@@ -89,6 +88,12 @@ func AddressOf(r *http.Request) netip.Addr {
 		}
 	}
 	return address
+}
+
+// senderOf returns the address that a request came from, which may be a proxy's.
+func senderOf(r *http.Request) netip.Addr {
+	at, _ := netip.ParseAddrPort(r.RemoteAddr) // after an error, the address is invalid
+	return plain(at.Addr())
 }
 
 func isNamedByProxy(r *http.Request) bool { return r.Context().Value(namedByProxy{}) != nil }

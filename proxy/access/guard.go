@@ -45,6 +45,7 @@ type question struct {
 	login        *login
 	certificates string
 	address      netip.Addr
+	sender       netip.Addr
 	action       Action
 	registry     string
 	repo         string
@@ -100,9 +101,9 @@ func (g *Guard) Decide(id *Identity, action Action, registry, repo string) Decis
 		return g.decideByDefault(id, action, registry+"/"+repo)
 	}
 	k := g.files.get()
-	q := question{id.login, strings.Join(id.Certificates, ","), netip.Addr{}, action, registry, repo}
+	q := question{id.login, strings.Join(id.Certificates, ","), netip.Addr{}, netip.Addr{}, action, registry, repo}
 	if g.byAddress {
-		q.address = id.Address
+		q.address, q.sender = id.Address, id.sender
 	}
 	if d, ok := k.decisions.Get(q); ok {
 		return d

@@ -13,6 +13,7 @@ type Identity struct {
 	*login
 	Certificates []string   // the names in the client's certificate
 	Address      netip.Addr // of the client; not valid if a proxy passed the request on
+	sender       netip.Addr // of the connection, or as a trusted proxy reports it; no header of the client changes it
 	browser      bool       // the request was made by a web page, maybe a stranger's
 }
 

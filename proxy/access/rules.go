@@ -70,6 +70,9 @@ func (p Permission) compile(name string) (*permission, error) {
 		case w.Kind() == "token" && isPattern && !one.denies:
 			one.tokens = append(one.tokens, fits)
 			continue
+		case w.Kind() == "network" && one.denies: // any client can send a forwarding header, and then has no Address
+			inNetwork := fits
+			fits = func(id *Identity) bool { return inNetwork(id) || inNetwork(&Identity{Address: id.sender}) }
 		case w.Kind() == "group" && one.denies:
 			certain, name := fits, anyText(client)
 			fits = func(id *Identity) bool {
