@@ -272,10 +272,8 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, over
 	}
 	n, _ := b.c.ReadAt(p, b.at)
-	for i := range p[:n] {
-		if b.fault.flip > 0 && b.at+int64(i) >= b.fault.flip {
-			p[i] ^= 0x55
-		}
+	for i := max(0, b.fault.flip-b.at); b.fault.flip > 0 && i < int64(n); i++ {
+		p[i] ^= 0x55
 	}
 	b.at += int64(n)
 	b.h.mu.Lock()

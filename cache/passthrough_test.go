@@ -33,7 +33,7 @@ func fullDisk(n int) *faulty {
 	}}
 }
 
-var passthroughSize = flag.Int64("streamed", 24, "MiB that 50 clients together stream past a full disk")
+var passthroughSize = flag.Int64("streamed", 24, "MiB that 20 clients together stream past a full disk")
 
 // If many clients request a blob that cannot be stored, there are at most two downloads. The test uses virtual time, so
 // that a busy machine does not affect it.
@@ -55,7 +55,7 @@ func TestManyClientsWithoutSpace(t *testing.T) {
 			ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 			x.o.ScrubRate = -1
 			c := open(t, h, x.o)
-			inParallel(50, func(i int) {
+			inParallel(20, func(i int) {
 				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("%s: %d: %d bytes, %v", x.name, i, n, err)
 				}

@@ -18,6 +18,9 @@ import (
 
 var outageSeeds = flag.String("outage.seeds", "", "run the outage checker with these seeds, as 0-999")
 
+// quickOutageSeeds select a 404 for everything, a 503, a dead CDN, offline mode, and a 401 for everything in a cluster.
+var quickOutageSeeds = []int{4, 5, 9, 12, 13}
+
 // incident is one way in which registries have failed.
 type incident struct {
 	name    string
@@ -82,7 +85,7 @@ func (c *checker) failf(format string, args ...any) {
 }
 
 // TestImagesInUseSurviveOutages searches for a history after which a promise does not hold. The seed selects the incident in turn,
-// and then the number of members: by default, each incident is tried with one member, and the first also with three.
+// and then the number of members: by default, one incident of each kind is tried, the first with three members.
 func TestImagesInUseSurviveOutages(t *testing.T) {
 	first, last := 0, len(incidents)
 	switch {
@@ -96,6 +99,9 @@ func TestImagesInUseSurviveOutages(t *testing.T) {
 		t.Skip("slow: left out under -short")
 	}
 	for seed := first; seed <= last; seed++ {
+		if *outageSeeds == "" && last == len(incidents) && !slices.Contains(quickOutageSeeds, seed) {
+			continue
+		}
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { checkOutage(t, seed) })

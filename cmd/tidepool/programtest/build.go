@@ -28,7 +28,7 @@ func Build(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", file, "./cmd/tidepool")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-o", file, "./cmd/tidepool")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if cmd.Dir, err = sourceDir(ctx); err != nil {
 		return err
