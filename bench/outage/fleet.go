@@ -62,6 +62,17 @@ func (f *fleet) newNode(i int, architecture string) *node {
 
 func repoOf(i int) string { return fmt.Sprintf("team%d/app%d", i%4, i) }
 
+// isOld reports whether a workload ran before the cache was installed.
+func isOld(i int) bool { return i%2 == 0 }
+
+// nodesOf returns the nodes that run a workload. The first two nodes were added together with the cache.
+func (f *fleet) nodesOf(i int) []*node {
+	if isOld(i) {
+		return f.nodes[2:]
+	}
+	return f.nodes
+}
+
 // publish moves a tag to a new version.
 func (f *fleet) publish(i int) {
 	f.versions[i]++
@@ -87,8 +98,8 @@ func (f *fleet) liveMonth(ctx context.Context) error {
 	for i := range workloads {
 		f.publish(i)
 		for _, d := range f.parts[i] {
-			for _, n := range f.nodes {
-				n.has[d] = n.has[d] || i%2 == 0
+			for _, n := range f.nodesOf(i) {
+				n.has[d] = n.has[d] || isOld(i)
 			}
 		}
 	}
@@ -98,7 +109,7 @@ func (f *fleet) liveMonth(ctx context.Context) error {
 			if w > 0 && f.random.IntN(5) >= 2 {
 				continue
 			}
-			for _, n := range f.nodes {
+			for _, n := range f.nodesOf(i) {
 				if err := n.pull(ctx, repoOf(i)); err != nil {
 					return fmt.Errorf("a pull fails while the registry works: %w", err)
 				}
