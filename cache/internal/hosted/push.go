@@ -194,11 +194,17 @@ func (s *Store) overwritten(tag content.Ref, now content.Digest, why Unused, at 
 		return nil
 	}
 	p := Pin{Ref: tag.At(old.Manifest()), Owner: UnusedOwner, At: at, Subject: old.Subject, Parts: old.Contents(), Unused: why}
-	switch kept, _ := s.Unused(p.Ref); { // another tag may have pointed to it too
-	case kept.Unused.class() == Replaced && why == Deleted:
-		return nil
-	case kept.Unused == ReplacedByImport:
-		p.Unused = ReplacedByImport
+	// Another tag may have pointed to it too, and each has the platforms that the index had when that tag was pushed.
+	if kept, _ := s.Unused(p.Ref); kept.Unused.class() == Replaced {
+		p.Parts = contentsWithout([]Pin{p, kept}, content.Ref{})
+		switch {
+		case why == Deleted && len(p.Parts) == len(kept.Parts):
+			return nil
+		case why == Deleted:
+			p.Unused, p.At = kept.Unused, kept.At.Add(1)
+		case kept.Unused == ReplacedByImport:
+			p.Unused = ReplacedByImport
+		}
 	}
 	p.At = s.newTime(p)
 	return []Pin{p}
