@@ -107,7 +107,7 @@ func (b *Bucket) removeManifest(ctx context.Context, ref content.Ref, local host
 	if err := b.write(ctx, repo.unused(ref.Digest), doc.Data, Writing{}); err != nil {
 		return nil, err
 	}
-	gone := append([]string{repo.manifest(ref.Digest)}, uses...)
+	gone := append([]string{repo.manifest(ref.Digest), b.replacedKey(ref)}, uses...)
 	if subject := doc.Subject(); !subject.IsZero() {
 		gone = append(gone, repo.referrers(subject)+text(ref.Digest))
 	}

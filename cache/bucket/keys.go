@@ -20,6 +20,7 @@ import (
 //	repos/REGISTRY/REPO/-/uses/DIGEST/-INDEX it is a part of this index
 //	repos/REGISTRY/REPO/-/referrers/SUBJECT/DIGEST
 //	repos/REGISTRY/REPO/-/unused/DIGEST      since when nothing may use this manifest or blob; see delete.go
+//	replaced/REGISTRY/REPO!DIGEST            an import has moved a tag away from this manifest; see replaced.go
 //	names/REGISTRY/REPO!                     the repositories, for the catalog
 //	changes/push-ID, changes/delete-ID       what is about to be used or deleted; see changes.go
 //	probe/ID                                 shows what the storage supports; see conditions.go
@@ -70,6 +71,12 @@ func digestAt(key, prefix string) (content.Digest, error) {
 
 func (b *Bucket) nameKey(registry, repo string) string {
 	return b.Prefix + "names/" + registry + "/" + repo + "!"
+}
+
+func (b *Bucket) replacedKeys() string { return b.Prefix + "replaced/" }
+
+func (b *Bucket) replacedKey(image content.Ref) string {
+	return b.replacedKeys() + image.Registry + "/" + image.Repo + "!" + text(image.Digest)
 }
 
 func (b *Bucket) changeKeys() string { return b.Prefix + "changes/" }

@@ -69,6 +69,9 @@ func (x *push) store(ctx context.Context) (err error) {
 	if err := x.confirmParts(ctx); err != nil {
 		return err
 	}
+	if err := x.keepReplaced(ctx); err != nil {
+		return err
+	}
 	if err := each(ctx, len(x.tags), func(ctx context.Context, i int) error { return x.tags[i].move(ctx, doc.Desc, at) }); err != nil {
 		return err
 	}

@@ -23,6 +23,9 @@ type replacedImages struct {
 	all     []images.ReplacedImage
 	unknown error // why the site has not said which they are
 
+	disks    []images.Room
+	replicas int
+
 	only   map[content.Ref]bool // their manifests, if nothing else keeps the image
 	notDue map[content.Ref]bool // their manifests, if push.replaced has not passed
 }
@@ -48,7 +51,7 @@ func (x *importing) replacedImages(ctx context.Context) replacedImages {
 	case len(doc.Silent) > 0:
 		return replacedImages{unknown: fmt.Errorf("%s did not answer", strings.Join(doc.Silent, ", "))}
 	}
-	r := replacedImages{all: doc.Images, only: map[content.Ref]bool{}, notDue: map[content.Ref]bool{}}
+	r := replacedImages{all: doc.Images, disks: doc.Disks, replicas: doc.Replicas, only: map[content.Ref]bool{}, notDue: map[content.Ref]bool{}}
 	for _, i := range doc.Images {
 		for _, ref := range manifestRefs(i) {
 			r.only[ref], r.notDue[ref] = r.only[ref] || !i.InUse, r.notDue[ref] || !i.Due

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,30 +21,20 @@ import (
 // nothing else does. It names the replaced images that may go, and returns them.
 func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
 	ctx := cmd.Context()
-	var s server.Status
-	t, err := x.siteAdmin()
-	if err == nil {
-		_, err = t.call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
-	}
-	if err != nil || s.Disk.Pinned == nil {
+	replaced := x.replacedImages(ctx)
+	space, known := x.diskSpace(ctx, replaced)
+	if !known || need <= space.leastFree {
 		return nil, nil // the server rejects what it has no room for
 	}
-	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Deleted
-	if need <= free {
-		return nil, nil
-	}
-	replaced := x.replacedImages(ctx)
-	if replaced.unknown != nil && x.registry.address != "" {
-		return nil, nil // that may be the status of another server
-	}
+	free := space.free
 	peak, moving := x.peakNeed(ctx)
-	if room := free + s.Disk.Replaced; peak > room {
+	if peak > space.withReplaced {
 		return nil, fmt.Errorf("the images need %s, and tidepool has room for %s more, so nothing was imported: %s",
-			humanize.IBytes(positive(peak)), humanize.IBytes(positive(room)), x.adviseOnRoom(ctx))
+			humanize.IBytes(positive(peak)), humanize.IBytes(positive(space.withReplaced)), x.adviseOnRoom(ctx))
 	}
 	var candidates []sizedImage
 	for _, i := range replaced.all {
-		if !i.InUse {
+		if !i.InUse && !i.InBucket {
 			candidates = append(candidates, sizedImage{i.Image, i.Size})
 		}
 	}
@@ -55,6 +46,48 @@ func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, 
 		free, atRisk = free+i.bytes, append(atRisk, i.name)
 	}
 	return atRisk, nil
+}
+
+// siteSpace is how many more bytes of images a server or a cluster can store.
+type siteSpace struct {
+	free         int64
+	withReplaced int64 // if all replaced images go
+	leastFree    int64 // at the fullest member: so much fits however the images are distributed
+}
+
+// diskSpace returns the space of all members, or else that of the one server whose status the admin listener has.
+func (x *importing) diskSpace(ctx context.Context, replaced replacedImages) (space siteSpace, known bool) {
+	if len(replaced.disks) > 0 {
+		var free, withReplaced []int64
+		for _, d := range replaced.disks {
+			free, withReplaced = append(free, d.Free), append(withReplaced, d.Free+d.Replaced)
+		}
+		return siteSpace{capacity(free, replaced.replicas), capacity(withReplaced, replaced.replicas), slices.Min(free)}, true
+	}
+	var s server.Status
+	t, err := x.siteAdmin()
+	if err == nil {
+		_, err = t.call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
+	}
+	if err != nil || s.Disk.Pinned == nil || s.Cluster != nil && len(s.Cluster.Members) > 1 || x.registry.address != "" {
+		return siteSpace{}, false // with --to, that may be the status of another server
+	}
+	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Deleted
+	return siteSpace{free, free + s.Disk.Replaced, free}, true
+}
+
+// capacity returns how many bytes fit on some disks if each byte has its replicas on different ones. A large disk takes only one of them.
+func capacity(disks []int64, replicas int) int64 {
+	disks = slices.Sorted(slices.Values(disks))
+	replicas = min(max(replicas, 1), len(disks))
+	most, sum := int64(math.MaxInt64), int64(0)
+	for n, free := range disks {
+		sum += max(free, 0)
+		if left := replicas - (len(disks) - 1 - n); left > 0 { // for the disks up to this one, if each larger one has a replica of all
+			most = min(most, sum/int64(left))
+		}
+	}
+	return most
 }
 
 // sizedImage is an image with the bytes that its deletion frees.

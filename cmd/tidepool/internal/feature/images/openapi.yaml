@@ -41,11 +41,22 @@ paths:
               schema:
                 type: object
                 additionalProperties: false
-                required: [schema, ids, images]
+                required: [schema, ids, images, disks, replicas]
                 properties:
                   schema: {type: integer}
                   ids: {type: array, items: {type: string}, description: Of the servers that have answered.}
                   silent: {type: array, items: {type: string}, description: Members that did not answer.}
+                  replicas: {type: integer, description: How many members store each image.}
+                  disks:
+                    type: array
+                    description: The space that an import can use at each server that has answered.
+                    items:
+                      type: object
+                      additionalProperties: false
+                      required: [free_bytes, replaced_bytes]
+                      properties:
+                        free_bytes: {type: integer, format: int64, description: "Including what is only cached, or was deleted."}
+                        replaced_bytes: {type: integer, format: int64, description: That replaced images give up when that is not enough.}
                   images:
                     type: array
                     items:
@@ -60,3 +71,4 @@ paths:
                         in_use: {type: boolean, description: "Another tag, an index or a pin needs it."}
                         size_bytes: {type: integer, format: int64, description: Of the parts that nothing else needs.}
                         manifests: {type: array, items: {type: string}}
+                        in_bucket: {type: boolean, description: "It is stored in the bucket, so a full disk does not delete it."}

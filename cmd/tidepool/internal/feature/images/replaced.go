@@ -9,6 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
 // ReplacedPath is where tidepool import learns what it may remove, and what a full disk gives up first.
@@ -20,6 +21,15 @@ type Replaced struct {
 	IDs    []string        `json:"ids"`              // of the servers that have answered
 	Images []ReplacedImage `json:"images"`           // the oldest first
 	Silent []string        `json:"silent,omitempty"` // members that did not answer
+
+	Disks    []Room `json:"disks"`    // of the servers that have answered
+	Replicas int    `json:"replicas"` // how many of these store each image
+}
+
+// Room is the disk space that an import can use at one server.
+type Room struct {
+	Free     int64 `json:"free_bytes"`     // including what is only cached, or was deleted
+	Replaced int64 `json:"replaced_bytes"` // that replaced images give up when that is not enough
 }
 
 // ReplacedImage is a pushed image that is kept under its digest because a tag has moved away from it.
@@ -31,11 +41,21 @@ type ReplacedImage struct {
 	InUse     bool             `json:"in_use"`     // another tag, an index or a pin needs it
 	Size      int64            `json:"size_bytes"` // of the parts that nothing else needs
 	Manifests []content.Digest `json:"manifests"`
+	InBucket  bool             `json:"in_bucket,omitempty"` // so a full disk does not delete it
 }
 
-func (s *service) replaced(*http.Request) (Replaced, error) {
-	doc := Replaced{Schema: feature.Schema, IDs: s.IDs(), Images: []ReplacedImage{}}
+func (s *service) replaced(r *http.Request) (Replaced, error) {
+	stored, unused := s.Store.Stats(), s.Store.UnusedBytes()
+	doc := Replaced{Schema: feature.Schema, IDs: s.IDs(), Images: []ReplacedImage{}, Replicas: s.Config.Cluster.PushCopies(),
+		Disks: []Room{{Free: stored.DiskBudget - stored.PinnedBytes + unused[cache.Deleted], Replaced: unused[cache.Replaced]}}}
 	pins := s.Store.Pins()
+	if s.Bucket != nil && r.URL.Query().Get("here") != "true" { // one member asks it for all
+		inBucket, err := s.Bucket.ReplacedByImports(r.Context())
+		if err != nil {
+			doc.Silent = []string{shared.TheBucket}
+		}
+		pins = slices.Concat(pins, inBucket)
+	}
 	needed, neededIn := map[content.Digest]bool{}, map[content.Ref]bool{}
 	for _, p := range pins {
 		for _, part := range p.Parts {
@@ -50,7 +70,7 @@ func (s *service) replaced(*http.Request) (Replaced, error) {
 			continue
 		}
 		image := ReplacedImage{Image: p.Ref.String(), Since: p.At.UTC(), Imported: p.Unused == cache.ReplacedByImport,
-			Due: s.Now().Sub(p.At) > keep, InUse: neededIn[p.Ref], Manifests: []content.Digest{}}
+			Due: s.Now().Sub(p.At) > keep, InUse: neededIn[p.Ref], Manifests: []content.Digest{}, InBucket: s.InBucket(p.Ref.Registry)}
 		for _, part := range p.Parts {
 			if !needed[part.Digest] {
 				image.Size += part.Size
@@ -73,7 +93,7 @@ func longestUnusedFirst(a, b ReplacedImage) int {
 func mergeReplaced(doc *Replaced, others map[string]Replaced, silent []string) {
 	lists := [][]ReplacedImage{doc.Images}
 	for _, other := range others {
-		lists, doc.IDs = append(lists, other.Images), append(doc.IDs, other.IDs...)
+		lists, doc.IDs, doc.Disks = append(lists, other.Images), append(doc.IDs, other.IDs...), append(doc.Disks, other.Disks...)
 	}
 	doc.Images = feature.AddUp(func(i ReplacedImage) string { return i.Image }, func(to *ReplacedImage, from ReplacedImage) {
 		if from.Since.After(to.Since) {
@@ -81,6 +101,6 @@ func mergeReplaced(doc *Replaced, others map[string]Replaced, silent []string) {
 		}
 		to.Imported, to.InUse, to.Due = to.Imported || from.Imported, to.InUse || from.InUse, to.Due && from.Due
 	}, lists...)
-	doc.Silent = silent
+	doc.Silent = append(doc.Silent, silent...)
 	slices.SortFunc(doc.Images, longestUnusedFirst)
 }

@@ -1,0 +1,88 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+)
+
+// An image whose tag an import has moved does not expire, see hosted.ReplacedByImport. An empty object below replaced/ keeps the clean-up
+// from deleting it, and goes with the manifest. These objects have a folder of their own, so that one request lists them all.
+
+// keepReplaced marks the images that the push is about to replace, if it is an import or rolls one back.
+func (x *push) keepReplaced(ctx context.Context) (err error) {
+	moving := slices.DeleteFunc(slices.Clone(x.tags), func(t *tag) bool {
+		_, isSignature := content.AttachedTo(t.name.Tag)
+		return isSignature || t.Digest.IsZero() || t.Digest == x.doc.Digest
+	})
+	keeps := x.Import
+	if !keeps && len(moving) > 0 {
+		keeps, err = x.isReplacedByImport(ctx, x.Ref.At(x.doc.Digest))
+	}
+	if !keeps {
+		return err
+	}
+	return each(ctx, len(moving), func(ctx context.Context, i int) error {
+		return x.write(ctx, x.replacedKey(x.Ref.At(moving[i].Digest)), nil, Writing{})
+	})
+}
+
+func (b *Bucket) isReplacedByImport(ctx context.Context, image content.Ref) (bool, error) {
+	_, err := b.stat(ctx, b.replacedKey(image))
+	return err == nil, unlessMissing(err)
+}
+
+// ReplacedByImports returns the images whose tags imports have moved, as the pins that a disk would have for them, without their layers.
+// An image that something else uses has a second pin, that of a push.
+func (b *Bucket) ReplacedByImports(ctx context.Context) ([]hosted.Pin, error) {
+	var marks []Object
+	if err := b.list(ctx, shortPatience, b.replacedKeys(), "", maxPage, func(o Object) bool {
+		marks = append(marks, o)
+		return true
+	}); err != nil {
+		return nil, err
+	}
+	pins := make([][]hosted.Pin, len(marks))
+	err := each(ctx, len(marks), func(ctx context.Context, i int) (err error) {
+		pins[i], err = b.pinsOfReplaced(ctx, marks[i])
+		return unlessMissing(err) // it was deleted in the meantime
+	})
+	return slices.Concat(pins...), err
+}
+
+func (b *Bucket) pinsOfReplaced(ctx context.Context, mark Object) ([]hosted.Pin, error) {
+	name, digest, _ := strings.Cut(strings.TrimPrefix(mark.Key, b.replacedKeys()), "!")
+	registry, repo, _ := strings.Cut(name, "/")
+	d, err := digestOf(digest)
+	image := content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest, Digest: d}
+	if err != nil || image.Check() != nil {
+		return nil, nil // another program uses a folder of this name
+	}
+	doc, err := b.manifest(ctx, image, shortPatience)
+	if err != nil {
+		return nil, err
+	}
+	p := hosted.Pin{Ref: image, Owner: hosted.UnusedOwner, Unused: hosted.ReplacedByImport, At: mark.Since,
+		Parts: []hosted.Part{{Ref: image, Desc: doc.Desc}}}
+	for _, k := range doc.Children {
+		if k.Kind == content.KindManifest {
+			p.Parts = append(p.Parts, hosted.Part{Ref: image.At(k.Digest), Desc: content.Desc{Digest: k.Digest, Size: k.Size}})
+		}
+	}
+	switch record, err := b.stat(ctx, b.repo(image).unused(d)); { // pulls renew it
+	case unlessMissing(err) != nil:
+		return nil, err
+	case err == nil && record.Since.After(p.At):
+		p.At = record.Since
+	}
+	tags, uses, err := b.users(ctx, image, nil)
+	_, isPart := errors.AsType[*hosted.InUseError](err)
+	if isPart || len(tags) > 0 || slices.Contains(uses, b.repo(image).uses(d)+"-") {
+		return []hosted.Pin{p, {Ref: image, Owner: hosted.PushOwner, At: p.At, Parts: p.Parts}}, nil
+	}
+	return []hosted.Pin{p}, err
+}
