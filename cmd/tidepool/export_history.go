@@ -61,6 +61,12 @@ func rememberList(cmd *cobra.Command, l *bundle.List) {
 		warn(cmd, []string{fmt.Sprintf("this list has the number %d, and this host has written %d before: check its clock. A site that has that "+
 			"list imports this one only with --as-newest, or if it is exported with --have and the site's last receipt", id.Number, numbers[n-1])})
 	}
+	written := l.Created // the file's time: lists that were exported with the same receipt are ordered by their dates
+	if twin, err := os.Stat(historyFile(id, id.Number)); err == nil && twin.ModTime().Sub(written) > time.Minute {
+		written = twin.ModTime()
+		warn(cmd, []string{fmt.Sprintf("this list is dated %s, and this host has written one with the same number on %s: check its clock. A site "+
+			"that has that list imports this one only with --as-newest", l.Created.Format(time.DateOnly), written.Format(time.DateOnly))})
+	}
 	blobs := &bundle.Inventory{}
 	blobs.AddBundle(l)
 	if twin, err := readInventory(historyFile(id, id.Number)); err == nil { // exported with the same receipt: either may arrive
@@ -69,6 +75,7 @@ func rememberList(cmd *cobra.Command, l *bundle.List) {
 	var text bytes.Buffer
 	if historyDir(id) != "" && os.MkdirAll(historyDir(id), 0o700) == nil && blobs.Write(&text, time.Now()) == nil {
 		_ = system.ReplaceFile(historyFile(id, id.Number), text.Bytes(), 0o600, nil) // it is only a precaution
+		_ = os.Chtimes(historyFile(id, id.Number), written, written)
 	}
 	for _, old := range numbers[:max(0, len(numbers)-rememberedLists)] {
 		_ = os.Remove(historyFile(id, old))

@@ -165,8 +165,11 @@ func (r *imported) misdated() error {
 		return nil
 	}
 	what := counting(len(r.Superseded), "image") + " not imported"
-	if !slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Sent > 0 || !o.Replaced.IsZero() }) {
+	switch {
+	case !slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Sent > 0 || !o.Replaced.IsZero() }):
 		what = "nothing was imported"
+	case len(r.Superseded) == 0:
+		what = "its list was not recorded"
 	}
 	return partlyError{fmt.Errorf("%s: the site has a bundle that is dated in the future, so this one counts as older. If this one is the newest, "+
 		"import it alone with --as-newest, and export the next ones with --have and the receipt of that import", what)}

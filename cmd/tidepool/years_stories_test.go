@@ -259,9 +259,8 @@ func TestDiskUseFollowsTheLists(t *testing.T) {
 			s.carry(0, names[1])
 			free(s)
 			for _, d := range []content.Digest{releases[0].ownLayers[arm64], releases[0].signatures[0].Digest, releases[2].ownLayers[amd64]} {
-				if strings.Contains(s.site.files(), d.Hex()[8:]) {
-					s.t.Errorf("%s is still on the disk", d)
-				}
+				// Files are unlinked in the background. The calendar hardly moves meanwhile, so nothing expires.
+				s.site.await("the deletion of "+d.String(), func() bool { return !strings.Contains(s.site.files(), d.Hex()[8:]) })
 			}
 		})
 	}

@@ -97,7 +97,7 @@ func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Pl
 		p.absent = append(p.absent, x.Image)
 	}
 	for n, f := range found {
-		p.add(r.forImage(r.Images[n]), r.Images[n], f)
+		p.add(r.forImage(r.Images[n]).withAttached(f.Contents), r.Images[n], f)
 	}
 	isBlob := func(o Object) bool { return o.Type == "" }
 	blobs := slices.DeleteFunc(slices.Clone(p.contents), func(o Object) bool { return !isBlob(o) })
@@ -133,7 +133,7 @@ func (r Request) find(ctx context.Context, w Wanted, lost map[content.Digest]err
 	c, err := warm.ContentsOf(ctx, r.Source, name, f.platforms)
 	f.Contents, f.err = c, err
 	if err == nil {
-		f.err = r.findBlobs(ctx, name, f, lost)
+		f.err = r.withAttached(c).findBlobs(ctx, name, f, lost)
 	}
 	return f
 }

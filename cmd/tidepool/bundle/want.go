@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -33,6 +34,29 @@ func (r Request) forImage(w Wanted) Request {
 	if want, ok := r.Have.(*Want); ok && want.blobs[w.Digest] {
 		r.Have = nil
 	}
+	return r
+}
+
+// withAttached returns a request that also brings the blobs of an image's signatures, attestations and SBOMs, if it is for a Want. These
+// may have been added since the site wrote it.
+func (r Request) withAttached(c warm.Contents) Request {
+	want, ok := r.Have.(*Want)
+	if !ok {
+		return r
+	}
+	own := map[content.Digest]bool{c.Image.Digest: true}
+	for _, m := range slices.Backward(c.Manifests) { // each index before its platforms
+		if doc, err := content.ReadManifest(m.Body); err == nil && own[m.Digest] {
+			for _, part := range slices.Concat(doc.Manifests, doc.AllBlobs()) {
+				own[part.Digest] = true
+			}
+		}
+	}
+	more := &Want{blobs: map[content.Digest]bool{}}
+	for _, b := range c.Blobs {
+		more.blobs[b.Digest] = want.blobs[b.Digest] || !own[b.Digest]
+	}
+	r.Have = more
 	return r
 }
 

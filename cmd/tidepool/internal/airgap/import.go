@@ -58,7 +58,7 @@ func Read(ctx context.Context, from content.Source, archives []bundle.Archive, o
 	for _, a := range archives {
 		in := &input{archive: a}
 		if b, ok := a.(*bundle.Bundle); ok {
-			in.bundle, in.stamp = b, stamp{Written: cmp.Or(b.Completes, dateNumber(b.Created)), signer: b.Signer}
+			in.bundle, in.stamp = b, stamp{Written: dateOf(b), signer: b.Signer}
 			if b.Site != nil && b.Signer != "" {
 				in.stamp.List, in.stamp.Number = b.Site.Name, b.Site.Number
 			}

@@ -71,7 +71,11 @@ func (x *Import) Unlisted(ctx context.Context, isRetained func(content.Ref) bool
 		}
 		for _, name := range names {
 			d, isThere := current[name]
-			switch v := r.find(name, d); {
+			v := r.find(name, d)
+			if d.IsZero() && refOf(name).Tag != "" { // the site does not say which image a recalled tag has
+				v = r.newestBrought(name)
+			}
+			switch {
 			case !isThere:
 				u.absent = append(u.absent, name)
 			case v == nil || !v.Brought:

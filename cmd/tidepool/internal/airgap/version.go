@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 )
 
 // stamp says how new a bundle is. The zero stamp means that this is not known.
@@ -50,13 +51,23 @@ const clockSlack = 24 * time.Hour
 // IsInFuture reports whether the date of a bundle shows that one of two clocks is wrong.
 func IsInFuture(written, now time.Time) bool { return written.Sub(now) > clockSlack }
 
-// winsByWrongClock reports whether s is newer than other only because it lies in the future.
+// winsByWrongClock reports whether s may be newer than other only because a clock was ahead. Receipts pass a number from the future on to
+// all later lists, so among those the dates tell a late bundle from one that was exported with an old receipt.
 func (s stamp) winsByWrongClock(other stamp, now time.Time) bool {
 	horizon := dateNumber(now.Add(clockSlack))
-	if s.isOfSameList(other) {
-		return s.Number > horizon && other.Number <= horizon
+	if !other.isKnown() || other.date() > horizon {
+		return false
 	}
-	return s.date() > horizon && other.isKnown() && other.date() <= horizon
+	return s.date() > horizon || s.isOfSameList(other) && s.Number > horizon && s.date() < other.date()
+}
+
+// dateOf returns the date by which a bundle is ordered. One that completes an earlier bundle is as old as that. If that one's date is
+// later than its own, a clock was wrong, and it has no date: only what the site has recorded says how new its images are.
+func dateOf(b *bundle.Bundle) int64 {
+	if b.Completes > dateNumber(b.Created.Add(clockSlack)) {
+		return 0
+	}
+	return cmp.Or(b.Completes, dateNumber(b.Created))
 }
 
 // version is an image that bundles have offered under a name.
@@ -80,6 +91,16 @@ func (r *Record) find(name string, d content.Digest) *version {
 		return r.Versions[name][n]
 	}
 	return nil
+}
+
+// newestBrought returns the newest version that an import has put under a name; nil: there is none.
+func (r *Record) newestBrought(name string) (newest *version) {
+	for _, v := range r.Versions[name] {
+		if v.Brought && (newest == nil || v.compare(newest.stamp) > 0) {
+			newest = v
+		}
+	}
+	return newest
 }
 
 // add records that a bundle offers an image under a name, and returns its version.
