@@ -236,7 +236,8 @@ func (y *years) departuresFromList(s *watchedSite) (departures []string) {
 	for _, r := range y.upstream.releases {
 		for d, data := range r.blobs {
 			if !needed[d] && string(data) != "{}" && strings.Contains(kept, d.Hex()[8:]) {
-				departures = append(departures, fmt.Sprintf("the disk still has %s of %v", d, r))
+				departures = append(departures,
+					fmt.Sprintf("the disk still has %s of %v (%d bytes, pinned: %t)", d, r, len(data), strings.Contains(s.pins(), d.Hex())))
 			}
 		}
 	}

@@ -68,6 +68,16 @@ func TestListsAfterAWrongClock(t *testing.T) {
 		s.command(0, "import "+rest, "superseded")
 		s.serves(simApp+":1", next)
 	})
+	playStory(t, "nor if the next list is dated in the past", "1GiB", func(s *story) {
+		s.upstream.loseLayer(s.upstream.publish(simApp, bothPlatforms, "1"))
+		s.carry(partlyDone, simApp+":1")
+		s.upstream.repair()
+		rest := s.export(s.calendar.now, "--want", s.path("want.txt")).file
+		next := s.upstream.publish(simApp, bothPlatforms, "1")
+		s.command(0, "import "+s.export(s.calendar.offBy(-365*simDay), "--list", "plant", simApp+":1", "--have", s.path("receipt.txt")).file)
+		s.command(0, "import "+rest, "superseded")
+		s.serves(simApp+":1", next)
+	})
 }
 
 func TestWantBringsSignaturesThatWereAddedSince(t *testing.T) {

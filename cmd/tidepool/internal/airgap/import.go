@@ -58,10 +58,7 @@ func Read(ctx context.Context, from content.Source, archives []bundle.Archive, o
 	for _, a := range archives {
 		in := &input{archive: a}
 		if b, ok := a.(*bundle.Bundle); ok {
-			in.bundle, in.stamp = b, stamp{Written: dateOf(b), signer: b.Signer}
-			if b.Site != nil && b.Signer != "" {
-				in.stamp.List, in.stamp.Number = b.Site.Name, b.Site.Number
-			}
+			in.bundle, in.stamp = b, stampOfBundle(b)
 		}
 		x.inputs = append(x.inputs, in)
 	}
@@ -104,6 +101,9 @@ func (x *Import) adjustStamp(in *input) {
 	}
 	if !x.AsNewest {
 		return
+	}
+	if in.isRepair() {
+		in.stamp.Number = 0
 	}
 	for _, i := range in.archive.Held() {
 		for _, other := range x.records {

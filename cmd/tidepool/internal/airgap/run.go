@@ -20,7 +20,7 @@ type Outcome struct {
 	Replaced content.Digest  // what its tag pointed to before; zero: it has not moved
 	Dropped  []string        // platforms that the tag had before, and that the new image comes without
 	Bring    []bundle.Object // what the next bundle must have to complete it
-	AsOf     int64           // the date of its newest bundle, as 20261231235959
+	AsOf     int64           // the number of its newest list, or the date of its newest bundle, as 20261231235959
 }
 
 // try is the import of an offer.
@@ -224,7 +224,7 @@ func (x *Import) runRound(push Push, done func(*try)) {
 }
 
 func (x *Import) outcomeOf(t *try) Outcome {
-	o := Outcome{Result: t.results[0], AsOf: t.stamp.date()}
+	o := Outcome{Result: t.results[0], AsOf: cmp.Or(t.stamp.Number, t.stamp.Written)}
 	var sent, saved int64
 	isThere := false
 	for _, r := range t.results {

@@ -14,7 +14,7 @@ import (
 // stamp says how new a bundle is. The zero stamp means that this is not known.
 type stamp struct {
 	List    string `json:"list,omitempty"`
-	Number  int64  `json:"number,omitempty"`  // of the list
+	Number  int64  `json:"number,omitempty"`  // of the list; without one, see isOfRepair
 	Written int64  `json:"written,omitempty"` // by the exporter's clock, as 20261231235959
 
 	signer string
@@ -30,13 +30,23 @@ func (s stamp) isKnown() bool { return s.date() != 0 }
 
 func (s stamp) date() int64 { return cmp.Or(s.Written, s.Number) }
 
+// isOfRepair reports whether s is of a bundle that completes an earlier one. It has the number of that list, or else that bundle's date.
+func (s stamp) isOfRepair() bool { return s.List == "" && s.Number != 0 }
+
 func (s stamp) isOfSameList(other stamp) bool {
 	return s.List != "" && s.List == other.List && s.signer == other.signer
 }
 
-// compare orders bundles of one list by their numbers, which grow even if the clock goes back, and all others by their dates.
+// compare orders bundles of one list by their numbers, which grow even if the clock goes back, and all others by their dates. A bundle
+// that completes a list comes just before it.
 func (s stamp) compare(other stamp) int {
 	switch {
+	case s.isOfRepair() && other.isOfRepair():
+		return cmp.Compare(s.Number, other.Number)
+	case s.isOfRepair() && other.List != "":
+		return cmp.Or(cmp.Compare(s.Number, other.Number), -1)
+	case other.isOfRepair() && s.List != "":
+		return -other.compare(s)
 	case !s.isOfSameList(other):
 		return cmp.Compare(s.date(), other.date())
 	case s.Number != other.Number || s.Written == 0 || other.Written == 0:
@@ -61,13 +71,16 @@ func (s stamp) winsByWrongClock(other stamp, now time.Time) bool {
 	return s.date() > horizon || s.isOfSameList(other) && s.Number > horizon && s.date() < other.date()
 }
 
-// dateOf returns the date by which a bundle is ordered. One that completes an earlier bundle is as old as that. If that one's date is
-// later than its own, a clock was wrong, and it has no date: only what the site has recorded says how new its images are.
-func dateOf(b *bundle.Bundle) int64 {
-	if b.Completes > dateNumber(b.Created.Add(clockSlack)) {
-		return 0
+// stampOfBundle returns the stamp of a bundle. One that completes an earlier bundle is as old as that, and no younger than itself.
+func stampOfBundle(b *bundle.Bundle) stamp {
+	s := stamp{Written: dateNumber(b.Created), signer: b.Signer}
+	switch {
+	case b.Completes != 0:
+		s.Number, s.Written = b.Completes, min(b.Completes, s.Written)
+	case b.Site != nil && b.Signer != "":
+		s.List, s.Number = b.Site.Name, b.Site.Number
 	}
-	return cmp.Or(b.Completes, dateNumber(b.Created))
+	return s
 }
 
 // version is an image that bundles have offered under a name.
