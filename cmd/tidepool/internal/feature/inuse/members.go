@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
@@ -38,9 +40,55 @@ func (s *service) serveMembers(mux *http.ServeMux) {
 }
 
 // Survey asks the other members what they have. Those that have left have nothing.
+//
+// The owners of the parts are asked first. That settles the hourly checks of complete images, which would otherwise connect every member
+// to every other. But any member may know more about a missing part, or have given an image to a node.
 func (s *service) Survey(ctx context.Context, q cache.InUseQuestion) ([]cache.InUseReply, bool) {
+	if reply, isSettled := askOwners(ctx, s.Cluster, s.Cluster.Gossip.View().Ring, q); isSettled {
+		return []cache.InUseReply{reply}, true
+	}
 	replies, silent := shared.AskAll[cache.InUseReply](ctx, s.Cluster, shared.Timeout, surveyPath, q)
 	return slices.Collect(maps.Values(replies)), !slices.ContainsFunc(silent, s.Cluster.IsThere)
+}
+
+// ownersAtOnce is how many members are asked at the same time.
+const ownersAtOnce = 64
+
+// askOwners asks the owner of each part for that part only, and reports whether they can serve them all.
+func askOwners(ctx context.Context, members shared.Members, ring *cluster.Ring, q cache.InUseQuestion) (all cache.InUseReply, isSettled bool) {
+	positions := map[string][]int{}
+	for i, part := range q.Parts {
+		owners := ring.Owners(cluster.KeyOf(part), 1)
+		if q.Handed || len(owners) == 0 || owners[0].Name == members.Self() { // the question has only what this member lacks
+			return nil, false
+		}
+		positions[owners[0].Name] = append(positions[owners[0].Name], i)
+	}
+	ctx, cancel := context.WithTimeout(ctx, shared.Timeout/2) // a silent owner must leave time for the others
+	defer cancel()
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(ownersAtOnce)
+	all = make(cache.InUseReply, len(q.Parts))
+	for owner, at := range positions {
+		requests.Go(func() error {
+			own := cache.InUseQuestion{Contents: q.Contents}
+			for _, i := range at {
+				own.Parts = append(own.Parts, q.Parts[i])
+			}
+			var reply cache.InUseReply
+			if err := members.Ask(ctx, owner, surveyPath, own, &reply); err != nil {
+				return err
+			}
+			for k, i := range at {
+				if k >= len(reply) || !reply[k].Servable {
+					return content.ErrNotHeld
+				}
+				all[i] = reply[k]
+			}
+			return nil
+		})
+	}
+	return all, requests.Wait() == nil
 }
 
 // fetchTimeout is enough for a large layer on a slow link. A download that takes longer is resumed by the next attempt.
