@@ -285,7 +285,7 @@ const (
 func (c *Cache) openHosted() *hosted.Store {
 	o := hosted.Options{
 		Now: c.o.Now, Clustered: c.o.Owns != nil, Hosted: c.isHosted, TagRule: c.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
-		Pulled: c.pulledAnywhere, Claims: c.o.Claims,
+		Pulled: c.pulledAnywhere, Claims: c.o.Claims, Listed: c.resolver.InUse().IsListed,
 	}
 	if c.o.Bucket != nil {
 		o.Uploaded = func(blob Ref, size int64) {

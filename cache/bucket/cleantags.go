@@ -80,13 +80,21 @@ func (c *cleaner) expiredTags(ctx context.Context, r *contents) (expired []*tag,
 		return nil, err
 	}
 	for _, p := range c.unwanted(r, pushed) {
-		if t := tags[p.Ref]; t.rule.DryRun {
+		switch t := tags[p.Ref]; {
+		case c.isListed(t.name) || c.isListed(t.name.At(t.Digest)):
+		case t.rule.DryRun:
 			c.Log.Info("an old tag would be deleted without dry_run", zap.Stringer("tag", t.name), zap.String("rule", t.rule.Name))
-		} else {
+		default:
 			expired = append(expired, t)
 		}
 	}
 	return expired, nil
+}
+
+// isListed reports whether a list of images in use has a tag or a digest. Other programs implement hosted.Local without that method.
+func (c *cleaner) isListed(name content.Ref) bool {
+	lists, ok := c.local.(interface{ IsListed(content.Ref) bool })
+	return ok && lists.IsListed(name)
 }
 
 func (c *cleaner) unwanted(r *contents, pushed []hosted.PushedTag) []hosted.PushedTag {

@@ -27,10 +27,15 @@ is theirs.
 Instead of a tag, write a range of versions (app:~1.4, "app:>=1.2 <2", app:^2-alpine for tags that end so) or a pattern
 (app:v1.*). --newest limits how many of the matching tags are fetched.
 
+With --list the images replace a named list of images in use, such as those that a cluster runs. They are fetched in the
+background, evicted last and never deleted by retention rules, until a week after they have left the list. An empty or
+incomplete listing removes nothing.
+
 The exit code is 3 if some images failed, or the registry lacks a part of one, and 1 if all failed.`,
 		Example: "  tidepool warm alpine:3 ghcr.io/org/app:~1.4\n" +
 			"  tidepool warm -f images.txt --platform linux/amd64 --platform linux/arm64 --pin\n" +
-			"  tidepool warm --newest 3 'nginx:*-alpine'",
+			"  tidepool warm --newest 3 'nginx:*-alpine'\n" +
+			"  kubectl get pods,deployments,statefulsets,daemonsets,cronjobs,nodes -A -o json | tidepool warm -f - --list prod",
 	}, false)
 }
 
@@ -58,7 +63,9 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 	flags.Lookup("referrers").NoOptDefVal = "always"
 	flags.IntVar(&o.Newest, "newest", 0, "`N` newest of the tags that a range or a pattern matches; 0: all of them")
 	o.Pin = pins
+	var list listFlags
 	if !pins {
+		list.add(flags)
 		flags.BoolVar(&o.Pin, "pin", false, "never evict the images, until tidepool unpin")
 	}
 	here := hereFlag(cmd, "pin or list images only at this member of the cluster")
@@ -69,6 +76,9 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 		}
 		for i, p := range o.Platforms {
 			o.Platforms[i] = strings.ToLower(strings.TrimSpace(p))
+		}
+		if list.isGiven(flags) {
+			return list.replace(cmd, find, *files, args, o.Platforms, *asJSON)
 		}
 		unclear := 0
 		if o.Images, unclear, err = clearImages(cmd, *files, args); err != nil {

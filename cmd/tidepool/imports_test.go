@@ -174,6 +174,7 @@ var importRules = []importRule{
 		"cmd/tidepool/internal/scratch"},
 		[]string{"github.com/dustin/go-humanize", "github.com/klauspost/compress/zstd", "golang.org/x/"},
 		"it reads and writes archives, and knows neither the server nor its configuration"},
+	{"cmd/tidepool/internal/workloads", []string{"cache/textfile"}, nil, "it reads Kubernetes' JSON, without Kubernetes' large libraries"},
 	{"cmd/tidepool/internal/scratch", nil, nil, "it creates temporary files, and does not know what for"},
 	{"cmd/tidepool/internal/airgap", []string{"cache/content", "cache/retry", "cache/warm", "cmd/tidepool/bundle", "proxy/upstream"},
 		[]string{"golang.org/x/"},
@@ -204,7 +205,7 @@ var importRules = []importRule{
 		"proxy/origintest", "proxy/upstream", "deploy", "docs", "cache/textfile", "cmd/tidepool/bundle", "cmd/tidepool/config",
 		"cmd/tidepool/convert", "cmd/tidepool/doctor", "cmd/tidepool/inspect", "cmd/tidepool/localca", "cmd/tidepool/logwriter",
 		"cmd/tidepool/server", "cmd/tidepool/setup", "cmd/tidepool/site", "cache/system", anyFeature,
-		"cmd/tidepool/internal/airgap", "cmd/tidepool/internal/scratch",
+		"cmd/tidepool/internal/airgap", "cmd/tidepool/internal/scratch", "cmd/tidepool/internal/workloads",
 	},
 		[]string{
 			"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/opencontainers/", "go.uber.org/zap",

@@ -46,9 +46,11 @@ setup*--write*) shift; set -- setup --root "$HOME" "$@" ;;
 export*--self*) exit ;; # e2e tests it with a program that has no libraries
 esac
 exec "$TIDEPOOL" "$@"`,
-	"curl":  `exec "$CURL" -fsS "$@"`,
-	"jq":    `exec "$JQ" -e "$@"`,
-	"nginx": `echo 'http { server { location / { proxy_pass https://registry-1.docker.io; proxy_cache images; } } }'`,
+	"curl": `exec "$CURL" -fsS "$@"`,
+	"jq":   `exec "$JQ" -e "$@"`,
+
+	"kubectl": `case "$*" in "get pods,"*) echo '{"apiVersion": "v1", "items": [{"spec": {"containers": [{"image": "alpine:3"}]}}]}' ;; esac`,
+	"nginx":   `echo 'http { server { location / { proxy_pass https://registry-1.docker.io; proxy_cache images; } } }'`,
 }
 
 // TestManualCommands runs the manual's commands in a shell, page by page, beside a server with the images that they name. A
@@ -144,7 +146,7 @@ func newManualShell(t *testing.T, files fileTexts) *manualShell {
 func (w *manualShell) install() {
 	scripts := maps.Clone(replacements)
 	for name := range notRun {
-		scripts[name] = ""
+		scripts[name] = replacements[name]
 	}
 	for name, text := range scripts {
 		if err := os.Chmod(write(w.t, filepath.Join(w.root, "bin", name), "#!"+w.shell+"\n"+text+"\n"), 0o755); err != nil {

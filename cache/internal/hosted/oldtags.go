@@ -74,10 +74,16 @@ func (s *Store) expireTags(ctx context.Context) {
 	})
 }
 
+// isListed reports whether a list of images in use has the name of a pin, or one of its manifests.
+func (s *Store) isListed(p Pin) bool {
+	isListed := func(d content.Digest) bool { return s.Listed(p.Ref.At(d)) }
+	return s.Listed != nil && (s.Listed(p.Ref) || slices.ContainsFunc(manifestsOf(p), isListed))
+}
+
 func (s *Store) expireTag(ctx context.Context, t PushedTag, rule PushRule) {
 	log := s.log.With(zap.Stringer("tag", t.Ref), zap.String("rule", rule.Name))
-	if now, _ := s.Pushed(t.Ref); !now.At.Equal(t.At) {
-		return // it was pushed again in the meantime
+	if now, _ := s.Pushed(t.Ref); !now.At.Equal(t.At) || s.isListed(now.Pin) {
+		return // it was pushed again in the meantime, or a cluster runs it
 	}
 	if rule.DryRun {
 		log.Info("an old tag would be deleted without dry_run")

@@ -89,9 +89,9 @@ func (l *List) Has(repo content.Ref) bool {
 	return len(l.repos[repoOf(repo)]) > 0
 }
 
-// ForgetOld removes the records that were neither used nor ended within the Period.
+// ForgetOld removes the records that were neither used nor ended within the Period, and that no list has.
 func (l *List) ForgetOld(now time.Time) {
-	isOld := func(r *Record) bool { return now.Sub(later(r.Used, r.Ended)) > Period }
+	isOld := func(r *Record) bool { return now.Sub(later(r.Used, r.Ended)) > Period && !r.isOnList() }
 	for _, r := range l.All() {
 		if !isOld(r) {
 			continue
@@ -114,9 +114,9 @@ func (l *List) IsPublic(repo content.Ref) bool {
 // defaultPlatform is assumed until a runtime has fetched any.
 const defaultPlatform = "linux/amd64"
 
-// Platforms returns a function that says for which platforms an image is in use: those that runtimes have fetched from its repository,
-// else the record's guess, else the site's most common one. The names are sorted and joined by commas. The function remembers its
-// results, so it is for one task.
+// Platforms returns a function that says for which platforms an image is in use: those that runtimes have fetched from its repository
+// and those of its lists, else the record's guess, else the site's most common one. The names are sorted and joined by commas. The function
+// remembers its results, so it is for one task.
 func (l *List) Platforms() func(*Record) string {
 	byRepo, common := map[repoName]string{}, l.commonPlatform()
 	return func(r *Record) string {
@@ -127,6 +127,10 @@ func (l *List) Platforms() func(*Record) string {
 			if len(all) > 1 {
 				byRepo[repoOf(r.Ref())] = fetched
 			}
+		}
+		if names := r.listedPlatforms(); len(names) > 0 {
+			names = append(names, strings.FieldsFunc(fetched, func(c rune) bool { return c == ',' })...)
+			return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ",")
 		}
 		return cmp.Or(fetched, r.Guess, common)
 	}

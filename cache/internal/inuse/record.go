@@ -31,6 +31,7 @@ type Record struct {
 	Versions  []Version  `json:"versions,omitempty"`  // that nodes may run, the newest first, back to the newest complete one
 	Platforms []Platform `json:"platforms,omitempty"` // that runtimes have fetched, by name
 	Guess     string     `json:"guess,omitempty"`     // the probable platform, if no runtime fetches any
+	Listings  []Listing  `json:"listings,omitempty"`  // by the names of the lists
 
 	Stored    Stored       `json:"stored,omitzero"`
 	Confirmed Confirmation `json:"confirmed,omitzero"`
@@ -121,8 +122,9 @@ func (r *Record) Merge(other *Record) *Record {
 			m.Confirmed = x.Confirmed
 		}
 		m.Used, m.Versions, m.Platforms = later(m.Used, x.Used), append(m.Versions, x.Versions...), append(m.Platforms, x.Platforms...)
+		m.Listings = append(m.Listings, x.Listings...)
 	}
-	m.Versions, m.Platforms = mergeVersions(m.Versions, m.Stored), mergePlatforms(m.Platforms)
+	m.Versions, m.Platforms, m.Listings = mergeVersions(m.Versions, m.Stored), mergePlatforms(m.Platforms), mergeListings(m.Listings)
 	return m
 }
 
@@ -149,7 +151,13 @@ func mergePlatforms(all []Platform) []Platform {
 
 // IsLive reports whether the image is in use. A nil record is not.
 func (r *Record) IsLive(now time.Time) bool {
-	return r != nil && len(r.Versions) > 0 && now.Sub(r.Used) <= Period
+	switch {
+	case r == nil || len(r.Versions) == 0:
+		return false
+	case len(r.Listings) > 0:
+		return r.IsListed(now) || r.WasRequested(now)
+	}
+	return now.Sub(r.Used) <= Period
 }
 
 // Newest returns the version that clients were given last; zero: there is none.
@@ -180,9 +188,13 @@ func (r *Record) IsDue(last, now time.Time) bool {
 // IsRegular reports whether the image was used on several days. Half a day apart counts, so that midnight does not.
 func (r *Record) IsRegular() bool { return r.Used.Sub(r.First) >= 12*time.Hour }
 
-// Worth orders images, the most important last. Regular ones come after all others. Among those, repeated use counts beside the last one.
+// Worth orders images, the most important last: those used on one day, regular ones, and regular ones that a list still has. Among the
+// first, repeated use counts beside the last one.
 func (r *Record) Worth() int64 {
-	if r.IsRegular() {
+	switch {
+	case r.IsRegular() && r.isOnList():
+		return r.Used.UnixMilli() + 1<<51
+	case r.IsRegular():
 		return r.Used.UnixMilli() + 1<<50
 	}
 	return r.Used.Add(4 * r.Used.Sub(r.First)).UnixMilli()

@@ -127,15 +127,16 @@ func (u *InUse) work(ctx context.Context, x *inuse.Record) Problem {
 		}
 	}
 	platforms, newest := u.records.Platforms()(x), x.Newest().Digest
-	problem := u.fetchImage(ctx, look{x.Ref().At(newest), platforms}, x.Stored.Complete == newest && !x.IsRegular())
+	mayFetch := u.options.Complete() || x.IsListed(u.o.Now()) // whoever sends a list has asked for its images
+	problem := u.fetchImage(ctx, look{x.Ref().At(newest), platforms}, mayFetch, x.Stored.Complete == newest && !x.IsRegular())
 	if moved := u.movedTo(x); !moved.IsZero() && problem.Reason != Unavailable {
-		problem = cmp.Or(problem, u.fetchImage(ctx, look{x.Ref().At(moved), platforms}, false))
+		problem = cmp.Or(problem, u.fetchImage(ctx, look{x.Ref().At(moved), platforms}, mayFetch, false))
 	}
 	return problem
 }
 
 // fetchImage fetches what is missing of an image, one part at a time. The manifests come first, because they have the sizes.
-func (u *InUse) fetchImage(ctx context.Context, at look, wasEvicted bool) Problem {
+func (u *InUse) fetchImage(ctx context.Context, at look, mayFetch, wasEvicted bool) Problem {
 	for range maxNesting + 1 {
 		s := u.inspect(ctx, []look{at}, nil)[0]
 		switch {
@@ -145,7 +146,7 @@ func (u *InUse) fetchImage(ctx context.Context, at look, wasEvicted bool) Proble
 			return Problem{Reason: MemberSilent}
 		case s.isLazy:
 			return Problem{Reason: Lazy}
-		case !u.options.Complete():
+		case !mayFetch:
 			return Problem{Reason: CompletionOff}
 		}
 		if err := u.Check(ctx, background(at.image)); err != nil {

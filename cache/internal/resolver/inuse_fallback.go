@@ -79,7 +79,7 @@ func (u *InUse) earlierThan(current Digest, req Request, record *inuse.Record) (
 		if isPinned && (v.Digest == pin.Digest || v.Named.Before(pin.AsOf)) {
 			earlier, isPinned = append(earlier, pin.Digest), false
 		}
-		if policy.NoFallback || now.Sub(v.Used) > inuse.Period || now.Sub(v.Named) > policy.MaxAge {
+		if policy.NoFallback || now.Sub(v.Used) > inuse.Period && !record.IsListed(now) || now.Sub(v.Named) > policy.MaxAge {
 			return earlier
 		}
 		if !slices.Contains(earlier, v.Digest) {

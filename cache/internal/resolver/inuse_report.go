@@ -129,7 +129,7 @@ func (u *InUse) Report(ctx context.Context, maxAge time.Duration) (r Report, ok 
 	}
 	r, _, err := u.reports.making.Do(ctx, struct{}{}, quickReport, func(ctx context.Context) (all Report, _ error) {
 		began := time.Now()
-		for records := range slices.Chunk(u.owned(u.records.All()), imagesAtOnce) {
+		for records := range slices.Chunk(u.withoutTwins(u.owned(u.records.All())), imagesAtOnce) {
 			all.Add(u.assess(ctx, records))
 			if ctx.Err() != nil {
 				return all, ctx.Err()

@@ -33,7 +33,8 @@ func (u *InUse) recordChanged(before, after *inuse.Record) {
 	switch {
 	case !slices.EqualFunc(before.Platforms, after.Platforms, func(a, b inuse.Platform) bool { return a.Name == b.Name }):
 		u.unchecked[after.Ref().Repository()] = true
-	case before.Newest().Digest != after.Newest().Digest || before.Guess != after.Guess:
+	case before.Newest().Digest != after.Newest().Digest || before.Guess != after.Guess,
+		!slices.EqualFunc(before.Listings, after.Listings, inuse.Listing.SaysSame):
 		u.unchecked[after.Ref()] = true
 	}
 	if !before.Confirmed.At.Equal(after.Confirmed.At) || !before.Stored.At.Equal(after.Stored.At) {

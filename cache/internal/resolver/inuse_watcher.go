@@ -14,6 +14,7 @@ type Watcher interface {
 	Lists() (*keyed.List[*inuse.Record], *keyed.List[inuse.Failure])
 	Report(ctx context.Context, maxAge time.Duration) (r Report, ok bool)
 	RecheckAll()
+	ReplaceList(ctx context.Context, list string, platforms []string, images [][]Ref, isComplete bool) (skipped, failed []error, left int)
 	Answer(Question) Reply
 	Fetch(context.Context, Order) Problem
 }

@@ -4,6 +4,13 @@ package config
 type ImagesInUse struct {
 	Complete Completion `yaml:"complete" doc:"fetch their missing layers in the background: always, never, or unless traffic is restricted (auto)"`
 	Prefetch bool       `yaml:"prefetch" doc:"also fetch the new image when a tag in use moves"`
+
+	Lists map[string]*ImageList `yaml:"lists" doc:"lists of tidepool warm --list that a token of their own may replace, by their names"`
+}
+
+// ImageList lets a job replace one list of images in use, and do nothing else.
+type ImageList struct {
+	TokenFile string `yaml:"token_file" doc:"file with a secret of 16 characters or more, which the clients' listener accepts for this list"`
 }
 
 type (

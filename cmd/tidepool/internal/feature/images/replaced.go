@@ -37,7 +37,7 @@ type ReplacedImage struct {
 	Image     string           `json:"image"`
 	Since     time.Time        `json:"since"`      // when it was replaced, or last pulled by its digest
 	Imported  bool             `json:"imported"`   // an import has replaced it, so it does not expire
-	Due       bool             `json:"due"`        // push.replaced has passed
+	Due       bool             `json:"due"`        // push.replaced has passed, and no list of images in use has it
 	InUse     bool             `json:"in_use"`     // another tag, an index or a pin needs it
 	Size      int64            `json:"size_bytes"` // of the parts that nothing else needs
 	Manifests []content.Digest `json:"manifests"`
@@ -64,13 +64,18 @@ func (s *service) replaced(r *http.Request) (Replaced, error) {
 			}
 		}
 	}
+	records, _ := s.Store.InUse().Lists()
+	isListed := func(image content.Ref) bool {
+		x, _ := records.Get(image.String())
+		return x.IsListed(s.Now())
+	}
 	keep := s.Live().Config.Push.UnusedFor(cache.Replaced)
 	for _, p := range pins {
 		if p.Unused != cache.Replaced && p.Unused != cache.ReplacedByImport || p.Ref.Registry == content.ListsRegistry {
 			continue
 		}
 		image := ReplacedImage{Image: p.Ref.String(), Since: p.At.UTC(), Imported: p.Unused == cache.ReplacedByImport,
-			Due: s.Now().Sub(p.At) > keep, InUse: neededIn[p.Ref], Manifests: []content.Digest{}, InBucket: s.InBucket(p.Ref.Registry)}
+			Due: s.Now().Sub(p.At) > keep && !isListed(p.Ref), InUse: neededIn[p.Ref], Manifests: []content.Digest{}, InBucket: s.InBucket(p.Ref.Registry)}
 		for _, part := range p.Parts {
 			if !needed[part.Digest] {
 				image.Size += part.Size

@@ -17,6 +17,10 @@ import (
 type service struct {
 	feature.Base
 	*feature.Host
+
+	// These return when the records of images in use are on this member's disk, and on those of the others.
+	save func() error
+	tell func(context.Context) (silent []string)
 }
 
 // New makes the feature.
@@ -50,7 +54,8 @@ func (s *service) hasPulls(registry string) bool {
 // Start shares the records with the other members.
 func (s *service) Start() error {
 	records, failures := s.Store.InUse().Lists()
-	share(s.Lists, "in-use", records)
+	all := share(s.Lists, "in-use", records)
+	s.save, s.tell = records.Save, func(ctx context.Context) []string { return all.Tell(ctx) }
 	share(s.Lists, "failed-pulls", failures)
 	s.Metrics.InUse = s.counted
 	if s.Cluster != nil {
@@ -59,8 +64,8 @@ func (s *service) Start() error {
 	return nil
 }
 
-func share[E cache.KeyedEntry[E]](lists *shared.Lists, name string, list *cache.KeyedList[E]) {
-	shared.Share(lists, list, shared.Options[E]{Name: name})
+func share[E cache.KeyedEntry[E]](lists *shared.Lists, name string, list *cache.KeyedList[E]) *shared.List[E] {
+	return shared.Share(lists, list, shared.Options[E]{Name: name})
 }
 
 //go:embed openapi.yaml
@@ -69,6 +74,7 @@ var description string
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Describe(description)
 	s.serveMembers(r.Members)
+	s.serveLists(l, r)
 	if s.Live() != l { // a reload may have changed the options, or repaired the credentials
 		r.Begin(s.Store.InUse().RecheckAll)
 	}

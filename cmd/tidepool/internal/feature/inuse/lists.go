@@ -1,0 +1,226 @@
+package inuse
+
+import (
+	"context"
+	"crypto/subtle"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+// ListsPath is followed by a slash and a list's name. The clients' listener has that route too, for the list's own token.
+const ListsPath = "/api/v1/lists"
+
+// MaxListed is the number of images that one list may have.
+const MaxListed = 20_000
+
+// ListOrder is the body of PUT /api/v1/lists/NAME.
+type ListOrder struct {
+	Images    []string `json:"images"`
+	Platforms []string `json:"platforms,omitempty"` // of the nodes
+	Partial   bool     `json:"partial,omitempty"`   // some images could not be read, so none leaves the list
+	Clear     bool     `json:"clear,omitempty"`     // confirms that the list is to be empty
+}
+
+// ListReplaced is its result.
+type ListReplaced struct {
+	Schema  int          `json:"schema"`
+	List    string       `json:"list"`
+	Listed  int          `json:"listed"`
+	Left    int          `json:"left"`    // digests
+	Skipped []ListedFail `json:"skipped"` // images that cannot be kept here
+	Failed  []ListedFail `json:"failed"`  // images that could not be looked up this time, so that none has left the list
+	Silent  []string     `json:"silent,omitempty"`
+}
+
+// ListedFail says why an image is not kept.
+type ListedFail struct {
+	Image string `json:"image"`
+	Error string `json:"error"`
+}
+
+// Lists is the document GET /api/v1/lists.
+type Lists struct {
+	Schema int                 `json:"schema"`
+	Lists  map[string][]string `json:"lists"` // the digests of each, sorted
+}
+
+var listName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// CheckListName returns an error if a list may not have this name.
+func CheckListName(name string) error {
+	if !listName.MatchString(name) {
+		return fmt.Errorf("%q is not the name of a list: use up to 63 letters, digits, dots, underscores and dashes", name)
+	}
+	return nil
+}
+
+func (s *service) serveLists(l *feature.Live, r *feature.Routes) {
+	replace := func(w http.ResponseWriter, req *http.Request) {
+		admin.Ordered(func(ctx context.Context, o ListOrder) (ListReplaced, error) {
+			return s.replace(ctx, l, req.PathValue("name"), o)
+		})(w, req)
+	}
+	r.Handle("PUT "+ListsPath+"/{name}", replace)
+	r.Handle("GET "+ListsPath, admin.Answered(0, s.lists))
+	if len(l.Config.InUse.Lists) == 0 {
+		return
+	}
+	next := r.Clients
+	r.Clients = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		name, isList := strings.CutPrefix(req.URL.Path, ListsPath+"/")
+		if !isList || req.URL.Host != "" || req.Method != http.MethodPut {
+			next.ServeHTTP(w, req)
+			return
+		}
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-store")
+		if !s.hasToken(l, name, req) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusForbidden)
+			const why = "this listener takes only the token in the file that in_use.lists.NAME.token_file names for this list"
+			_ = json.NewEncoder(w).Encode(map[string]any{"schema": feature.Schema, "error": why}) // an error means that the client left
+			return
+		}
+		req.SetPathValue("name", name)
+		replace(w, req)
+	})
+}
+
+// A token is not rate-limited, so it must be too long to guess.
+const minToken, maxToken = 16, 4 << 10
+
+// hasToken reports whether a request has the token of a list. The file is read each time, so that the token can be rotated.
+func (s *service) hasToken(l *feature.Live, name string, req *http.Request) bool {
+	given, ok := strings.CutPrefix(req.Header.Get("Authorization"), "Bearer ")
+	list := l.Config.InUse.Lists[name]
+	if !ok || list == nil {
+		return false
+	}
+	text, err := textfile.ReadFile(list.TokenFile, maxToken)
+	token := strings.TrimSpace(textfile.Secret(text))
+	if err == nil && len(token) < minToken {
+		err = fmt.Errorf("%s has fewer than %d characters", list.TokenFile, minToken)
+	}
+	if err != nil {
+		s.Log.Warn("a list cannot be replaced, because its token_file is unusable", zap.String("list", name), zap.Error(err))
+		return false
+	}
+	return subtle.ConstantTimeCompare([]byte(given), []byte(token)) == 1
+}
+
+func (o ListOrder) check(name string) error {
+	switch {
+	case o.Clear && (len(o.Images) > 0 || o.Partial):
+		return errors.New("clear empties the list: leave out the images")
+	case len(o.Images) == 0 && !o.Clear:
+		return errors.New("there are no images, so the list stays as it is; clear empties it")
+	case len(o.Images) > MaxListed:
+		return fmt.Errorf("a list may have %d images, and this one has %d: make several lists", MaxListed, len(o.Images))
+	}
+	return CheckListName(name)
+}
+
+// replace carries out an order, and returns when the other members have saved the result.
+func (s *service) replace(ctx context.Context, l *feature.Live, name string, o ListOrder) (ListReplaced, error) {
+	doc := ListReplaced{Schema: feature.Schema, List: name, Skipped: []ListedFail{}, Failed: []ListedFail{}}
+	if err := o.check(name); err != nil {
+		return doc, err
+	}
+	for i, text := range o.Platforms {
+		p, err := warm.ParsePlatform(text)
+		if err != nil {
+			return doc, err
+		}
+		o.Platforms[i] = p.String()
+	}
+	var texts []string
+	var images [][]content.Ref
+	find := feature.Finder(l.Config)
+	for _, text := range o.Images {
+		if places, err := placesOf(find, text); err != nil {
+			doc.Skipped = append(doc.Skipped, ListedFail{text, err.Error()})
+		} else {
+			texts, images = append(texts, text), append(images, places)
+		}
+	}
+	if len(images) == 0 && !o.Clear {
+		return doc, fmt.Errorf("none of the images can be kept here, so the list stays as it is: %s", doc.Skipped[0].Error)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.Ends, cancel)() // a shutdown does not wait for it
+	skipped, failed, left := s.Store.InUse().ReplaceList(ctx, name, o.Platforms, images, !o.Partial)
+	for i, text := range texts {
+		switch {
+		case failed[i] != nil:
+			doc.Failed = append(doc.Failed, ListedFail{text, content.OneLine(failed[i].Error())})
+		case skipped[i] != nil:
+			doc.Skipped = append(doc.Skipped, ListedFail{text, content.OneLine(skipped[i].Error())})
+		default:
+			doc.Listed++
+		}
+	}
+	if err := s.save(); err != nil {
+		return doc, fmt.Errorf("the list is in force, but cannot be saved: %w", err)
+	}
+	doc.Left, doc.Silent = left, s.tell(ctx)
+	s.Log.Info("replaced a list of images in use", zap.String("list", name), zap.Int("listed", doc.Listed), zap.Int("left", doc.Left),
+		zap.Int("skipped", len(doc.Skipped)), zap.Int("failed", len(doc.Failed)))
+	return doc, nil
+}
+
+// placesOf returns where an image may be, with its tag and its digest. Its name may begin with tidepool's own address, as in
+// 10.0.0.1:5000/ghcr.io/org/app.
+func placesOf(find feature.Find, text string) ([]content.Ref, error) {
+	_, places, err := find(text)
+	if _, inner, _ := strings.Cut(text, "/"); err != nil && hasRegistry(text) && hasRegistry(inner) {
+		if _, others, innerErr := find(inner); innerErr == nil {
+			places, err = others, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	item, _ := warm.Parse(text) // find has read it
+	places = slices.Clone(places)
+	for i := range places {
+		if item.DigestTag != "" {
+			places[i].Tag = item.DigestTag
+		}
+	}
+	return places, nil
+}
+
+func hasRegistry(name string) bool {
+	first, _, more := strings.Cut(name, "/")
+	return more && (strings.ContainsAny(first, ".:") || first == "localhost")
+}
+
+func (s *service) lists(*http.Request) (Lists, error) {
+	doc := Lists{Schema: feature.Schema, Lists: map[string][]string{}}
+	records, _ := s.Store.InUse().Lists()
+	for _, x := range records.All() {
+		for _, l := range x.Listings {
+			if !l.Left && x.Tag == "" {
+				doc.Lists[l.List] = append(doc.Lists[l.List], x.Key())
+			}
+		}
+	}
+	for _, images := range doc.Lists {
+		slices.Sort(images)
+	}
+	return doc, nil
+}

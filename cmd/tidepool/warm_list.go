@@ -1,0 +1,185 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/workloads"
+)
+
+// listFlags are those of warm --list.
+type listFlags struct {
+	name       string
+	clear      bool
+	kubernetes string // the directory of a service account
+}
+
+func (f *listFlags) add(flags *pflag.FlagSet) {
+	flags.StringVar(&f.name, "list", "", "`NAME` of a list of images in use, which these images replace")
+	flags.BoolVar(&f.clear, "clear", false, "with --list, empty the list")
+	flags.StringVar(&f.kubernetes, "kubernetes", "", "with --list in a pod, take the images and platforms of its cluster; `DIR` has the pod's token")
+	flags.Lookup("kubernetes").NoOptDefVal = workloads.ServiceAccountDir
+}
+
+// isGiven reports whether the command is about a list.
+func (f *listFlags) isGiven(flags *pflag.FlagSet) bool {
+	return flags.Changed("list") || f.clear || f.kubernetes != ""
+}
+
+func (f *listFlags) check(flags *pflag.FlagSet, hasImages bool) error {
+	for _, other := range []string{"pin", "newest", "referrers", "here"} {
+		if flags.Changed(other) {
+			return fmt.Errorf("--%s does not apply to a list of images in use: leave it out, or --list", other)
+		}
+	}
+	switch {
+	case !flags.Changed("list"):
+		return errors.New("say which list, as in --list prod")
+	case f.clear && (hasImages || f.kubernetes != ""):
+		return errors.New("--clear empties the list: leave out the images")
+	case !f.clear && !hasImages && f.kubernetes == "":
+		return errors.New("say which images, as in kubectl get pods,nodes -A -o json | tidepool warm -f - --list " + f.name)
+	}
+	return inuse.CheckListName(f.name)
+}
+
+// listTime allows for a first list with thousands of tags to look up.
+const listTime = 10 * time.Minute
+
+// replace sends the images of the command line, of files and of the cluster as a list.
+func (f *listFlags) replace(cmd *cobra.Command, find adminFinder, files, args, platforms []string, asJSON bool) error {
+	if err := f.check(cmd.Flags(), len(files)+len(args) > 0); err != nil {
+		return usageError{err}
+	}
+	t, err := find()
+	if err != nil {
+		return err
+	}
+	o, unclear, err := f.read(cmd, files, args)
+	if err != nil {
+		return fmt.Errorf("%w; the list stays as it is", err)
+	}
+	o.Platforms = append(o.Platforms, platforms...)
+	ctx, cancel := context.WithTimeout(cmd.Context(), listTime)
+	defer cancel()
+	path := inuse.ListsPath + "/" + f.name
+	status, body, err := t.askFor(ctx, http.MethodPut, path, o, maxInventory)
+	var doc inuse.ListReplaced
+	if err == nil {
+		_, err = t.read(path, status, body, &doc)
+	}
+	if err == nil {
+		err = sayListed(cmd, doc, asJSON)
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(doc.Failed) > 0:
+		return partlyError{fmt.Errorf("%s could not be looked up, so no image has left the list", counting(len(doc.Failed), "image"))}
+	case unclear > 0:
+		return partlyError{fmt.Errorf("%w, so no image has left the list", unclearError(unclear, files))}
+	}
+	return nil
+}
+
+// read returns the order, and the number of lines that are not images.
+func (f *listFlags) read(cmd *cobra.Command, files, args []string) (o inuse.ListOrder, unclear int, err error) {
+	var cluster workloads.Inventory
+	if f.kubernetes != "" {
+		if err := cluster.ReadCluster(cmd.Context(), f.kubernetes); err != nil {
+			return o, 0, err
+		}
+	}
+	plain := &imageList{seen: map[string]bool{}}
+	for _, file := range files {
+		if err := readListing(file, cmd.InOrStdin(), &cluster, plain); err != nil {
+			return o, 0, fmt.Errorf("--file: %w", err)
+		}
+	}
+	warn(cmd, plain.passed)
+	for _, err := range plain.wrong {
+		warn(cmd, []string{err.Error()})
+	}
+	o = inuse.ListOrder{Images: slices.Concat(args, plain.images, cluster.Images()), Platforms: cluster.Platforms(), Partial: len(plain.wrong) > 0,
+		Clear: f.clear}
+	switch {
+	case len(o.Images) == 0 && !f.clear:
+		err = errors.New("there are no images")
+	case len(o.Images) > inuse.MaxListed:
+		err = fmt.Errorf("a list may have %d images, and this one has %d: make several lists", inuse.MaxListed, len(o.Images))
+	}
+	return o, len(plain.wrong), err
+}
+
+// readListing reads a file into cluster if it is JSON of Kubernetes objects, which may have any size, and otherwise into plain.
+func readListing(file string, stdin io.Reader, cluster *workloads.Inventory, plain *imageList) error {
+	from := stdin
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		from = f
+	}
+	in := bufio.NewReader(from)
+	if start, _ := in.Peek(256); isKubernetesJSON(start) {
+		return wrapFileError(file, cluster.Read(in))
+	}
+	text, err := textfile.ReadAll(in, largestList)
+	if err == nil {
+		text, err = textfile.DecodeASCII(text)
+	}
+	switch {
+	case err != nil:
+		return wrapFileError(file, err)
+	case len(bytes.TrimSpace(text)) == 0:
+		return fmt.Errorf("%s is empty, so the command that wrote it may have failed", file)
+	case isKubernetesJSON(text): // in UTF-16, as PowerShell writes it
+		return wrapFileError(file, cluster.Read(bytes.NewReader(text)))
+	}
+	plain.addFile(file, text)
+	return nil
+}
+
+// isKubernetesJSON reports whether a text begins as those of kubectl and of the API server do.
+func isKubernetesJSON(text []byte) bool {
+	start := strings.Join(strings.Fields(string(text[:min(len(text), 256)])), "")
+	return strings.HasPrefix(start, `{"apiVersion":`) || strings.HasPrefix(start, `{"kind":`) && strings.Contains(start, `"apiVersion":`)
+}
+
+func wrapFileError(file string, err error) error {
+	if err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
+}
+
+func sayListed(cmd *cobra.Command, doc inuse.ListReplaced, asJSON bool) error {
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), doc)
+	}
+	for _, x := range slices.Concat(doc.Skipped, doc.Failed) {
+		warn(cmd, []string{printable(x.Image + " is not kept: " + x.Error)})
+	}
+	if len(doc.Silent) > 0 {
+		warn(cmd, []string{printable(strings.Join(doc.Silent, ", ") + " did not answer, and will get the list later")})
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "list %s: %s in use, %d left it, %d not kept; tidepool status shows which are complete\n", doc.List,
+		counting(doc.Listed, "image"), doc.Left, len(doc.Skipped)+len(doc.Failed))
+	return err
+}
