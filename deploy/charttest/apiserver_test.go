@@ -53,6 +53,7 @@ func startAPIServer(t *testing.T) *apiServer {
 clusters: [{name: a, cluster: {server: "https://%s", insecure-skip-tls-verify: true}}], users: [{name: a, user: {token: token}}]}`, secure), 0o600))
 	rest, err := clientcmd.BuildConfigFromFlags("", s.config)
 	must(t, err)
+	rest.QPS = -1 // a test creates hundreds of pods
 	s.client, err = kubernetes.NewForConfig(rest)
 	must(t, err)
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -155,6 +156,7 @@ func TestAPIServer(t *testing.T) {
 			}
 		})
 	}
+	t.Run("image list", s.imageList)
 	t.Run("changes", s.changes)
 }
 

@@ -26,6 +26,7 @@ import (
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	rbac "k8s.io/api/rbac/v1"
 	gateway "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -87,6 +88,13 @@ config:
   upstreams: {apps.corp: {type: hosted}}
   bucket: {url: "s3://images", endpoint: "https://s3.corp:9000", access_key: tidepool, cached: true}
 bucket: {existingSecret: bucket-key}`,
+	"an image list": `
+imageList: {enabled: true}`,
+	"an image list, with TLS and few clients": `
+imageList: {enabled: true, name: prod, existingSecret: list-token}
+tls: {existingSecret: server, caKey: ca.crt}
+networkPolicy: {clients: [{ipBlock: {cidr: 10.0.0.0/8}}]}
+config: {in_use: {prefetch: true}}`,
 	"each thing twice": `
 cluster: {replicas: 2, repairRate: 32MiB}`,
 	"one alone": `
@@ -198,7 +206,8 @@ func render(t *testing.T, text string, has ...runtime.Object) (map[string]string
 var known = func() runtime.Decoder {
 	s := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
-		apps.AddToScheme, batch.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme, monitoring.AddToScheme, gateway.Install,
+		apps.AddToScheme, batch.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme, rbac.AddToScheme, monitoring.AddToScheme,
+		gateway.Install,
 	} {
 		if err := add(s); err != nil {
 			panic(err)

@@ -30,8 +30,12 @@
 {{ kindIs "slice" . | ternary . (compact (list .)) | toYaml }}
 {{- end -}}
 
-{{- /* config as it was meant: Helm reads the key on as true, and the value off as false. */ -}}
+{{- /* config as it was meant: Helm reads the key on as true, and the value off as false. The token of imageList is added. */ -}}
 {{- define "tidepool.given" -}}
-{{- $text := regexReplaceAll "(?m)^([ -]*)\"true\":" (toYaml .Values.config) "${1}\"on\":" -}}
+{{- $config := deepCopy .Values.config -}}
+{{- with include "tidepool.imageList" . | fromYaml -}}
+{{- $config = mustMergeOverwrite $config (dict "in_use" (dict "lists" (dict .name (dict "token_file" "/run/tidepool/list/token")))) -}}
+{{- end -}}
+{{- $text := regexReplaceAll "(?m)^([ -]*)\"true\":" (toYaml $config) "${1}\"on\":" -}}
 {{ regexReplaceAll "(?m)^([ -]*(?:limit|requests|scrub|audit|proxy)): false$" $text "${1}: \"off\"" }}
 {{- end -}}

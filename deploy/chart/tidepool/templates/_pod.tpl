@@ -98,6 +98,9 @@ spec:
         {{- if (default dict .Values.bucket).existingSecret }}
         - {name: bucket, mountPath: /run/tidepool/bucket, readOnly: true}
         {{- end }}
+        {{- if include "tidepool.imageList" . }}
+        - {name: image-list, mountPath: /run/tidepool/list, readOnly: true}
+        {{- end }}
         {{- if .Values.tls.existingSecret }}
         - {name: tls, mountPath: /run/tidepool/tls, readOnly: true}
         {{- end }}
@@ -179,6 +182,9 @@ spec:
     defaultMode: 0440
     items: [{key: {{ .secretKey }}, path: secret}]
 {{- end }}{{ end }}
+{{- with include "tidepool.imageListVolume" . }}
+{{ . }}
+{{- end }}
 {{- with .Values.tls.existingSecret }}
 - name: tls
   secret: {secretName: {{ . }}, defaultMode: 0440}

@@ -11,7 +11,12 @@ spec:
   ingress:
     - ports: [{port: door}]
       {{- with .Values.networkPolicy.clients }}
-      from: {{- toYaml . | nindent 8 }}
+      from:
+        {{- toYaml . | nindent 8 }}
+        {{- if include "tidepool.imageList" $ }}
+        - podSelector:
+            matchLabels: {{- include "tidepool.imageListSelector" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
     {{- if and .Values.admin.expose .Values.networkPolicy.admin }}
     - ports: [{port: admin}]

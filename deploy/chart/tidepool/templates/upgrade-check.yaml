@@ -62,7 +62,7 @@ spec:
       volumes:
         - {name: data, emptyDir: {}}
         {{- range $pod.spec.volumes }}
-        {{- if or (eq .name "config") (and (eq .name "cluster") (not $.Values.cluster.existingSecret)) }}
+        {{- if or (eq .name "config") (eq .name "image-list") (and (eq .name "cluster") (not $.Values.cluster.existingSecret)) }}
         - {name: {{ .name }}, configMap: {name: {{ $name }}}}
         {{- else if ne .name "data" }}
         - {{ toJson . }}
