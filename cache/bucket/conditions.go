@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -33,6 +34,11 @@ func (b *Bucket) keepsConditions(ctx context.Context) (bool, error) {
 	return err == nil && c != ignored, err
 }
 
+// The probe has the type and about the size of a tag's object. A proxy may compress such objects, and no others.
+const probeType = "application/json"
+
+func probeText() string { return `{"probe":"` + strings.Repeat(rand.Text(), 40) + `"}` }
+
 // findConditions tries conditional writes with an object of its own, unless the result is known.
 func (b *Bucket) findConditions(ctx context.Context) (c conditions, err error) {
 	b.mu.Lock()
@@ -42,7 +48,7 @@ func (b *Bucket) findConditions(ctx context.Context) (c conditions, err error) {
 		return c, nil
 	}
 	key := b.probeKeys() + rand.Text()
-	if err := b.write(ctx, key, []byte("first"), Writing{}); err != nil {
+	if err := b.write(ctx, key, []byte(probeText()), Writing{Type: probeType}); err != nil {
 		return unknown, err
 	}
 	for c = quoted; c < ignored; c++ {
@@ -76,8 +82,9 @@ func (b *Bucket) probe(ctx context.Context, key string, form conditions) (bool, 
 		return false, probeError(err)
 	}
 	for _, etag := range []string{"", "00000000000000000000000000000000", before.ETag} {
-		text := rand.Text()
-		if err := b.write(ctx, key, []byte(text), form.over(etag)); errors.Is(err, content.ErrUnavailable) && !errors.Is(err, ErrRefused) {
+		text, how := probeText(), form.over(etag)
+		how.Type = probeType
+		if err := b.write(ctx, key, []byte(text), how); errors.Is(err, content.ErrUnavailable) && !errors.Is(err, ErrRefused) {
 			return false, err
 		}
 		now, _, err := b.read(ctx, key, b.Patience)

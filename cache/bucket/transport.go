@@ -60,6 +60,10 @@ type corrected struct {
 // RoundTrip implements http.RoundTripper.
 func (c corrected) RoundTrip(r *http.Request) (*http.Response, error) {
 	unquoted := r.Context().Value(unquotedKey{}) != nil
+	r = r.Clone(r.Context())
+	// A storage or a proxy that compresses a response makes its ETag weak, and a weak ETag never matches in a conditional write. The
+	// header is not signed, because proxies rewrite it.
+	r.Header.Set("Accept-Encoding", "identity")
 	if r.URL.Host == c.host && !unquoted {
 		return c.next.RoundTrip(r)
 	}
@@ -67,7 +71,6 @@ func (c corrected) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, notSent(r, err)
 	}
-	r = r.Clone(r.Context())
 	r.URL.Host, r.Host = c.host, c.host
 	if unquoted {
 		r.Header.Set("If-Match", strings.Trim(r.Header.Get("If-Match"), `"`))

@@ -122,6 +122,9 @@ func (l *loader) checkBucket() {
 			l.wrong("bucket", "say which one it is, as url: s3://BUCKET")
 		}
 		return
+	case strings.HasSuffix(b.URL.Bucket, "--x-s3"):
+		l.wrong("bucket.url", "this is a directory bucket (S3 Express One Zone), which does not list objects in order: "+
+			"use a general purpose bucket")
 	case len(l.HostedNames()) == 0 && !b.Cached:
 		l.wrong("bucket", "it keeps what is pushed to registries of tidepool's own, and there is none: add one with type: hosted, or set cached: true")
 	case b.Endpoint.Host == "" && b.Region == "" && b.Google == nil:
