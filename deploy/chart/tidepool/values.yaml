@@ -78,7 +78,7 @@ drainSeconds: 60
 
 updateStrategy:
   # How many pods are replaced at a time: a number, or a share such as 10%. By default 10% of a DaemonSet, and one of a StatefulSet, for
-  # which Kubernetes uses this value from 1.35 on.
+  # which Kubernetes uses this value from 1.35 on. It is one for a DaemonSet too if pushed images have neither a volume nor a bucket.
   maxUnavailable: ""
 
 tls:

@@ -9,6 +9,6 @@ spec:
     matchLabels: {{- include "tidepool.selector" . | nindent 6 }}
   updateStrategy:
     type: RollingUpdate
-    rollingUpdate: {maxUnavailable: {{ default "10%" (default dict .Values.updateStrategy).maxUnavailable }}}
+    rollingUpdate: {maxUnavailable: {{ default (ternary "1" "10%" (not (empty (include "tidepool.volatilePushes" .)))) (default dict .Values.updateStrategy).maxUnavailable }}}
   template: {{- include "tidepool.pod" . | nindent 4 }}
 {{- end }}
