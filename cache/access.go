@@ -348,28 +348,27 @@ func decodeAccess(b []byte) (l accessRecord, ok bool) {
 	return l, true
 }
 
-// awaitClaim returns when this member knows what the cluster has under the requested name. If it cannot know that, only what cannot
-// have changed is served, unconfirmed: digests and immutable tags.
+// awaitClaim returns when this member knows what the cluster has under the requested name. If it cannot know that, it serves unconfirmed
+// what cannot have changed, digests and immutable tags, and tags that were imported.
 func (c *Cache) awaitClaim(ctx context.Context, req Request) (confirmed bool, err error) {
-	switch ref := req.Ref; {
+	ref := req.Ref
+	if c.isHosted(ref.Registry) && !req.HeldOnly && c.hosted.Displaced() != nil {
+		if err := c.hosted.Doubt(); err != nil { // it looks again
+			return false, err
+		}
+	}
+	switch {
 	case c.o.Claims == nil || req.HeldOnly || req.Keep && !isForClient(req) || c.inBucket(ref.Registry):
 	case !c.isHosted(ref.Registry):
 		if ref.Kind != KindBlob {
 			c.o.Claims.Learn(ctx, ref.Repository())
+			return !c.isBlocked(ref), nil
 		}
 	default:
 		err = c.o.Claims.Await(ctx, ref.Repository())
-		if err != nil && ctx.Err() == nil && c.hasUnchangeable(ref) {
+		if err != nil && ctx.Err() == nil && c.servesUnclaimed(ref) {
 			return false, nil
 		}
 	}
 	return err == nil, err
-}
-
-// hasUnchangeable reports whether ref is a digest or an immutable tag that was pushed.
-func (c *Cache) hasUnchangeable(ref Ref) bool {
-	if ref.Mutable() {
-		return ref.Kind == KindManifest && c.hosted.IsPushed(ref) && c.hosted.IsImmutable(ref)
-	}
-	return c.hosted.Has(ref)
 }

@@ -76,6 +76,9 @@ type Options struct {
 	// Hosted reports whether a registry is tidepool's own: it has only what clients push, and no other registry is asked
 	// for it. Default: none is.
 	Hosted func(registry string) bool
+	// Imported reports whether a Hosted registry has copies of another one's images. If members of the cluster are missing, its stored
+	// tags are served as stale. Default: none has.
+	Imported func(registry string) bool
 	// Claims let one member of a cluster at a time decide about the pushed content of a repository. Optional.
 	Claims Claims
 	// Bucket keeps what is pushed to the registries for which InBucket returns true. These are not Hosted: for pulls, the Source has

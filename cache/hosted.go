@@ -309,7 +309,10 @@ func (c *Cache) openHosted() *hosted.Store {
 }
 
 // isPinned reports whether the requested content is pinned. Pins apply only to requests with tidepool's own credentials.
-func (c *Cache) isPinned(req Request) bool { return req.Caller == "" && c.hosted.Has(req.Ref) }
+// Other members may fetch the content of a sealed copy too.
+func (c *Cache) isPinned(req Request) bool {
+	return req.Caller == "" && (c.hosted.Has(req.Ref) || req.HeldOnly && c.hosted.IsSealed(req.Ref))
+}
 
 // pinnedName returns what a pinned tag or list stood for when the registry last confirmed it.
 func (c *Cache) pinnedName(req Request) (n tagRecord, ok bool) {
@@ -336,6 +339,9 @@ func (c *Cache) checkHosted(req Request) error {
 	}
 	if _, known := c.hosted.Name(req.Ref); req.Ref.Tag != "" && known {
 		return nil
+	}
+	if err := c.hosted.Doubt(); err != nil {
+		return fmt.Errorf("%s: %w", req.Ref, err)
 	}
 	return fmt.Errorf("%s: nothing of this name was pushed: %w", req.Ref, ErrNotFound)
 }

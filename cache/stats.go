@@ -2,6 +2,7 @@ package cache
 
 import (
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 )
@@ -45,6 +46,23 @@ func (c *Cache) Stats() Stats {
 
 // Health returns nil if the disk can be used. Otherwise it returns the problem. Content is served in both cases.
 func (c *Cache) Health() error { return errors.Join(c.disk.Health(), c.hosted.LoadError()) }
+
+// lostMetadataTime is how long after a start the loss of the metadata is reported. By then, clients have pulled again what they need.
+const lostMetadataTime = 24 * time.Hour
+
+// Warning returns the problems that need an operator although the disk works: metadata that is lost or cannot be saved, and a clock that
+// has jumped.
+func (c *Cache) Warning() error {
+	if err := c.metadata.Unsaved(); err != nil {
+		return fmt.Errorf("the metadata in %s cannot be saved: %w; after a restart, cached images are served only while their registries "+
+			"respond: use a file system that supports mmap and locks", c.disk.In("facts.db"), err)
+	}
+	if c.disk.Existed && c.metadata.IsNew() && time.Since(c.disk.Opened) < lostMetadataTime {
+		return fmt.Errorf("the metadata in %s was lost or corrupt: cached images are not served in an outage until they have been pulled "+
+			"or warmed again", c.disk.In("facts.db"))
+	}
+	return c.hosted.ClockDoubt()
+}
 
 // Stats has the cache's counters since its start, and the current values of its gauges.
 type Stats struct {

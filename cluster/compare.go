@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // changesPath is for POST requests that return what was pushed and deleted at a member: changesRequest → []changeDoc.
@@ -25,10 +26,10 @@ type changesRequest struct {
 
 // changeDoc says that a name was pushed or deleted.
 type changeDoc struct {
-	Name    objectDoc `json:"name"`
-	Owner   string    `json:"owner"`
-	At      time.Time `json:"at"`
-	Deleted bool      `json:"deleted,omitempty"`
+	Name    transport.Object `json:"name"`
+	Owner   string           `json:"owner"`
+	At      time.Time        `json:"at"`
+	Deleted bool             `json:"deleted,omitempty"`
 }
 
 const (
@@ -125,10 +126,10 @@ func (c *Comparison) round(ctx context.Context, compared map[string]bool, wanted
 func (c *Comparison) compareWith(ctx context.Context, m Member, since time.Time) error {
 	for {
 		var list []changeDoc
-		ctx, cancel := context.WithTimeout(ctx, headerTimeout)
-		err := c.Router.Remotes.clientOf(m).post(ctx, changesPath, changesRequest{since}, &list)
+		ctx, cancel := context.WithTimeout(ctx, transport.HeaderTimeout)
+		err := c.Router.Remotes.clientOf(m).Post(ctx, changesPath, changesRequest{since}, &list)
 		cancel()
-		if errors.Is(err, errNotUnderstood) {
+		if errors.Is(err, transport.ErrNotUnderstood) {
 			return nil // a member of an earlier version
 		}
 		if err != nil {
@@ -151,9 +152,9 @@ func (c *Comparison) compareWith(ctx context.Context, m Member, since time.Time)
 }
 
 func (x changeDoc) apply(to PushStore) error {
-	ref, err := x.Name.read()
+	ref, err := x.Name.AnyRef()
 	if err != nil || !IsPushed(x.Owner) {
-		return errors.Join(errInvalidRequest, err)
+		return errors.Join(transport.ErrInvalidRequest, err)
 	}
 	_, err = to.HearPushChange(cache.PushChange{Removal: cache.Removal{Owner: x.Owner, Ref: ref, At: x.At}, Deleted: x.Deleted})
 	return err
@@ -164,7 +165,7 @@ func (t *CopyReceiver) changed(_ context.Context, body *json.Decoder) (any, erro
 	var x changeDoc
 	store, ok := t.Store.(PushStore)
 	if err := body.Decode(&x); err != nil || !ok {
-		return nil, errInvalidRequest
+		return nil, transport.ErrInvalidRequest
 	}
 	return struct{}{}, x.apply(store)
 }
@@ -174,11 +175,11 @@ func (t *CopyReceiver) changes(_ context.Context, body *json.Decoder) (any, erro
 	var q changesRequest
 	store, ok := t.Store.(PushStore)
 	if err := body.Decode(&q); err != nil || !ok {
-		return nil, errInvalidRequest
+		return nil, transport.ErrInvalidRequest
 	}
 	list := []changeDoc{}
 	for _, x := range store.PushChanges(q.Since, maxChanges) {
-		list = append(list, changeDoc{objectDocOf(x.Ref, 0), x.Owner, x.At, x.Deleted})
+		list = append(list, changeDoc{transport.ObjectOf(x.Ref, 0), x.Owner, x.At, x.Deleted})
 	}
 	return list, nil
 }

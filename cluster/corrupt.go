@@ -9,13 +9,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // Lied records that a member sent corrupt bytes for ref.
 func (r *Router) Lied(ref content.Ref, member string) {
 	if v := r.View(); v != nil {
 		if m, there := v.Members[member]; there {
-			r.Remotes.clientOf(m).health.recordCorrupt(ref.Digest, time.Now())
+			r.Remotes.clientOf(m).Health.RecordCorrupt(ref.Digest, time.Now())
 			orNop(r.Log).Warn("another member sent wrong bytes", zap.String("member", member), zap.Stringer("ref", ref))
 		}
 	}
@@ -34,7 +35,7 @@ func outage(registry string, err error) error {
 // not asked.
 func (r *Router) hasCorruptHolder(v *View, ref content.Ref) bool {
 	return slices.ContainsFunc(v.Ring.Owners(KeyOf(ref), maxHolders), func(m Member) bool {
-		return r.Remotes.clientOf(m).health.sentCorrupt(ref.Digest, time.Now())
+		return r.Remotes.clientOf(m).Health.SentCorrupt(ref.Digest, time.Now())
 	})
 }
 
@@ -60,6 +61,6 @@ func (r *Router) retryOtherHolders(ctx context.Context, v *View, q peerRequest, 
 // isUpstreamUnreachable reports whether err says that a member cannot reach the registry. Another member may be able
 // to. If the registry is down, each member finds out by itself, and then stops asking it for a while.
 func isUpstreamUnreachable(err error) bool {
-	return errors.Is(err, content.ErrUnavailable) && !errors.Is(err, errMember) &&
+	return errors.Is(err, content.ErrUnavailable) && !errors.Is(err, transport.ErrMember) &&
 		!errors.Is(err, content.ErrOffline) && !errors.Is(err, content.ErrLooped)
 }

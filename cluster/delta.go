@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // Deltas has the member that owns a new layer make its delta, and finds the old layers of a site's members. Its requests have the
@@ -42,7 +43,7 @@ func (d *Deltas) FindDelta(ctx context.Context, delta content.Delta, wait bool) 
 		params.Set("wait", "1")
 	}
 	a, err := d.askFirst(ctx, d.makers(ctx, delta.Layer), "resolve", peerRequest{ref: delta.Layer, want: content.Whole}, params)
-	if errors.Is(err, errMember) {
+	if errors.Is(err, transport.ErrMember) {
 		return d.Sender.FindDelta(ctx, delta, wait)
 	}
 	if err != nil {
@@ -54,7 +55,7 @@ func (d *Deltas) FindDelta(ctx context.Context, delta content.Delta, wait bool) 
 // OpenDelta implements content.DeltaSource.
 func (d *Deltas) OpenDelta(ctx context.Context, delta content.Delta, want content.Want) (content.Answer, error) {
 	a, err := d.askFirst(ctx, d.makers(ctx, delta.Layer), "open", peerRequest{ref: delta.Layer, want: want}, url.Values{"from": {delta.FromText()}})
-	if errors.Is(err, errMember) {
+	if errors.Is(err, transport.ErrMember) {
 		return d.Sender.OpenDelta(ctx, delta, want)
 	}
 	return a, err
@@ -102,38 +103,38 @@ func (d *Deltas) OpenStored(ctx context.Context, layer content.Ref, want content
 	return r.askAllStored(ctx, others[:min(len(others), maxHolders)], peerRequest{ref: layer, want: want, authorized: r.alone(layer)})
 }
 
-// askFirst returns the answer of the first member that gives one. The error is errMember if none does.
+// askFirst returns the answer of the first member that gives one. The error is ErrMember if none does.
 func (d *Deltas) askFirst(ctx context.Context, members []Member, verb string, q peerRequest, params url.Values) (content.Answer, error) {
 	_, query, _ := strings.Cut(q.path(), "?")
 	for _, m := range members {
 		a, err := d.Router.Remotes.clientOf(m).askDelta(ctx, deltaPath+verb+"?"+query+"&"+params.Encode())
-		if !errors.Is(err, errMember) {
+		if !errors.Is(err, transport.ErrMember) {
 			return a, err
 		}
 	}
-	return content.Answer{}, errMember
+	return content.Answer{}, transport.ErrMember
 }
 
 // askDelta does not count a failure against the member: one of an earlier version refuses these requests.
-func (x *peerClient) askDelta(ctx context.Context, path string) (a content.Answer, err error) {
+func (x peerClient) askDelta(ctx context.Context, path string) (a content.Answer, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {
 		if err != nil {
 			cancel(nil)
 		}
 	}()
-	late := time.AfterFunc(deltaTime, func() { cancel(errTimeout) })
+	late := time.AfterFunc(deltaTime, func() { cancel(transport.ErrTimeout) })
 	defer late.Stop()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+x.member.Addr+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+x.Member.Addr+path, nil)
 	if err != nil {
 		return a, err
 	}
-	res, err := x.do(req)
+	res, err := x.Do(req)
 	switch {
 	case err != nil && ctx.Err() != nil: // the next member would answer too late
 		return a, content.ErrPending
 	case err != nil:
-		return a, fmt.Errorf("%w: %s: %w", errMember, x.member.Name, err)
+		return a, fmt.Errorf("%w: %s: %w", transport.ErrMember, x.Member.Name, err)
 	}
 	if a, err = parseHeader(res.Header); err == nil && res.StatusCode == http.StatusOK {
 		a.Body = newBody(ctx, res.Body, cancel, x)
@@ -144,8 +145,8 @@ func (x *peerClient) askDelta(ctx context.Context, path string) (a content.Answe
 		return a, content.ErrPending
 	}
 	failure, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorSize))
-	if err = readFailure(failure); errors.Is(err, content.ErrClosed) {
-		err = errMember
+	if err = transport.ReadFailure(failure); errors.Is(err, content.ErrClosed) {
+		err = transport.ErrMember
 	}
 	return a, err
 }
@@ -168,7 +169,7 @@ func (p *Peer) serveDelta(w http.ResponseWriter, r *http.Request) bool {
 		defer func() { _ = a.Body.Close() }()
 		writeHeader(w.Header(), a)
 		for err == nil {
-			_ = line.SetWriteDeadline(time.Now().Add(idleTimeout))
+			_ = line.SetWriteDeadline(time.Now().Add(transport.IdleTimeout))
 			_, err = io.CopyN(contentWriter{w, line, p.traffic()}, a.Body, 64<<10)
 		}
 		if err != io.EOF {
@@ -185,7 +186,7 @@ func (d *Deltas) answer(r *http.Request, verb string) (content.Answer, error) {
 	open.URL.Path = openPath
 	q, err := parseRequest(open)
 	if err != nil || q.ref.Kind != content.KindBlob {
-		return content.Answer{}, errInvalidRequest
+		return content.Answer{}, transport.ErrInvalidRequest
 	}
 	if verb == "earlier" {
 		doc, err := json.Marshal(d.Earlier(ctx, q.ref))

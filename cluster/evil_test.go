@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // evil is a member that gives a wrong response to each request, each time in another way.
@@ -117,7 +118,7 @@ func TestEvilMember(t *testing.T) {
 				continue
 			}
 			for _, n := range c.nodes[1:] {
-				n.router.Remotes.forgive(liar.Name)
+				n.router.Remotes.forgive(liar.Member)
 				began := time.Now()
 				err := n.pull(t.Context(), w, ref) // this compares the content
 				for tries := 0; tries < 3 && (errors.Is(err, cache.ErrCorrupt) || errors.Is(err, cache.ErrUnavailable)); tries++ {
@@ -140,15 +141,7 @@ func TestEvilMember(t *testing.T) {
 }
 
 // forgive resets the statistics about a member.
-func (r *Remotes) forgive(name string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if x := r.all[name]; x != nil {
-		x.health.mu.Lock()
-		x.health.fails, x.health.tripped, x.health.corruptCount = 0, false, 0
-		x.health.mu.Unlock()
-	}
-}
+func (r *Remotes) forgive(m Member) { r.clientOf(m).Health.Reset() }
 
 // TestLiarsAreLeftAlone checks that a member that sent corrupt bytes three times gets no requests for a minute, and
 // then gets requests again.
@@ -186,10 +179,10 @@ func TestLiarsAreLeftAlone(t *testing.T) {
 			pull(0, 4) // known already, so it does not count again
 		}
 		pull(0, 100)
-		if got := answers.Load(); got < maxCorruptResponses || got > maxCorruptResponses+1 {
+		if got := answers.Load(); got < transport.MaxCorruptResponses || got > transport.MaxCorruptResponses+1 {
 			t.Errorf("%d lies were listened to", got)
 		}
-		time.Sleep(2 * corruptCooldown)
+		time.Sleep(2 * transport.CorruptCooldown)
 		mended.Store(true)
 		before := n.router.Stats().Told
 		pull(100, 200)

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // operatorPath begins the path of a request for a member's admin API that another member makes. That one has checked what its
@@ -33,7 +35,7 @@ func (r *Remotes) AskOperator(ctx context.Context, m Member, method, path string
 	}
 	answer, err = io.ReadAll(io.LimitReader(res.Body, maxOperatorAnswer))
 	if err = errors.Join(err, res.Body.Close()); err != nil {
-		return 0, nil, fmt.Errorf("%w: %s: %w", errMember, m.Name, err)
+		return 0, nil, fmt.Errorf("%w: %s: %w", transport.ErrMember, m.Name, err)
 	}
 	return res.StatusCode, answer, nil
 }
@@ -45,12 +47,12 @@ func (r *Remotes) OrderOperator(ctx context.Context, m Member, method, path stri
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	res, err := r.clientOf(m).do(req)
+	res, err := r.clientOf(m).Do(req)
 	if err == nil && res.Header.Get(operatorHeader) == "" {
 		err = errors.Join(ErrEarlierVersion, res.Body.Close())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", errMember, m.Name, err)
+		return nil, fmt.Errorf("%w: %s: %w", transport.ErrMember, m.Name, err)
 	}
 	return res, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // Store is this member's cache. It serves stored content and running downloads, or else fetches from the registry.
@@ -48,10 +49,12 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
-	case r.Method == http.MethodGet && r.URL.Path == statusPath:
+	case p.Claims.serve(w, r, name):
+		return
+	case r.Method == http.MethodGet && r.URL.Path == transport.StatusPath:
 		p.serveStatus(w)
 		return
-	case p.Claims.serve(w, r, name), p.Taker != nil && p.Taker.serve(w, r, name), p.serveClient(w, r), p.serveOperator(w, r):
+	case p.Taker != nil && p.Taker.serve(w, r, name), p.serveClient(w, r), p.serveOperator(w, r):
 		return
 	}
 	defer p.countResponse(w)()
@@ -205,50 +208,19 @@ func (w contentWriter) SetWriteDeadline(t time.Time) error { return w.line.SetWr
 
 // refuse responds with an error and with what is known of the object.
 func (p *Peer) refuse(w http.ResponseWriter, a content.Answer, err error) {
-	b, e := json.Marshal(failureOf(err))
-	if e != nil {
-		panic(http.ErrAbortHandler)
-	}
 	if a.Size == 0 {
 		a.Size = -1
 	}
 	writeHeader(w.Header(), a)
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(statusOf(err))
-	_, _ = w.Write(b) // an error means that the other member has left
+	transport.WriteFailure(w, err)
 }
-
-// statusOf returns the HTTP status for an error. Members ignore it and read the body; it helps when the traffic is
-// inspected.
-func statusOf(err error) int {
-	switch {
-	case errors.Is(err, content.ErrUnchanged):
-		return http.StatusPreconditionFailed
-	case errors.Is(err, content.ErrNotFound), errors.Is(err, content.ErrNotHeld):
-		return http.StatusNotFound
-	case errors.Is(err, content.ErrDenied):
-		return http.StatusForbidden
-	case errors.Is(err, content.ErrLimited):
-		return http.StatusTooManyRequests
-	}
-	return http.StatusServiceUnavailable
-}
-
-const (
-	// headerTimeout is the timeout for request headers.
-	headerTimeout = 10 * time.Second
-	// idleTimeout is how long unused connections stay open. It is longer than at the client's end, so that no request
-	// is sent on a connection that is being closed.
-	idleTimeout   = 2 * time.Minute
-	maxHeaderSize = 16 << 10
-)
 
 // Server returns the HTTP server for requests of other members.
 func (p *Peer) Server() *http.Server {
 	tls := p.Identity.Server()
 	tls.NextProtos = []string{"http/1.1"}
 	return &http.Server{
-		Handler: p, TLSConfig: tls, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderSize,
-		ErrorLog: zap.NewStdLog(orNop(p.Log)),
+		Handler: p, TLSConfig: tls, ReadHeaderTimeout: transport.HeaderTimeout, IdleTimeout: transport.IdleTimeout,
+		MaxHeaderBytes: transport.MaxHeaderSize, ErrorLog: zap.NewStdLog(orNop(p.Log)),
 	}
 }

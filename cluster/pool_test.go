@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // TestEachByteOnce checks that each object is fetched once and stored about once if all members get requests for
@@ -306,7 +307,7 @@ func TestRotationBreaksNoQuestion(t *testing.T) {
 				t.Errorf("%s: %+v", n.Name, s)
 			}
 		}
-		time.Sleep(idleTimeout) // unused connections take five seconds to close
+		time.Sleep(transport.IdleTimeout) // unused connections take five seconds to close
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // One member at a time takes the pushes to a repository: the one that owns it. The others pass their clients' requests on. Claims make
@@ -104,7 +105,7 @@ func (r *Router) deleteCopy(ctx context.Context, m Member, path string, at time.
 		return false, err
 	}
 	if res.StatusCode >= http.StatusInternalServerError || res.StatusCode == http.StatusTooManyRequests {
-		err = fmt.Errorf("%w: %s answers %s", errMember, m.Name, res.Status)
+		err = fmt.Errorf("%w: %s answers %s", transport.ErrMember, m.Name, res.Status)
 	}
 	return res.StatusCode == http.StatusAccepted, errors.Join(err, res.Body.Close())
 }
@@ -132,7 +133,7 @@ func (r *Router) send(ctx context.Context, m Member, method, path, about string)
 		return nil, err
 	}
 	req.Header.Set(CopyHeader, about)
-	return r.Remotes.clientOf(m).do(req)
+	return r.Remotes.clientOf(m).Do(req)
 }
 
 // Forward passes a client's request on to a member, which trusts this one: its client must be allowed to make it. An error means
@@ -140,19 +141,19 @@ func (r *Router) send(ctx context.Context, m Member, method, path, about string)
 func (r *Router) Forward(name string, w http.ResponseWriter, req *http.Request) (err error) {
 	v := r.view()
 	if v == nil || v.Members[name].Name == "" {
-		return fmt.Errorf("%w: %s has left the cluster", errMember, name)
+		return fmt.Errorf("%w: %s has left the cluster", transport.ErrMember, name)
 	}
 	x := r.Remotes.clientOf(v.Members[name])
 	p := httputil.ReverseProxy{
-		Transport: x.transport, ErrorLog: zap.NewStdLog(orNop(r.Log)), FlushInterval: -1,
+		Transport: x.Transport, ErrorLog: zap.NewStdLog(orNop(r.Log)), FlushInterval: -1,
 		Rewrite: func(to *httputil.ProxyRequest) {
-			to.Out.URL.Scheme, to.Out.URL.Host, to.Out.Host = "https", x.member.Addr, to.In.Host
+			to.Out.URL.Scheme, to.Out.URL.Host, to.Out.Host = "https", x.Member.Addr, to.In.Host
 			to.Out.URL.Path = forwardPath + to.In.URL.Path
 			to.Out.URL.RawPath = ""
 			to.Out.Header.Del("Authorization") // it is for this member, which has checked it
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, e error) {
-			err = fmt.Errorf("%w: %s: %w", errMember, name, e)
+			err = fmt.Errorf("%w: %s: %w", transport.ErrMember, name, e)
 		},
 	}
 	p.ServeHTTP(w, req)
@@ -217,7 +218,7 @@ func (r *Router) askMembers(ctx context.Context, v *View, names []string, path s
 
 // get returns the body of a member's answer, or nil if it has no such object.
 func (r *Router) get(ctx context.Context, m Member, path string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.HeaderTimeout)
 	defer cancel()
 	res, err := r.send(ctx, m, http.MethodGet, path, "1")
 	if err != nil {
@@ -263,7 +264,7 @@ func (c *Copies) storePushed(ctx context.Context, name content.Ref) error {
 	for _, p := range c.pushedAs(name) {
 		owners := c.otherOwners(v, p.Ref)
 		for _, m := range owners {
-			copies.Go(func() error { return c.sendPin(ctx, m, pinnedOf(p), p) })
+			copies.Go(func() error { return c.sendPin(ctx, m, transport.PinOf(p), p) })
 		}
 		if p.Ref.Tag == "" {
 			continue
@@ -279,11 +280,11 @@ func (c *Copies) storePushed(ctx context.Context, name content.Ref) error {
 
 // tellChange tells a member that a tag was pushed.
 func (c *Copies) tellChange(ctx context.Context, m Member, p cache.Pin) error {
-	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.HeaderTimeout)
 	defer cancel()
-	doc := changeDoc{Name: objectDocOf(p.Ref, 0), Owner: p.Owner, At: p.At}
-	err := c.Router.Remotes.clientOf(m).post(ctx, changedPath, doc, &struct{}{})
-	if errors.Is(err, errNotUnderstood) {
+	doc := changeDoc{Name: transport.ObjectOf(p.Ref, 0), Owner: p.Owner, At: p.At}
+	err := c.Router.Remotes.clientOf(m).Post(ctx, changedPath, doc, &struct{}{})
+	if errors.Is(err, transport.ErrNotUnderstood) {
 		return nil // a member of an earlier version
 	}
 	return err
@@ -298,8 +299,8 @@ func (c *Copies) pushedAs(name content.Ref) []cache.Pin {
 }
 
 // sendPin has a member fetch and pin an image.
-func (c *Copies) sendPin(ctx context.Context, m Member, doc pinned, p cache.Pin) error {
+func (c *Copies) sendPin(ctx context.Context, m Member, doc transport.Pin, p cache.Pin) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout+time.Duration(p.Bytes()/minTransferRate)*time.Second)
 	defer cancel()
-	return c.Router.Remotes.clientOf(m).post(ctx, pinPath, doc, &struct{}{})
+	return c.Router.Remotes.clientOf(m).Post(ctx, pinPath, doc, &struct{}{})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // inventoryBatch is the number of objects per call of Inventory. It is large, so that going through a million objects
@@ -151,16 +152,16 @@ func sameMember(a, b Member) bool { return a.Name == b.Name }
 // those that it still lacks.
 func (c *Copies) offerTo(ctx context.Context, m Member, list []cache.StoredObject, urgent bool) (accepted int, lacks map[content.Digest]bool) {
 	lacks = map[content.Digest]bool{}
-	o := offer{Hurry: urgent, Things: make([]objectDoc, len(list))}
+	o := offer{Hurry: urgent, Things: make([]transport.Object, len(list))}
 	for i, x := range list {
 		o.Things[i] = c.docOf(x.Ref, x.Size)
 	}
 	var a missingDoc
-	offerCtx, cancel := context.WithTimeout(ctx, headerTimeout)
-	err := c.Router.Remotes.clientOf(m).post(offerCtx, offerPath, o, &a)
+	offerCtx, cancel := context.WithTimeout(ctx, transport.HeaderTimeout)
+	err := c.Router.Remotes.clientOf(m).Post(offerCtx, offerPath, o, &a)
 	cancel()
 	if slices.ContainsFunc(a.Lacks, func(i int) bool { return i < 0 || i >= len(list) }) {
-		a.Lacks, err = nil, errInvalidRequest
+		a.Lacks, err = nil, transport.ErrInvalidRequest
 	}
 	if err != nil || a.Full {
 		orNop(c.Log).Debug("another member did not accept all copies", zap.String("member", m.Name), zap.Bool("full", a.Full), zap.Error(err))
@@ -247,7 +248,7 @@ func (c *Copies) handOverCached(ctx context.Context, v *View) (accepted int, all
 			n, complete := c.replicatePins(ctx, c.Router.View(), c.Store.Pins(), sent)
 			accepted += n
 			if !complete {
-				return errMember
+				return transport.ErrMember
 			}
 			return nil
 		}) == nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // TestLyingOffer checks that offered content that does not exist or is corrupt is not stored and not fetched from the
@@ -37,7 +38,7 @@ func TestLyingOffer(t *testing.T) {
 		w.forget()
 		absent := ref.At(cache.Sum([]byte("nobody has this")))
 		for _, ref := range []cache.Ref{ref, absent} {
-			err := liar.copies.replicate(t.Context(), victim.Member, objectDocOf(ref, 300<<10), false)
+			err := liar.copies.replicate(t.Context(), victim.Member, transport.ObjectOf(ref, 300<<10), false)
 			if err == nil || victim.store.Holds(ref.Digest) {
 				t.Errorf("%s: %v, held: %t", ref, err, victim.store.Holds(ref.Digest))
 			}
@@ -72,11 +73,11 @@ func TestNoRoomToTake(t *testing.T) {
 // FuzzOffer checks that invalid offers are refused and that nothing of them is stored.
 func FuzzOffer(f *testing.F) {
 	for path, doc := range map[string]any{
-		offerPath: offer{Things: []objectDoc{{Registry: "docker.io", Repo: "library/a", Kind: "blob", Digest: cache.Sum(nil).String(), Size: 5}}},
-		takePath:  offer{Things: []objectDoc{{Registry: "docker.io", Repo: "library/a", Kind: "blob", Digest: cache.Sum(nil).String(), Size: 5}}, Hurry: true},
+		offerPath: offer{Things: []transport.Object{{Registry: "docker.io", Repo: "library/a", Kind: "blob", Digest: cache.Sum(nil).String(), Size: 5}}},
+		takePath:  offer{Things: []transport.Object{{Registry: "docker.io", Repo: "library/a", Kind: "blob", Digest: cache.Sum(nil).String(), Size: 5}}, Hurry: true},
 		namesPath: []named{{Registry: "docker.io", Repo: "library/a", Tag: "1", Digest: cache.Sum(nil).String(), AsOf: time.Unix(5, 0)}},
-		pinPath:   pinned{Image: objectDoc{Registry: "docker.io", Repo: "library/a", Kind: "manifest", Tag: "1"}, Owner: "a", At: time.Unix(5, 0)},
-		pinnedPath: pinsRequest{Scopes: []objectDoc{
+		pinPath:   transport.Pin{Image: transport.Object{Registry: "docker.io", Repo: "library/a", Kind: "manifest", Tag: "1"}, Owner: "a", At: time.Unix(5, 0)},
+		pinnedPath: pinsRequest{Scopes: []transport.Object{
 			{Registry: "docker.io", Repo: "library/a", Kind: "manifest", Tag: "1"}, {Registry: "docker.io", Repo: "library/a", Kind: "manifest"},
 		}},
 	} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // Copies replicates stored content. It sends new objects to the other members that should have them, again after
@@ -22,9 +23,9 @@ type Copies struct {
 	Log     *zap.Logger            // optional
 
 	once       sync.Once
-	newObjects chan objectDoc // new objects to replicate
-	newTags    chan named     // new tags to send
-	missed     chan struct{}  // full if a new object was not replicated
+	newObjects chan transport.Object // new objects to replicate
+	newTags    chan named            // new tags to send
+	missed     chan struct{}         // full if a new object was not replicated
 	count      copied
 }
 
@@ -82,7 +83,7 @@ const (
 
 func (c *Copies) prepare() {
 	c.once.Do(func() {
-		c.newObjects, c.newTags, c.missed = make(chan objectDoc, maxQueued), make(chan named, maxQueued), make(chan struct{}, 1)
+		c.newObjects, c.newTags, c.missed = make(chan transport.Object, maxQueued), make(chan named, maxQueued), make(chan struct{}, 1)
 	})
 }
 
@@ -102,8 +103,8 @@ func (c *Copies) Landed(ref content.Ref, d content.Desc, k cache.Keeping) {
 	}
 }
 
-func (c *Copies) docOf(ref content.Ref, size int64) objectDoc {
-	x := objectDocOf(ref, size)
+func (c *Copies) docOf(ref content.Ref, size int64) transport.Object {
+	x := transport.ObjectOf(ref, size)
 	x.Callers = c.Router.alone(ref)
 	return x
 }
@@ -144,7 +145,7 @@ func (c *Copies) replicateLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case x := <-c.newObjects:
-			ref, err := x.ref()
+			ref, err := x.Ref()
 			if err != nil {
 				continue
 			}
@@ -168,14 +169,14 @@ func (c *Copies) otherOwners(v *View, ref content.Ref) []Member {
 }
 
 // replicate sends one object to a member and waits until it is stored there.
-func (c *Copies) replicate(ctx context.Context, to Member, x objectDoc, urgent bool) error {
+func (c *Copies) replicate(ctx context.Context, to Member, x transport.Object, urgent bool) error {
 	limit := transferTimeout + time.Duration(x.Size/minTransferRate)*time.Second
 	if rate := c.Router.RepairRate; rate > 0 {
 		limit += time.Duration(maxReceives*x.Size/rate) * time.Second // other transfers may be before it
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err := c.Router.Remotes.clientOf(to).post(ctx, takePath, offer{Things: []objectDoc{x}, Hurry: urgent}, &struct{}{})
+	err := c.Router.Remotes.clientOf(to).Post(ctx, takePath, offer{Things: []transport.Object{x}, Hurry: urgent}, &struct{}{})
 	if err != nil {
 		c.count.failed.Add(1)
 		orNop(c.Log).Debug("not taken", zap.String("member", to.Name), zap.String("digest", x.Digest), zap.Error(err))
@@ -211,8 +212,8 @@ func (c *Copies) sendTags(ctx context.Context, batch []named) (all bool) {
 	}
 	all = true
 	for m, list := range lists {
-		ctx, cancel := context.WithTimeout(ctx, headerTimeout)
-		if err := c.Router.Remotes.clientOf(m).post(ctx, namesPath, list, &struct{}{}); err != nil {
+		ctx, cancel := context.WithTimeout(ctx, transport.HeaderTimeout)
+		if err := c.Router.Remotes.clientOf(m).Post(ctx, namesPath, list, &struct{}{}); err != nil {
 			orNop(c.Log).Debug("cannot send tags to another member", zap.String("member", m.Name), zap.Error(err))
 			all = false
 		}

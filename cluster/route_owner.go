@@ -10,10 +10,11 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // askOwner asks the owner of an object to fetch it. If the owner does not respond, it asks the next member on the ring,
-// and so on. It returns an errMember if only this member is left. After the first timeout, it probes the others at the
+// and so on. It returns a transport.ErrMember if only this member is left. After the first timeout, it probes the others at the
 // same time, so that it does not wait for each.
 func (r *Router) askOwner(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
 	var excluded []string
@@ -26,20 +27,20 @@ func (r *Router) askOwner(ctx context.Context, v *View, q peerRequest) (content.
 		}
 		m := order[0]
 		a, err := r.askShared(ctx, v, m, q)
-		if !errors.Is(err, errMember) {
+		if !errors.Is(err, transport.ErrMember) {
 			return a, err
 		}
 		orNop(r.Log).Debug("skipped a member", zap.String("member", m.Name), zap.Stringer("ref", q.ref), zap.Error(err))
 		excluded = append(excluded, m.Name)
-		if !probed && !r.Remotes.clientOf(m).health.available(time.Now()) { // not if it was excluded for corrupt bytes
-			r.Remotes.probeAll(ctx, before(v, order[1:]))
+		if !probed && !r.Remotes.clientOf(m).Health.Available(time.Now()) { // not if it was excluded for corrupt bytes
+			r.Remotes.pool().ProbeAll(ctx, before(v, order[1:]))
 			probed = true
 		}
 		if ctx.Err() != nil {
 			return content.Answer{}, context.Cause(ctx)
 		}
 	}
-	return content.Answer{}, errMember
+	return content.Answer{}, transport.ErrMember
 }
 
 // fetchAsOwner gets an object as its owner does: from members that may still have it, else from the registry.
@@ -122,18 +123,18 @@ func (r *Router) askStored(ctx context.Context, m Member, q peerRequest) (conten
 	return r.ask(ctx, m, q)
 }
 
-// ask sends a request to a member. An error that is not an errMember is the member's response.
+// ask sends a request to a member. An error that is not a transport.ErrMember is the member's response.
 func (r *Router) ask(ctx context.Context, m Member, q peerRequest) (content.Answer, error) {
 	x := r.Remotes.clientOf(m)
-	if !q.includeCorrupt && x.health.sentCorrupt(q.ref.Digest, time.Now()) {
-		return content.Answer{}, fmt.Errorf("%w: %s sent wrong bytes", errMember, m.Name)
+	if !q.includeCorrupt && x.Health.SentCorrupt(q.ref.Digest, time.Now()) {
+		return content.Answer{}, fmt.Errorf("%w: %s sent wrong bytes", transport.ErrMember, m.Name)
 	}
 	r.count.asked.Add(1)
 	a, err := x.ask(ctx, q)
 	if errors.Is(err, content.ErrClosed) {
-		err = fmt.Errorf("%w: %s is closing", errMember, m.Name)
+		err = fmt.Errorf("%w: %s is closing", transport.ErrMember, m.Name)
 	}
-	if errors.Is(err, errMember) {
+	if errors.Is(err, transport.ErrMember) {
 		r.count.silent.Add(1)
 	} else {
 		r.count.told.Add(1)

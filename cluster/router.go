@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -87,7 +88,7 @@ func (r *Router) Keep(ref content.Ref) cache.Keeping {
 		return cache.Kept
 	}
 	key, now := KeyOf(ref), time.Now()
-	isAvailable := func(m Member) bool { return m.Name == v.Self || !r.Remotes.clientOf(m).health.failing(now) }
+	isAvailable := func(m Member) bool { return m.Name == v.Self || !r.Remotes.clientOf(m).Health.Failing(now) }
 	switch {
 	case isAmong(v.Ring.Owners(key, max(1, r.Replicas)), v.Self), isFirst(v, v.Ring.Among(key, 1, isAvailable)):
 		return cache.Kept
@@ -103,7 +104,7 @@ func (r *Router) Keep(ref content.Ref) cache.Keeping {
 func (r *Router) order(v *View, ref content.Ref, excluded ...string) []Member {
 	now := time.Now()
 	return v.Ring.Among(KeyOf(ref), membership.MaxSkipped+1, func(m Member) bool {
-		return m.Name == v.Self || !slices.Contains(excluded, m.Name) && r.Remotes.clientOf(m).health.available(now)
+		return m.Name == v.Self || !slices.Contains(excluded, m.Name) && r.Remotes.clientOf(m).Health.Available(now)
 	})
 }
 
@@ -130,6 +131,14 @@ func (r *Router) route(ctx context.Context, q peerRequest) (content.Answer, erro
 	if a, done, err := r.claims.openPushed(ctx, q); done {
 		return a, err
 	}
+	a, err := r.routeAmongMembers(ctx, q)
+	if err != nil {
+		return r.claims.openUnconfirmed(ctx, q, a, err)
+	}
+	return a, nil
+}
+
+func (r *Router) routeAmongMembers(ctx context.Context, q peerRequest) (content.Answer, error) {
 	v := r.view()
 	if v == nil {
 		return r.askRegistry(ctx, q)
@@ -156,7 +165,7 @@ func (r *Router) routeIn(ctx context.Context, v *View, q peerRequest) (content.A
 	}
 	a, err := r.askOwner(ctx, v, q)
 	ownerFailed := isUpstreamUnreachable(err) // the owner has responded that it cannot reach the registry
-	if !ownerFailed && !errors.Is(err, errMember) {
+	if !ownerFailed && !errors.Is(err, transport.ErrMember) {
 		return a, err
 	}
 	said := err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // unseen is how long gossip does not notice a partition.
@@ -62,7 +63,7 @@ func sides(t *testing.T, here, there int) {
 				took := time.Since(began)
 				longest = max(longest, took)
 				requests++
-				if took >= minPatience {
+				if took >= transport.MinPatience {
 					late++
 				}
 			})
@@ -86,8 +87,8 @@ func sides(t *testing.T, here, there int) {
 	}
 	t.Logf("%d of %d requests were late, the latest by %v", late, requests, longest)
 	// Each member waits for each one on the other side once, and so do other requests to the same one at that time.
-	if most := 4 * here * there; late > most || longest > 3*minPatience {
-		t.Errorf("more than %d were late, or by more than %v", most, 3*minPatience)
+	if most := 4 * here * there; late > most || longest > 3*transport.MinPatience {
+		t.Errorf("more than %d were late, or by more than %v", most, 3*transport.MinPatience)
 	}
 }
 
@@ -122,7 +123,7 @@ func TestComesBack(t *testing.T) {
 			t.Errorf("%d requests waited for who is gone", late)
 		}
 		cut.Store(false)
-		time.Sleep(2 * maxPause)
+		time.Sleep(2 * transport.MaxPause)
 		before := n.router.Stats().Told
 		each(refs[100:])
 		if told := n.router.Stats().Told - before; told < 20 {
@@ -146,11 +147,11 @@ func TestWaitsOnce(t *testing.T) {
 		cut.Store(true)
 		began := time.Now()
 		c.pullAll([]*node{n}, []cache.Ref{ref})
-		if took := time.Since(began); took > 2*minPatience {
-			t.Errorf("it took %v, want %v at most", took, 2*minPatience)
+		if took := time.Since(began); took > 2*transport.MinPatience {
+			t.Errorf("it took %v, want %v at most", took, 2*transport.MinPatience)
 		}
 		cut.Store(false)
-		time.Sleep(2 * maxPause)
+		time.Sleep(2 * transport.MaxPause)
 	})
 }
 
@@ -170,21 +171,21 @@ func TestSoundsNobodyGone(t *testing.T) {
 		}
 		c.kill(gone)
 		n.router.Remotes.Keep(n.view.Load().Members)
-		if x := n.router.Remotes.clientOf(gone.Member); x.responds(t.Context()) {
+		if x := n.router.Remotes.clientOf(gone.Member); x.Responds(t.Context()) {
 			t.Fatal("it answers")
 		} else {
-			x.timedOut(t.Context())
+			x.TimedOut(t.Context())
 		}
 		time.Sleep(time.Minute)
 		if n := dials.Load(); n > 2 {
 			t.Errorf("it was called %d times", n)
 		}
-		n.router.Remotes.clientOf(c.nodes[1].Member).timedOut(t.Context())
-		if n.router.Remotes.clientOf(c.nodes[1].Member).health.available(time.Now()) {
+		n.router.Remotes.clientOf(c.nodes[1].Member).TimedOut(t.Context())
+		if n.router.Remotes.clientOf(c.nodes[1].Member).Health.Available(time.Now()) {
 			t.Error("who is there is asked though it was silent just now")
 		}
 		time.Sleep(time.Minute)
-		if !n.router.Remotes.clientOf(c.nodes[1].Member).health.available(time.Now()) {
+		if !n.router.Remotes.clientOf(c.nodes[1].Member).Health.Available(time.Now()) {
 			t.Error("who is there is not asked any more")
 		}
 	})
@@ -207,7 +208,7 @@ func TestRousedTogether(t *testing.T) {
 		for _, m := range c.nodes[2:] {
 			h := m.server.Handler
 			m.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == statusPath {
+				if r.URL.Path == transport.StatusPath {
 					asked.Add(1)
 				}
 				h.ServeHTTP(w, r)
@@ -221,7 +222,7 @@ func TestRousedTogether(t *testing.T) {
 		for i, ref := range refs { // half of them at once, the others while these wait
 			all.Go(func() { c.pullAll([]*node{n}, []cache.Ref{ref}) })
 			if i > len(refs)/2 {
-				time.Sleep(minPatience / time.Duration(len(refs)))
+				time.Sleep(transport.MinPatience / time.Duration(len(refs)))
 			}
 		}
 		all.Wait()
@@ -229,7 +230,7 @@ func TestRousedTogether(t *testing.T) {
 			t.Errorf("%d questions to four others", n)
 		}
 		cut.Store(false)
-		time.Sleep(2 * maxPause)
+		time.Sleep(2 * transport.MaxPause)
 	})
 }
 

@@ -7,11 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 	"golang.org/x/sync/errgroup"
 )
-
-// statusPath returns the status of a member: GET, a Doing as JSON.
-const statusPath = "/v1/doing"
 
 // Doing is the status of a member.
 type Doing struct {
@@ -43,7 +41,7 @@ func (r *Remotes) Doing(ctx context.Context, v *View) map[string]Doing {
 			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 			defer cancel()
 			var d Doing
-			if r.clientOf(m).exchangeJSON(ctx, http.MethodGet, statusPath, nil, &d, maxReplySize) == nil {
+			if r.clientOf(m).ExchangeJSON(ctx, http.MethodGet, transport.StatusPath, nil, &d, transport.MaxReplySize) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all[name] = d

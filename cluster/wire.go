@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // The protocol between members is HTTP/1.1 over TLS 1.3. It has the two requests of a content.Source.
@@ -25,7 +25,7 @@ const (
 
 	headType    = "Tidepool-Type"
 	headDigest  = "Tidepool-Digest"
-	headSize    = "Tidepool-Size"
+	headSize    = transport.SizeHeader
 	headOff     = "Tidepool-Off"
 	headAsOf    = "Tidepool-As-Of" // nanoseconds since 1970
 	headStale   = "Tidepool-Stale"
@@ -88,23 +88,21 @@ func (q peerRequest) pull() bool {
 	return q.ref.Kind == content.KindBlob && !q.resolve && !q.want.HeldOnly && q.want.Off == 0 && q.corruptRetries == 0
 }
 
-var errInvalidRequest = errors.New("not a request of a member")
-
 // parseRequest parses a member's request. It checks everything, although the sender has a valid certificate.
 func parseRequest(r *http.Request) (q peerRequest, err error) {
 	if r.Method != http.MethodGet || len(r.URL.RawQuery) > maxQuerySize {
-		return q, errInvalidRequest
+		return q, transport.ErrInvalidRequest
 	}
 	switch r.URL.Path {
 	case resolvePath:
 		q.resolve = true
 	case openPath:
 	default:
-		return q, errInvalidRequest
+		return q, transport.ErrInvalidRequest
 	}
 	v, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return q, errInvalidRequest
+		return q, transport.ErrInvalidRequest
 	}
 	q.ref = content.Ref{Registry: v.Get("registry"), Repo: v.Get("repo"), Tag: v.Get("tag")}
 	if q.ref.Kind, err = content.ParseKind(v.Get("kind")); err != nil {
@@ -112,25 +110,25 @@ func parseRequest(r *http.Request) (q peerRequest, err error) {
 	}
 	q.want, q.want.HeldOnly = content.Whole, v.Get("held") == "1"
 	if q.authorized = v.Get("vouched") == "1"; q.authorized && (!q.want.HeldOnly || q.resolve) {
-		return q, errInvalidRequest
+		return q, transport.ErrInvalidRequest
 	}
-	if q.ref.Digest, err = digest(v.Get("digest")); err != nil {
+	if q.ref.Digest, err = transport.ParseDigest(v.Get("digest")); err != nil {
 		return q, err
 	}
-	if q.want.Known, err = digest(v.Get("known")); err != nil {
+	if q.want.Known, err = transport.ParseDigest(v.Get("known")); err != nil {
 		return q, err
 	}
 	for key, to := range map[string]*int64{"off": &q.want.Off, "n": &q.want.N} {
 		if s := v.Get(key); s != "" {
 			if *to, err = strconv.ParseInt(s, 10, 64); err != nil || *to < 0 {
-				return q, errInvalidRequest
+				return q, transport.ErrInvalidRequest
 			}
 		}
 	}
 	page, _ := strconv.ParseUint(v.Get("page"), 10, 31)
 	q.want.Page, q.want.After = int(page), v.Get("after")
 	if q.want.After != "" && !content.ValidTag(q.want.After) {
-		return q, errInvalidRequest
+		return q, transport.ErrInvalidRequest
 	}
 	q.revalidate, q.shared = v.Get("asking") == "1", v.Get("shared") == "1"
 	u, _ := strconv.ParseUint(v.Get("urgency"), 10, 8)
@@ -138,14 +136,6 @@ func parseRequest(r *http.Request) (q peerRequest, err error) {
 	doubts, _ := strconv.ParseUint(v.Get("doubts"), 10, 8)
 	q.corruptRetries = int(doubts)
 	return q, q.ref.Check()
-}
-
-// digest parses an optional digest.
-func digest(s string) (content.Digest, error) {
-	if s == "" {
-		return content.Digest{}, nil
-	}
-	return content.ParseDigest(s)
 }
 
 // writeHeader writes the description of an object to headers.
@@ -188,7 +178,7 @@ func parseHeader(h http.Header) (a content.Answer, err error) {
 	if s := h.Get(headReason); s != "" && json.Unmarshal([]byte(s), &a.Reason) != nil {
 		a.Reason = nil // the content can be served without it
 	}
-	if a.Digest, err = digest(h.Get(headDigest)); err != nil {
+	if a.Digest, err = transport.ParseDigest(h.Get(headDigest)); err != nil {
 		return a, err
 	}
 	if a.Size, err = strconv.ParseInt(h.Get(headSize), 10, 64); err != nil || a.Size < -1 {
@@ -207,82 +197,4 @@ func parseHeader(h http.Header) (a content.Answer, err error) {
 		a.AsOf = time.Unix(0, n)
 	}
 	return a, nil
-}
-
-// kinds are the errors in the protocol. The more specific ones come first.
-var kinds = []struct {
-	name string
-	err  error
-}{
-	{"offline", content.ErrOffline}, {"looped", content.ErrLooped}, {"limited", content.ErrLimited}, {"not_found", content.ErrNotFound},
-	{"denied", content.ErrDenied}, {"corrupt", content.ErrCorrupt}, {"unsupported", content.ErrUnsupported}, {"unchanged", content.ErrUnchanged},
-	{"not_held", content.ErrNotHeld}, {"closed", content.ErrClosed}, {"no_room", content.ErrNoRoom}, {"unavailable", content.ErrUnavailable},
-}
-
-// failure is an error document.
-type failure struct {
-	Kind     string    `json:"kind"`
-	Message  string    `json:"message"`
-	Registry string    `json:"registry,omitempty"`
-	Of       string    `json:"of,omitempty"`
-	Whose    string    `json:"whose,omitempty"`
-	Until    time.Time `json:"until,omitzero"`
-	Detail   string    `json:"detail,omitempty"`
-	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; earlier versions would reject a new Kind
-}
-
-func failureOf(err error) failure {
-	f := failure{Kind: "unavailable", Message: err.Error(), Refusing: errors.Is(err, content.ErrRefusing)}
-	for _, k := range kinds {
-		if errors.Is(err, k.err) {
-			f.Kind = k.name
-			break
-		}
-	}
-	var limit *content.LimitedError
-	var outage *content.OutageError
-	switch {
-	case errors.As(err, &limit):
-		f.Registry, f.Of, f.Whose, f.Until, f.Detail = limit.Registry, limit.Of, limit.Whose, limit.Until, limit.Detail
-	case errors.As(err, &outage):
-		f.Registry, f.Until, f.Detail = outage.Registry, outage.Until, outage.Why
-	}
-	return f
-}
-
-// remoteError is an error that another member reported.
-type remoteError struct {
-	message string
-	kind    error
-}
-
-func (t *remoteError) Error() string { return t.message }
-func (t *remoteError) Unwrap() error { return t.kind }
-
-// errNotUnderstood means that a member of an earlier version does not know a request.
-var errNotUnderstood = errors.New("it does not know this request")
-
-// readFailure parses an error document. If it is not valid, it returns an errMember.
-func readFailure(b []byte) error {
-	var f failure
-	if err := json.Unmarshal(b, &f); err != nil {
-		return fmt.Errorf("%w: an error response without an error", errMember)
-	}
-	switch {
-	case f.Kind == "limited":
-		return &content.LimitedError{
-			Registry: content.OneLine(f.Registry), Of: content.OneLine(f.Of), Whose: content.OneLine(f.Whose),
-			Until: f.Until, Detail: content.OneLine(f.Detail),
-		}
-	case f.Refusing:
-		return &remoteError{content.OneLine(f.Message), content.ErrRefusing}
-	case f.Kind == "unavailable" && !f.Until.IsZero():
-		return &content.OutageError{Registry: content.OneLine(f.Registry), Until: f.Until, Why: content.OneLine(f.Detail)}
-	}
-	for _, k := range kinds {
-		if k.name == f.Kind {
-			return &remoteError{content.OneLine(f.Message), k.err}
-		}
-	}
-	return fmt.Errorf("%w: an error of an unknown kind", errMember)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // TestWire checks that a request and its response are decoded correctly.
@@ -35,21 +36,6 @@ func TestWire(t *testing.T) {
 		if got, err := parseHeader(h); err != nil || got.Desc != a.Desc || got.Off != a.Off || !got.AsOf.Equal(a.AsOf) || got.Stale != a.Stale {
 			t.Errorf("%+v is read as %+v, %v", a, got, err)
 		}
-	}
-	for _, k := range kinds {
-		b := []byte(`{"kind":"` + k.name + `","message":"why\u001b[2J"}`)
-		if err := readFailure(b); !errors.Is(err, k.err) || errors.Is(err, errMember) || strings.Contains(err.Error(), "\x1b") {
-			t.Errorf("%s is read as %v", k.name, err)
-		}
-		if f := failureOf(k.err); f.Kind != k.name {
-			t.Errorf("%v is written as %s", k.err, f.Kind)
-		}
-	}
-	limit := &cache.LimitedError{Registry: "docker.io", Of: cache.LimitOnPulls, Whose: "acme", Until: time.Unix(9, 0).UTC(), Detail: "no"}
-	f := failureOf(limit)
-	got := &cache.LimitedError{}
-	if f.Kind != "limited" || !errors.As(readFailure([]byte(`{"kind":"limited","registry":"docker.io","of":"pulls","whose":"acme","until":"1970-01-01T00:00:09Z","detail":"no"}`)), &got) || *got != *limit {
-		t.Errorf("%+v, %+v", f, got)
 	}
 }
 
@@ -80,7 +66,7 @@ func TestGarbage(t *testing.T) {
 		t.Error("a POST is a question")
 	}
 	for _, b := range []string{"", "{", "[]", `{"kind":"never"}`, `{"kind":7}`} {
-		if err := readFailure([]byte(b)); !errors.Is(err, errMember) {
+		if err := transport.ReadFailure([]byte(b)); !errors.Is(err, transport.ErrMember) {
 			t.Errorf("%q: %v", b, err)
 		}
 	}
@@ -127,7 +113,7 @@ func FuzzAnswer(f *testing.F) {
 		if a, err := parseHeader(h); err == nil && (a.Size < -1 || a.Off < 0) {
 			t.Errorf("%+v", a)
 		}
-		if readFailure(failure) == nil {
+		if transport.ReadFailure(failure) == nil {
 			t.Error("a failure that is none")
 		}
 	})

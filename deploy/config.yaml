@@ -67,6 +67,9 @@ connections_per_client: 512
 # The data directory. By default it is tidepool in the user's cache directory; packages and images use this one.
 data: /var/lib/tidepool
 
+# Do not start unless the data directory has a store. Set it after the first start if the directory is on a volume that may not be mounted.
+data_must_exist: false
+
 # The disk budget: a size, a share of the file system up to 95%, "50% of free", or "50% of free, at most 100GiB". What was free at
 # the first start is kept in the file free-space in the data directory; remove it to measure again.
 disk: 80%

@@ -130,6 +130,9 @@ func (to sink) cluster(c *Cluster) {
 	}
 	to.gauge("cluster_missing_members", "Members that may have pushed images, do not answer and have not left in good order.", float64(c.Missing))
 	to.gauge("cluster_pushes_refused", "1 while pushes and pulls by tag are refused because members are missing.", refused)
+	if c.LeastReplicas > 0 {
+		to.gauge("cluster_pushed_least_replicas", "The fewest replicas that a pushed image of this member is known to have.", float64(c.LeastReplicas))
+	}
 	to.gauge("cluster_ring_version", "Version of this member's view of the ring.", float64(c.Ring))
 	to.gauge("cluster_ring_share_ratio", "This member's share of the ring.", c.Share)
 	to.counters("cluster_questions_total", "Requests to other members, by result.",

@@ -66,6 +66,7 @@ type Cluster struct {
 
 	Missing       int  // members that pushed images wait for
 	PushesRefused bool // because of them
+	LeastReplicas int  // of any pushed image of this member; 0: nothing can have been pushed
 
 	Streams uint64            // members reached by TCP but not by UDP
 	Health  int               // gossip health; 0 is good

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -45,7 +46,9 @@ var (
 	manifestTooBig  = errorKind{413, "MANIFEST_INVALID", refused}
 	blobUnknown     = errorKind{400, "MANIFEST_BLOB_UNKNOWN", refused}
 	uploadUnknown   = errorKind{404, "BLOB_UPLOAD_UNKNOWN", refused}
-	uploadInvalid   = errorKind{400, "BLOB_UPLOAD_INVALID", refused}
+	// noRoom is 403 and not 5xx or 413: after those, docker sends the layer again up to five times, and hides the reason.
+	noRoom        = errorKind{403, "DENIED", "tidepool; detail=disk"}
+	uploadInvalid = errorKind{400, "BLOB_UPLOAD_INVALID", refused}
 )
 
 // isPush reports whether a request is a part of a push, or another one that only a registry of tidepool's own can answer.
@@ -66,6 +69,12 @@ func (h *Handler) isPush(r *http.Request) bool {
 // push answers the requests for which isPush is true.
 func (h *Handler) push(a *response) error {
 	err := h.withAdvice(a, h.answerPush(a))
+	if isStoreInDoubt(err) {
+		return storeInDoubt(err)
+	}
+	if full, ok := errors.AsType[*httpError](err); ok && full.errorKind == noRoom && h.Pushes.Members != nil {
+		return refuse(noRoom, "at the member %s: %s", h.Pushes.Members.Self(), full.message)
+	}
 	if _, answered := errors.AsType[*httpError](err); answered || !errors.Is(err, content.ErrUnavailable) || a.r.Method == http.MethodGet ||
 		a.r.Method == http.MethodHead {
 		return err
@@ -261,7 +270,7 @@ func (h *Handler) deletePushed(ctx context.Context, a *response) error {
 		return err
 	}
 	if err := h.deleteEverywhere(ctx, a); errors.Is(err, content.ErrNoRoom) {
-		return refuse(denied, "the disk of this registry is so full that it cannot record a deletion: remove 2 MiB of other files from it")
+		return refuse(noRoom, "the disk of this registry is so full that it cannot record a deletion: remove 2 MiB of other files from it")
 	} else if err != nil {
 		return pushError(err)
 	}
@@ -310,8 +319,10 @@ func pushError(err error) error {
 	case errors.Is(err, content.ErrUnsupported):
 		return refuse(manifestInvalid, "%s", sentence(err.Error(), ""))
 	case errors.Is(err, content.ErrNoRoom):
-		// 403 and not 5xx or 413: after those, docker sends the layer again up to five times, and hides the reason.
-		return refuse(denied, "the disk of this registry is full, so it accepts no pushes: free space or raise disk (--disk)")
+		if cause, ok := errors.AsType[syscall.Errno](err); ok && cause != syscall.ENOSPC && cause != syscall.EDQUOT {
+			return refuse(noRoom, "this registry cannot write to its disk (%v), so it accepts no pushes: its log has the path", cause)
+		}
+		return refuse(noRoom, "the disk of this registry is full, so it accepts no pushes: free space or raise disk (--disk)")
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -69,8 +70,11 @@ func (h *Handler) readPushed(ctx context.Context, a *response) (done bool, err e
 	return true, h.readAmongMembers(ctx, a)
 }
 
+// otherMembersTime is how long a pull that members have rejected is offered to further ones. Each may wait a second for a missing member.
+const otherMembersTime = 500 * time.Millisecond
+
 // readAtOwner passes a pull on to the member that should answer for a repository. Any member gives the right answer, but has to claim the
-// repository first. If members are missing for that one, this one tries too: it may have the image on its disk.
+// repository first. If members are missing for that one, the next ones try, and at last this one: they may have the image on their disks.
 func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err error) {
 	status := 0
 	withheld := func(got int) bool {
@@ -78,9 +82,9 @@ func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err err
 		return got == http.StatusServiceUnavailable && a.w.Header().Get("Cache-Status") == membersMissing ||
 			got == http.StatusNotFound && h.hasNoUpstream(repo.Registry) // nothingImported answers
 	}
-	for tried := map[string]bool{h.Pushes.Members.Self(): true}; a.r.Context().Err() == nil; {
-		order := h.Pushes.Members.Order(repo)
-		if len(order) == 0 || tried[order[0]] {
+	for tried := map[string]bool{}; a.r.Context().Err() == nil; {
+		order := slices.DeleteFunc(h.Pushes.Members.Order(repo), func(name string) bool { return tried[name] })
+		if len(order) == 0 || order[0] == h.Pushes.Members.Self() || status != 0 && time.Since(a.began) > otherMembersTime {
 			break
 		}
 		tried[order[0]] = true
@@ -89,7 +93,6 @@ func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err err
 		case missed && status == http.StatusNotFound:
 			return true, fmt.Errorf("%s: %w", a.ask.ref, content.ErrNotFound)
 		case missed:
-			return false, nil
 		case err == nil || a.headerSent:
 			return true, nil
 		case errors.Is(err, content.ErrRecalled):

@@ -75,10 +75,10 @@ func (h *Handler) passOn(a *response, repo content.Ref) (done bool, err error) {
 			return true, nil
 		}
 		if !notSent(err) {
-			break
+			return true, fmt.Errorf("it is not known whether another member has stored this change: %w: %w", err, content.ErrUnavailable)
 		}
 	}
-	return true, fmt.Errorf("%w; try again in a moment: %w", err, content.ErrUnavailable)
+	return true, fmt.Errorf("%w: %w", err, content.ErrUnavailable)
 }
 
 // takeOverTimeout is longer than it takes until another member takes the pushes of a dead one.

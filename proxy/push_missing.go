@@ -19,6 +19,9 @@ import (
 // asMissing returns err, or says that the object is missing, if a push would otherwise stop at an error of the registry whose name
 // it uses. A pull gets to know that the registry is down or limits requests: to it, a missing image is one that was deleted.
 func (h *Handler) asMissing(a *response, err error) error {
+	if err != nil && isStoreInDoubt(err) {
+		return storeInDoubt(err)
+	}
 	refused := errors.Is(err, content.ErrDenied)
 	if h.Pushes == nil || a.headerSent || errors.Is(err, content.ErrNotFound) || !refused && !content.IsUnreachable(err) ||
 		errors.Is(err, content.ErrMembersMissing) {
@@ -83,4 +86,18 @@ func (p *RecentPushes) has(ref content.Ref) bool {
 	}
 	until, ok := p.until.Peek(repository(ref))
 	return ok && time.Now().Before(until)
+}
+
+// isStoreInDoubt reports whether err means that the store may have pushed content that it cannot see.
+func isStoreInDoubt(err error) bool {
+	_, is := errors.AsType[interface {
+		error
+		StoreInDoubt()
+	}](err)
+	return is
+}
+
+// storeInDoubt returns the response for such an error. Nothing was changed.
+func storeInDoubt(err error) error {
+	return refuse(errorKind{503, "UNAVAILABLE", "tidepool; detail=store"}, "%s", sentence(err.Error(), "")).with("Retry-After", "30")
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"html"
 	"net/http"
@@ -30,6 +31,9 @@ func (h *Handler) why(a *response) error {
 	}
 	image := strings.TrimSpace(a.r.URL.Query().Get("image"))
 	image = image[:min(len(image), maxPath)]
+	if fromMember(a.r) {
+		return h.tellPushed(a)
+	}
 	status, lines := http.StatusOK, []string(nil)
 	if image != "" {
 		status, lines = h.explainPull(a, image)
@@ -116,7 +120,7 @@ func (h *Handler) explainAnswer(pull *response) []string {
 	switch {
 	case ref.Tag == "":
 		return append(lines, "A digest always names the same image.")
-	case pull.reason.Is(content.TagSetHere), h.Pushes != nil && h.isHosted(ref.Registry):
+	case pull.reason.Is(content.TagSetHere), h.Pushes != nil && h.isHosted(ref.Registry), pull.reason == nil && h.wasImported(pull):
 		return append(lines, ref.String()+" was pushed or imported here, or set by tidepool tag.")
 	case pull.reason == nil:
 		return append(lines, "That is what "+ref.Registry+" names for "+ref.String()+". "+asked)
@@ -124,6 +128,42 @@ func (h *Handler) explainAnswer(pull *response) []string {
 		return append(lines, ref.Registry+" names "+pull.reason.Newest.String()+". "+asked)
 	}
 	return lines
+}
+
+// wasImported reports whether the tag of a pull has its digest from a push or an import, and not from its registry. In a cluster, another
+// member may have that record.
+func (h *Handler) wasImported(pull *response) bool {
+	tag, digest := pull.ask.ref, pull.w.Header().Get("Docker-Content-Digest")
+	if h.hasNoUpstream(tag.Registry) || h.pushedDigest(tag) == digest {
+		return true
+	}
+	if h.Pushes == nil || h.Pushes.Takes(tag.Registry) != nil {
+		return false
+	}
+	members, ok := h.Pushes.Members.(interface {
+		Ask(ctx context.Context, repo content.Ref, path string) [][]byte
+	})
+	query := url.Values{"registry": {tag.Registry}, "repo": {tag.Repo}, "tag": {tag.Tag}}
+	return ok && slices.ContainsFunc(members.Ask(pull.r.Context(), tag, whyPath+"?"+query.Encode()), func(b []byte) bool { return string(b) == digest })
+}
+
+// tellPushed answers the question of wasImported for another member.
+func (h *Handler) tellPushed(a *response) error {
+	q := a.r.URL.Query()
+	tag := content.Ref{Registry: q.Get("registry"), Repo: q.Get("repo"), Kind: content.KindManifest, Tag: q.Get("tag")}
+	return a.send(http.StatusOK, []byte(h.pushedDigest(tag)))
+}
+
+// pushedDigest returns the digest that was pushed to a tag at this member, or "".
+func (h *Handler) pushedDigest(tag content.Ref) string {
+	if store, ok := h.Store.(interface {
+		FindPin(owner string, name content.Ref) (cache.Pin, bool)
+	}); ok {
+		if p, ok := store.FindPin(cache.PushOwner, tag); ok {
+			return p.Manifest().String()
+		}
+	}
+	return ""
 }
 
 // explainEarlier says what is known of another digest that the reader has got for a tag.

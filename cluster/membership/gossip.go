@@ -110,13 +110,26 @@ func (g delegate) NotifyConflict(first, second *memberlist.Node) {
 			"(--cluster-name; a copied data directory contains its original's name)", first.Name, address(first), address(second))})
 	if first.Name == g.m.o.Name {
 		g.m.mu.Lock()
-		g.m.contested = time.Now()
+		g.m.contested, g.m.namesake = time.Now(), nodeState{address(second), bytes.Clone(second.Meta)}
 		g.m.mu.Unlock()
 	}
 	if n := g.m.counts.conflicts.Add(1); n&(n-1) == 0 { // the 1st, 2nd, 4th, 8th …, because gossip repeats them
 		g.m.o.Log.Warn("cluster: two members have the same name; the second is ignored until the first has left",
 			zap.String("name", first.Name), zap.Stringer("first", address(first)), zap.Stringer("second", address(second)))
 	}
+}
+
+// Namesake returns the address for members of another node that has recently used this member's name, or "". That may be a clone, or
+// this member before a restart.
+func (m *Members) Namesake() (addr string) {
+	m.mu.Lock()
+	contested, other := m.contested, m.namesake
+	m.mu.Unlock()
+	if time.Since(contested) >= conflictPeriod {
+		return ""
+	}
+	member, _ := m.parseNode(m.o.Name, other) // without an address it cannot be asked
+	return member.Addr
 }
 
 // NodeMeta returns this member's metadata.

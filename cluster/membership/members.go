@@ -55,6 +55,7 @@ type Members struct {
 	others     map[string]nodeState
 	lost       map[string]lost
 	contested  time.Time // when another address last used this member's name
+	namesake   nodeState // that address
 	lastReturn time.Time // when a lost member last returned
 	unlabelled time.Time // when a member without a label was last seen, if this one has a label
 	changed    chan struct{}

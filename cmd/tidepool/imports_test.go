@@ -142,8 +142,15 @@ var importRules = []importRule{
 		"it finds members and their shares, and transfers no content"},
 	{"cluster/relay", nil, nil, "it decides who sends to whom, without a clock or a network, so that a model can run it"},
 	{"cluster/internal/roster", nil, nil, "it says who may go on without whom, and sends nothing"},
+	{"cluster/internal/transport", []string{"cache", "cache/content", "cache/system", "cache/trace", "cluster/membership"}, []string{"golang.org/x/"},
+		"it carries requests between members, and does not know what they are for"},
+	{"cluster/internal/claims", []string{
+		"cache", "cache/content", "cache/retry", "cache/system", "cluster/internal/roster", "cluster/internal/transport", "cluster/membership",
+	}, []string{"github.com/cespare/xxhash/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
+		"it orders and replicates pushed content, and knows nothing of cached content"},
 	{"cluster", []string{
-		"cache", "cache/content", "cache/retry", "cache/system", "cache/trace", "cluster/internal/roster", "cluster/membership", "cluster/relay",
+		"cache", "cache/content", "cache/retry", "cache/system", "cluster/internal/claims", "cluster/internal/roster", "cluster/internal/transport",
+		"cluster/membership", "cluster/relay",
 	}, []string{"github.com/cespare/xxhash/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it knows members and what they store, and neither clients nor registries"},
 	{"deploy", nil, nil, "it has only texts"},

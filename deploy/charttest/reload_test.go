@@ -13,7 +13,7 @@ var examples = map[string]string{
 	"access": "{open: true}", "admit": "{rules: [{'on': 'docker.io/**', age: 3d}]}", "bucket": "{url: 's3://images', region: eu-central-1, aws: {}}, upstreams: {r.corp: {type: hosted}}", "aliases": "[{from: k8s.gcr.io/**, to: registry.k8s.io/**}]", "any_upstream": "true", "connections_per_client": "7",
 	"default_upstream": "ghcr.io", "deltas": "{fetch: never}", "fill": "whole", "hold": "1s", "hosts": "{a.corp: ghcr.io}",
 	"in_use": "{complete: never}", "keep_vanished": "1d", "log": "{level: debug}", "missing": "1s", "offline": "true",
-	"networks": "{berlin: [10.1.0.0/16]}", "overcommit": "true", "push": "{gaps: true}", "ranges": "proven", "scrub": "1MiB/s",
+	"networks": "{berlin: [10.1.0.0/16]}", "overcommit": "true", "data_must_exist": "true", "push": "{gaps: true}", "ranges": "proven", "scrub": "1MiB/s",
 	"tags": "[{match: '**', fresh: 1h}]", "traces": "{url: 'https://a/v1/traces'}",
 	"uplink": "{limit: 1MiB/s}", "upstreams": "{r.corp: {endpoints: ['https://r']}}", "warm": "[{images: ['alpine:3']}]", "webhooks": "[{url: 'https://a'}]",
 	"well_known": "false, default_upstream: r.corp, upstreams: {r.corp: {}}",

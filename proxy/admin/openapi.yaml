@@ -749,7 +749,8 @@ components:
       required: [replicas, least_copies, upgrading]
       properties:
         replicas: {type: integer, minimum: 1, description: How many members keep a pushed image.}
-        least_copies: {type: integer, minimum: 1, description: Some images of this member may have only so many copies.}
+        least_copies: {type: integer, minimum: 1, description: The fewest replicas that an image of this member is known to have.}
+        degraded: {type: integer, minimum: 1, description: Repositories of this member with fewer replicas than they could have.}
         upgrading: {type: boolean, description: "Members of an earlier version run, so repositories are not claimed."}
         refused: {type: string, description: "Why pushes, deletions and pulls by a tag that may have moved are refused."}
         missing:

@@ -63,6 +63,7 @@ func (d *Store) syncAll() error {
 
 // SyncDir syncs the entries of dir. Some file servers do not support that, which is not an error.
 func (d *Store) SyncDir(dir string) error {
+	defer d.writing()()
 	f, err := d.FS.OpenFile(dir, os.O_RDONLY|system.Directory, 0)
 	if err != nil {
 		return err

@@ -98,7 +98,9 @@ func (s *slowRemoval) Remove(name string) error {
 }
 
 func (s *slowRemoval) Rename(from, to string) error {
-	s.named.Store(s.removed.Load())
+	if strings.Contains(to, "/blobs/") {
+		s.named.Store(s.removed.Load())
+	}
 	return s.FS.Rename(from, to)
 }
 

@@ -1,8 +1,11 @@
 package disk
 
 import (
+	"cmp"
+	"container/list"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -70,14 +73,14 @@ func (d *Store) adjustBudget() {
 	}
 }
 
-// record sets d.full or d.writeError. It reports whether there was an error before and is none now, or the reverse.
+// record sets d.full, d.displaced or d.writeError. It reports whether there was an error before and is none now, or the reverse.
 func (d *Store) record(problem *atomic.Pointer[error], err error) (changed bool) {
 	now := &err
 	if err == nil {
 		now = nil
 	}
 	changed = (problem.Swap(now) == nil) != (now == nil)
-	if d.Health() == nil {
+	if d.writeError.Load() == nil && d.full.Load() == nil && d.displaced.Load() == nil {
 		d.failedSince.Store(nil)
 	} else {
 		d.failedSince.CompareAndSwap(nil, new(time.Now()))
@@ -96,7 +99,7 @@ func (d *Store) FailedSince() time.Time {
 // Failed records the error of a write, and returns it. Until a probe succeeds, nothing else is written, and blobs are passed
 // through without being stored. Without an error it does nothing.
 func (d *Store) Failed(err error) error {
-	if err != nil && d.record(&d.writeError, err) {
+	if err != nil && d.record(&d.writeError, err) && d.CheckPlace() == nil {
 		d.Log.Warn("cannot write to the data directory: new content is served without being stored", zap.Error(err))
 		if NoRoom(err) {
 			d.Index.evictSome()
@@ -107,7 +110,7 @@ func (d *Store) Failed(err error) error {
 
 // probe tries to write to a disk that has failed, so that no client request has to.
 func (d *Store) probe() {
-	if !d.Writable() && d.record(&d.writeError, d.tryWrite()) {
+	if d.CheckPlace() == nil && !d.Writable() && d.record(&d.writeError, d.tryWrite()) {
 		d.Log.Info("the data directory can be written again")
 	}
 }
@@ -131,8 +134,50 @@ func (d *Store) tryWrite() error {
 // Full reports whether other files leave nearly no space.
 func (d *Store) Full() bool { return d.full.Load() != nil }
 
-// Health returns an error if the disk is full or cannot be written.
+// stallTime is how long a write may take before the disk counts as hanging.
+const stallTime = 20 * time.Second
+
+// writes has the writes that are under way.
+type writes struct {
+	running atomic.Int64
+	mu      sync.Mutex
+	began   list.List // of time.Time, the oldest first
+}
+
+// writing records that a write begins. A frozen file system or a lost network disk returns no error: the write just never ends.
+func (d *Store) writing() (done func()) {
+	w := &d.writes
+	w.running.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	write := w.began.PushBack(time.Now())
+	return func() {
+		w.running.Add(-1)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.began.Remove(write)
+	}
+}
+
+// Stalled returns an error while a write has been under way for more than stallTime.
+func (d *Store) Stalled() error {
+	w := &d.writes
+	if w.running.Load() == 0 {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if oldest := w.began.Front(); oldest != nil && time.Since(oldest.Value.(time.Time)) > stallTime {
+		return fmt.Errorf("the disk hangs: a write to %s has not ended for %v", d.Root, time.Since(oldest.Value.(time.Time)).Round(time.Second))
+	}
+	return nil
+}
+
+// Health returns an error if the disk is full, hangs, is not in its place, or cannot be written.
 func (d *Store) Health() error {
+	if err := cmp.Or(d.Displaced(), d.Stalled()); err != nil {
+		return err
+	}
 	if err := d.writeError.Load(); err != nil {
 		return fmt.Errorf("cannot write to the data directory %s: %w", d.Root, *err)
 	}
@@ -140,6 +185,13 @@ func (d *Store) Health() error {
 		return *err
 	}
 	return nil
+}
+
+// HasRoom reports whether a small pushed image can be stored, without deleting pushed content that nothing uses.
+func (d *Store) HasRoom() bool {
+	d.Index.mu.Lock()
+	defer d.Index.mu.Unlock()
+	return d.Writable() && d.Index.budget-d.Index.fixed() > min(reserveSize, d.Index.configured/leastUsable)
 }
 
 // Retry calls write. If the disk is full, it calls it again with the space of the reserve.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -29,7 +30,10 @@ func OpenStore(dir string, budget int64, filesystem FS, log *zap.Logger) (*Store
 	if err := d.acquire(); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
+	d.knowsPlace = d.lock != nil && d.isInPlace()
 	known := d.checkFormat()
+	d.Opened, d.Existed = time.Now(), known
+	d.loadFloor()
 	d.Clean = d.takeCleanMarker() && known
 	if err := d.makeDirs(); err != nil && !d.exists("blobs") {
 		return nil, errors.Join(fmt.Errorf("data directory: %w", err), d.unlock())
@@ -161,6 +165,10 @@ func (d *Store) takeCleanMarker() bool {
 
 // Close writes the clean-shutdown marker if all stored content is verified. Then it releases the directory.
 func (d *Store) Close() error {
+	if d.CheckPlace() != nil {
+		return d.unlock()
+	}
+	d.saveFloor()
 	if err := d.saveRequests(); err != nil {
 		d.Log.Warn("after the next start, content that many clients use may be evicted early", zap.Error(err))
 	}

@@ -38,6 +38,10 @@ import (
 //	requests    how often content was requested, which may be lost
 //	pins/       one file for each pin, and the record of removed ones, which must not be lost
 //	pins.index  all pins in one file, which may be lost
+//	sealed/     entries that other members have sent without a claim, which must not be lost
+//	members.json, placements  what a member of a cluster knows of the others
+//	clock       when the store last ran, which may be lost
+//	floor       how much cached content there was at most, which may be lost
 //	reserve     space for deletions when the disk is full
 type Store struct {
 	FS   FS
@@ -48,7 +52,12 @@ type Store struct {
 	MakeRoom   func(n int64) bool
 	lock       *os.File // nil if the file system is read-only
 	configured int64    // the configured budget in bytes; 0 means a share of the file system
-	Clean      bool     // the last process has stopped cleanly, so all stored files are verified
+	Opened     time.Time
+	Existed    bool // the directory was a store before this start
+	Clean      bool // the last process has stopped cleanly, so all stored files are verified
+
+	knowsPlace bool  // the file system lets CheckPlace recognize the lock file
+	savedFloor int64 // see floorFile; only the commit loop uses it
 
 	// reclaimUntil is when the file system has surely freed the space of removed files. Only the commit loop uses it.
 	reclaimUntil time.Time
@@ -66,7 +75,9 @@ type Store struct {
 
 	writeError  atomic.Pointer[error] // the last failed write; nil after a later one has succeeded
 	full        atomic.Pointer[error] // other files leave nearly no space; otherwise nil
+	displaced   atomic.Pointer[error] // see CheckPlace
 	failedSince atomic.Pointer[time.Time]
+	writes      writes
 }
 
 // In returns the path of name in the store's directory.
@@ -79,7 +90,7 @@ func (d *Store) Path(k Key) string {
 }
 
 // Writable reports whether the last write succeeded.
-func (d *Store) Writable() bool { return d.writeError.Load() == nil }
+func (d *Store) Writable() bool { return d.writeError.Load() == nil && d.displaced.Load() == nil }
 
 // Holds reports whether content is stored. Until the scan at the start has finished, it also looks at the file system. For pinned
 // content it always does: its file may be there although it could not be read.
@@ -140,6 +151,7 @@ func (d *Store) writeReserved(data []byte) (path string, err error) {
 
 // WriteTemp writes data to a new file in tmp/.
 func (d *Store) WriteTemp(data []byte) (path string, err error) {
+	defer d.writing()()
 	var f File
 	for {
 		path = filepath.Join(d.Root, "tmp", strconv.FormatUint(d.serial.Add(1), 10))
@@ -193,7 +205,8 @@ func (d *Store) Commit(ctx context.Context) {
 			}
 		case <-look.C:
 			d.probe()
-			if !d.RemoveFiles() { // otherwise files to remove still use space that seems to belong to others
+			if d.Displaced() == nil && !d.RemoveFiles() { // otherwise files to remove still use space that seems to belong to others
+				d.saveFloor()
 				d.adjustBudget()
 			}
 		case <-ctx.Done():
@@ -262,6 +275,7 @@ func (d *Store) lockName(g content.Digest) (unlock func()) {
 
 // SyncFile syncs the data of the file at path.
 func (d *Store) SyncFile(path string) error {
+	defer d.writing()()
 	f, err := d.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -277,8 +291,12 @@ func (d *Store) SyncFile(path string) error {
 // RenameInto renames a file. If that fails, it creates the directory, removes what is in the way, and tries again. It never
 // removes a file that it could replace: that one stays if there is no space.
 func (d *Store) RenameInto(from, to string) error {
+	defer d.writing()()
 	if d.FS.Rename(from, to) == nil {
 		return nil
+	}
+	if d.knowsPlace && !d.isInPlace() {
+		return &fs.PathError{Op: "rename", Path: to, Err: syscall.ENOENT} // no directory is made below a mount point
 	}
 	dir := filepath.Dir(to)
 	if fi, err := d.FS.Lstat(dir); err == nil && fi.Mode().IsRegular() {

@@ -83,6 +83,7 @@ func (u *Upload) SaveTarget(target []byte) error {
 
 // Open opens the file for writing, and creates it if necessary. SaveTarget has made the directory.
 func (u *Upload) Open() (File, error) {
+	defer u.disk.writing()()
 	f, err := u.disk.FS.OpenFile(u.path, os.O_CREATE|os.O_RDWR, 0o600)
 	return f, u.disk.Failed(err)
 }
@@ -100,6 +101,7 @@ func (u *Upload) Write(f File, p []byte, off int64) error {
 		}
 		u.reserved += step
 	}
+	defer u.disk.writing()()
 	if _, err := f.WriteAt(p, off); err != nil {
 		u.disk.Failed(err)
 		if NoRoom(err) {

@@ -16,7 +16,7 @@ type Claims interface {
 	Learn(ctx context.Context, repo content.Ref)
 	// Owns reports whether this member is the one that should answer for a repository.
 	Owns(repo content.Ref) bool
-	// Change calls decide while no other member changes the repository. If Change.Copy fails, it may call decide again.
+	// Change calls decide while no other member changes the repository. If Change.Commit fails, it may call decide again.
 	Change(ctx context.Context, repo content.Ref, decide func(Change) error) error
 }
 
@@ -24,20 +24,31 @@ type Claims interface {
 type Change struct {
 	// After is later than all entries of the repository, whichever member's clock they have.
 	After time.Time
-	// Copy stores entries at the members that keep the repository's other copies. Only then may they be stored here, so that a
-	// member that is cut off keeps nothing of what it refuses.
+	// Commit stores entries at the members that keep the repository's other copies, and then calls store to store them here. In this
+	// order, a member that is partitioned keeps nothing of what it rejects.
+	Commit func(e Entries, store func() error) error
+	// Copy is the first half of Commit, for Claims that have no Commit.
 	Copy func(Entries) error
 }
 
-func (c Change) copy(e Entries) error {
-	if c.Copy == nil {
-		return nil
+func (c Change) commit(e Entries, store func() error) error {
+	if c.Commit != nil {
+		return c.Commit(e, store)
 	}
-	return c.Copy(e)
+	if c.Copy != nil {
+		if err := c.Copy(e); err != nil {
+			return err
+		}
+	}
+	return store()
 }
 
 // change calls decide while nobody else pushes a manifest to a repository or deletes one.
 func (s *Store) change(ctx context.Context, repo content.Ref, decide func(Change) error) error {
+	s.Wait()
+	if err := s.Doubt(); err != nil {
+		return err
+	}
 	locked := func(c Change) error {
 		unlock, err := s.pushing.Lock(ctx, repo)
 		if err != nil {
@@ -54,7 +65,7 @@ func (s *Store) change(ctx context.Context, repo content.Ref, decide func(Change
 
 // timeOf returns the time of a change that removes some pins.
 func (s *Store) timeOf(c Change, removed ...Pin) time.Time {
-	at := later(s.Now(), c.After)
+	at := later(s.clock.stamp(), c.After)
 	for _, p := range removed {
 		at = later(at, p.At)
 	}
@@ -63,10 +74,7 @@ func (s *Store) timeOf(c Change, removed ...Pin) time.Time {
 
 // remove stores a deletion, at the other members first.
 func (s *Store) remove(ctx context.Context, c Change, removed []Pin, e Entries) error {
-	if err := c.copy(e); err != nil {
-		return err
-	}
-	if err := s.merge(ctx, e); err != nil {
+	if err := c.commit(e, func() error { return s.merge(ctx, e) }); err != nil {
 		return err
 	}
 	for _, p := range removed {

@@ -40,6 +40,11 @@ func (v Version) Name(repo content.Ref) content.Ref {
 // merge stores the entries that are later than those here. It needs none of their layers. The pins come first, because they keep what
 // is left of removed ones.
 func (s *Store) merge(ctx context.Context, e Entries) error {
+	done, err := s.writeAhead(e.Pins)
+	defer done()
+	if err != nil {
+		return noRoom(err)
+	}
 	for _, p := range e.Pins {
 		if old, was := s.Find(p.Owner, p.Ref); was && !old.At.Before(p.At) || s.isReleased(p) {
 			continue

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -128,26 +127,32 @@ func (s *Pins) dir() string { return s.disk.In("pins") }
 
 // write writes p to disk. If left is true, it failed but the file may exist.
 func (s *Pins) write(p Pin) (left bool, err error) {
-	b, err := p.encode()
-	if err != nil {
-		return false, err
+	if _, written := s.written.Load(p.fileName()); written {
+		return false, nil
 	}
-	if len(b) > maxPinSize {
-		return false, fmt.Errorf("it has too many parts: %d", len(p.Parts))
-	}
-	replace := func() error { return s.disk.ReplaceFile(s.path(p), b) }
-	if p.Unused == Waiting {
-		err = replace()
-	} else { // something is deleted, or will be soon
-		err = s.disk.Retry(replace)
-	}
-	if err != nil {
+	if err := s.writeFile(p); err != nil {
 		return false, err
 	}
 	if err = s.disk.SyncDir(s.dir()); err != nil { // the directory entry must be durable too
 		left = s.erase(p) != nil
 	}
 	return left, err
+}
+
+// writeFile writes and syncs the file of p, but not its name.
+func (s *Pins) writeFile(p Pin) error {
+	b, err := p.encode()
+	if err != nil {
+		return err
+	}
+	if len(b) > maxPinSize {
+		return fmt.Errorf("it has too many parts: %d", len(p.Parts))
+	}
+	replace := func() error { return s.disk.ReplaceFile(s.path(p), b) }
+	if p.Unused == Waiting {
+		return replace()
+	}
+	return s.disk.Retry(replace) // something is deleted, or will be soon
 }
 
 // erase deletes the file of p and syncs the deletion.
@@ -175,7 +180,7 @@ func (s *Pins) files() ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	all, err := s.disk.FS.ReadDir(s.dir())
-	return slices.DeleteFunc(all, func(f fs.DirEntry) bool { return !strings.HasSuffix(f.Name(), pinSuffix) }), err
+	return slices.DeleteFunc(all, func(f fs.DirEntry) bool { return !isRecordName(f.Name()) }), err
 }
 
 func (s *Pins) read(path string) (*stored, error) {
@@ -204,7 +209,8 @@ func (s *Pins) setAside(path string, why error) {
 // cannotRead disables eviction, because any content may be pinned.
 func (s *Pins) cannotRead(path string, err error) {
 	s.disk.DisableEviction()
-	s.loadError = errors.Join(s.loadError, fmt.Errorf("the pins cannot be read: %w; nothing is evicted, and new content is not "+
+	s.unreadable.CompareAndSwap(nil, new(fmt.Errorf("%w; let tidepool's user read it, and start tidepool again", err)))
+	s.loadError = errors.Join(s.loadError, fmt.Errorf("the pins cannot be read: %w; pushes get 503, nothing is evicted, and new content is not "+
 		"stored once the budget is used up, until %s can be read and tidepool is started again", err, path))
 	s.log.Error("cannot read the pins; nothing is evicted", zap.String("path", path), zap.Error(err))
 }
@@ -219,7 +225,9 @@ func Load(d *disk.Store, now func() time.Time) *Pins { return load(d, now, saveA
 
 // load returns early if there are more pins than few.
 func load(d *disk.Store, now func() time.Time, few int) *Pins {
-	s := &Pins{disk: d, log: d.Log, changing: NewLocks(), index: newIndex(), loaded: make(chan struct{}), removals: loadRemovals(d, now)}
+	s := &Pins{disk: d, log: d.Log, changing: NewLocks(), index: newIndex(), loaded: make(chan struct{}), clock: openClock(d, now)}
+	s.removals = loadRemovals(d, func() time.Time { return s.clock.read().Trusted })
+	s.loadSealed()
 	saved := make(chan *savedPins)
 	go func() { saved <- s.readSaved() }()
 	files, err := s.files()

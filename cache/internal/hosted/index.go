@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"strings"
+	"time"
 
 	"github.com/google/btree"
 
@@ -17,6 +18,8 @@ type index struct {
 	keys *btree.BTreeG[item]
 	seed maphash.Seed
 	last uint64 // number of a pin
+
+	lastPushed map[content.Ref]time.Time // of each repository: its latest tag, even if that is gone
 }
 
 // item is a pin under one of its keys. The pins of a repository that have the same key follow each other, those of unused content at
@@ -83,7 +86,7 @@ func newIndex() *index {
 			}
 			return a.pin != b.pin && order(a.pin, b.pin) < 0
 		}),
-		seed: maphash.MakeSeed(),
+		seed: maphash.MakeSeed(), lastPushed: map[content.Ref]time.Time{},
 	}
 }
 
@@ -113,6 +116,9 @@ func (x *index) set(p *stored) (old *stored) {
 	p.number = x.last
 	if p.IsUnused() {
 		p.number = max(1, ^uint64(p.At.UnixNano()))
+	}
+	if repo := p.Ref.Repository(); p.IsPushed() && p.At.After(x.lastPushed[repo]) {
+		x.lastPushed[repo] = p.At
 	}
 	old, _ = x.pins.ReplaceOrInsert(p)
 	x.forget(old)

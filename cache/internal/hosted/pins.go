@@ -18,10 +18,14 @@ import (
 // Pins has all pins. Each one has a small file on disk, and all are in memory.
 type Pins struct {
 	*removals
-	disk      *disk.Store
-	reserve   sync.Once
-	log       *zap.Logger
-	loadError error // errors from reading the pins; set only at the start
+	disk       *disk.Store
+	inUse      atomic.Bool // a pin was set since the start
+	log        *zap.Logger
+	loadError  error                 // errors from reading the pins; set only at the start
+	unreadable atomic.Pointer[error] // the first of them that may hide pushed content: see Doubt
+	clock      *clock
+	sealed     sealedCopies
+	written    sync.Map // the fileNames of pins whose files writeAhead has written
 
 	changing Locks         // one pin of a repository at a time is changed
 	notEmpty atomic.Bool   // checked on each request, before the mutex is locked
@@ -67,7 +71,10 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	if left, err = s.write(p); err != nil {
 		return left, err
 	}
-	s.reserve.Do(func() { s.disk.KeepReserve() })
+	if !s.inUse.Swap(true) {
+		s.disk.KeepReserve()
+		s.clock.save()
+	}
 	var old *stored
 	s.change(func() { old = s.index.set(newStored(p)) })
 	if old != nil && !old.At.Equal(p.At) {
@@ -87,7 +94,14 @@ func (s *Pins) newTime(p Pin) time.Time {
 	if p.At.After(last) {
 		return p.At
 	}
-	return later(s.now(), last.Add(1))
+	return later(s.clock.stamp(), last.Add(1))
+}
+
+// lastPushed returns the time of the latest tag that was pushed to a repository.
+func (s *Pins) lastPushed(repo content.Ref) time.Time {
+	s.lock()
+	defer s.mu.Unlock()
+	return s.index.lastPushed[repo.Repository()]
 }
 
 // UnpinOlder removes a pin durably, unless it was set after at. It reports whether it existed. Copies of it that other members offer

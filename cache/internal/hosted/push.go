@@ -85,8 +85,9 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 		return err
 	}
 	e := Entries{Manifests: map[content.Digest][]byte{doc.Digest: doc.Data}}
+	at := later(s.timeOf(c), s.lastPushed(p.Ref).Add(1)) // retention goes by this order, whatever the clock has done
 	for _, name := range names {
-		m := newPushed(name, cmp.Or(p.At, s.timeOf(c)), parts.found, doc.Subject())
+		m := newPushed(name, cmp.Or(p.At, at), parts.found, doc.Subject())
 		m.At = s.newTime(m.Pin)
 		if name.Tag != "" {
 			m.Parts = append([]Part{{Ref: name, Desc: doc.Desc, AsOf: m.At}}, m.Parts...)
@@ -98,15 +99,14 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 		return fmt.Errorf("%s: %w", p.Ref, noRoom(err))
 	}
 	s.cache.Add(doc)
-	if err := c.copy(e); err != nil {
-		return err
-	}
-	for _, pin := range e.Pins {
-		if err := s.setPushed(ctx, pin, !parts.cached); err != nil {
-			return fmt.Errorf("%s: %w", pin.Ref, noRoom(err))
+	return c.commit(e, func() error {
+		for _, pin := range e.Pins {
+			if err := s.setPushed(ctx, pin, !parts.cached); err != nil {
+				return fmt.Errorf("%s: %w", pin.Ref, noRoom(err))
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // whyReplaced returns the reason under which a push keeps the image that a tag pointed to. To roll an import back counts as an import.
@@ -295,11 +295,11 @@ func (s *Store) fetchMissing(ctx context.Context, p Push, doc manifest.Document)
 }
 
 // FetchPart fetches a part of a manifest. If the registry is hosted, another member has it: that one took the pushes to this repository
-// before the members changed.
+// before the members changed. An offline cache serves a blob that it has for another repository, so that is pinned in this one.
 func (s *Store) FetchPart(ctx context.Context, ref content.Ref) error {
 	desc, err := s.cache.Fetch(ctx, ref)
 	switch {
-	case err != nil || !s.Hosted(ref.Registry):
+	case err != nil || !s.Hosted(ref.Registry) && s.cache.HasAccess(ref):
 		return err
 	case s.Has(ref): // its pin came before it
 		return errors.Join(s.disk.MakeDurable(ctx, ref.Digest), s.disk.SyncNames([]content.Digest{ref.Digest}))
@@ -375,10 +375,9 @@ func (s *Store) Hold(ctx context.Context, tag content.Ref, p Push) (content.Desc
 		}
 		override := Pin{Ref: tag, Owner: OverrideOwner, At: s.timeOf(c), Parts: parts.found}
 		override.At = s.newTime(override)
-		if err := c.copy(Entries{Pins: []Pin{override}}); err != nil {
-			return err
-		}
-		return s.cache.SetTag(tag, doc.Desc, override.At, func() error { return s.Pin(ctx, override) })
+		return c.commit(Entries{Pins: []Pin{override}}, func() error {
+			return s.cache.SetTag(tag, doc.Desc, override.At, func() error { return s.Pin(ctx, override) })
+		})
 	})
 }
 

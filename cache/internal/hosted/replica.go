@@ -1,6 +1,7 @@
 package hosted
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,9 +19,12 @@ type Replica struct{ s *Store }
 // Replica returns what the members of a cluster exchange of this store.
 func (s *Store) Replica() *Replica { return &Replica{s} }
 
-// Repositories returns those that have entries.
+// Repositories returns those that have entries or sealed copies.
 func (r *Replica) Repositories() []content.Ref {
 	repos := r.s.removals.repositories()
+	for _, repo := range r.s.sealedRepositories() {
+		repos[repo] = true
+	}
 	for _, p := range r.s.list(nil) {
 		if IsPushOwner(p.Owner) {
 			repos[p.Ref.Repository()] = true
@@ -88,27 +92,36 @@ func (r *Replica) Manifests(pins []Pin, limit int) map[content.Digest][]byte {
 
 // Merge stores the entries that are later than those here, and their manifests. Their layers may follow.
 func (r *Replica) Merge(ctx context.Context, repo content.Ref, e Entries) error {
+	release, err := r.storeManifests(repo, e)
+	defer release()
+	if err != nil {
+		return err
+	}
+	defer r.s.cache.Changed(repo)
+	return r.s.merge(ctx, e)
+}
+
+// storeManifests stores the manifests that come with some entries. They are not evicted until release is called.
+func (r *Replica) storeManifests(repo content.Ref, e Entries) (release func(), err error) {
 	var digests []content.Digest
 	for _, p := range e.Pins {
 		digests = append(digests, manifestsOf(p)...)
 	}
-	r.s.disk.Pin(digests) // until their pins are there
-	defer r.s.disk.Unpin(digests)
-	for d, data := range e.Manifests {
-		if !slices.Contains(digests, d) || r.s.Has(repo.At(d)) && r.s.disk.Holds(d) {
-			continue
-		}
-		doc, err := Push{Ref: repo.At(d), Data: data}.Parse()
+	r.s.disk.Pin(digests)
+	wanted := slices.DeleteFunc(slices.Collect(maps.Keys(e.Manifests)), func(d content.Digest) bool {
+		return !slices.Contains(digests, d) || r.s.Has(repo.At(d)) && r.s.disk.Holds(d)
+	})
+	return func() { r.s.disk.Unpin(digests) }, eachFile(wanted, func(d content.Digest) error {
+		doc, err := Push{Ref: repo.At(d), Data: e.Manifests[d]}.Parse()
 		if err != nil {
 			return err
 		}
-		if err := r.s.disk.StoreDurably(d, data); err != nil {
+		if err := r.s.disk.StoreDurably(d, doc.Data); err != nil {
 			return fmt.Errorf("%s: %w", repo.At(d), noRoom(err))
 		}
 		r.s.cache.Add(doc)
-	}
-	defer r.s.cache.Changed(repo)
-	return r.s.merge(ctx, e)
+		return nil
+	})
 }
 
 // Receive makes the content of some entries durable, apart from the manifests that come with them. fetch stores what is not on the
@@ -160,8 +173,19 @@ func (r *Replica) Empty() bool {
 	if !r.s.Empty() && slices.ContainsFunc([]string{PushOwner, UnusedOwner, OverrideOwner}, r.s.anyOf) {
 		return false
 	}
-	return len(r.s.removals.repositories()) == 0
+	return len(r.s.removals.repositories())+len(r.s.sealedRepositories()) == 0
 }
+
+// Fault returns an error if the store cannot be relied on: its disk hangs, is not in its place, or has records that cannot be read.
+func (r *Replica) Fault() error {
+	return cmp.Or(r.s.disk.Stalled(), r.s.disk.Displaced(), r.s.unreadableError())
+}
+
+// Full reports whether the disk takes no more pushed content.
+func (r *Replica) Full() bool { return !r.s.disk.HasRoom() }
+
+// Path returns the path of a file in the store's directory, which is lost together with the entries.
+func (r *Replica) Path(name string) string { return r.s.disk.In(name) }
 
 // IsImmutable reports whether a rule forbids to move a tag.
 func (r *Replica) IsImmutable(tag content.Ref) bool { return r.s.IsImmutable(tag) }

@@ -50,9 +50,12 @@ type savedPins struct {
 	more                         []*stored     // that are not in the index
 }
 
-// Save writes the index, if enough has changed since it was written, or in any case if the process ends.
+// Save writes the index, if enough has changed since it was written, or in any case if the process ends. It also records the time.
 func (s *Pins) Save(end bool) {
 	s.Wait()
+	if !s.Empty() {
+		s.clock.save()
+	}
 	changes := s.Changes()
 	if changes == s.saved || !end && changes-s.saved < saveAfter {
 		return

@@ -72,10 +72,12 @@ func (s *Store) CleanUp(ctx context.Context) {
 		shortest := min(s.UnusedFor(Waiting), s.UnusedFor(Replaced), s.UnusedFor(Deleted))
 		_ = system.Sleep(ctx, min(max(shortest/24, time.Second), time.Hour))
 		s.expireUploads(ctx)
-		s.expireTags(ctx)
 		s.discardDeleted(ctx)
-		s.expireUnused(ctx)
-		s.dropOrphans(ctx)
+		if s.ClockDoubt() == nil && s.Doubt() == nil {
+			s.expireTags(ctx)
+			s.expireUnused(ctx)
+			s.dropOrphans(ctx)
+		}
 		s.Compact()
 		s.Save(false)
 		if !s.Empty() {

@@ -81,6 +81,9 @@ func newHash(alg string) hash.Hash {
 // digest that it will have: "sha512", or sha256 for whatever else. If it has another one, the blob is read a second time at the
 // end. The error is an UploadsError if there are too many.
 func (s *Store) StartUpload(client string, repo content.Ref, alg string) (*Upload, error) {
+	if err := s.Doubt(); err != nil {
+		return nil, err
+	}
 	id := rand.Text()
 	u := s.newUpload(id, repo, alg, s.disk.NewUpload(id))
 	u.client = client
@@ -164,7 +167,7 @@ func (u *Upload) append(body io.Reader, at int64) error {
 	}
 	f, err := u.file.Open()
 	if err != nil {
-		return fmt.Errorf("%w: %w", content.ErrNoRoom, err)
+		return cmp.Or(u.s.Displaced(), fmt.Errorf("%w: %w", content.ErrNoRoom, err))
 	}
 	broken, err := u.receive(f, body)
 	if e := f.Close(); broken || e != nil {
@@ -306,7 +309,7 @@ func (u *Upload) store(ctx context.Context, d content.Digest) error {
 	defer u.s.disk.Unpin(digests)
 	if err := u.file.Store(d, size); err != nil {
 		u.discard()
-		return fmt.Errorf("%w: %w", content.ErrNoRoom, err)
+		return cmp.Or(u.s.Displaced(), fmt.Errorf("%w: %w", content.ErrNoRoom, err))
 	}
 	err := u.s.keepUnused(ctx, unusedPin(u.repo.Blob(d), content.Desc{Digest: d, Size: size}))
 	if err != nil {

@@ -9,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"maps"
+	"os"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -35,9 +37,11 @@ type DB struct {
 	openError   string     // the error of the last attempt to open it
 	compactSize int64      // see the constant compactSize
 
-	changes  atomic.Uint64
-	flush    *time.Timer // runs while records wait
-	flushing sync.Mutex  // so that an older value is not written after a newer one
+	lastError atomic.Pointer[error] // why the file could not be opened
+	fresh     atomic.Bool           // the file was missing or damaged, and was begun anew
+	changes   atomic.Uint64
+	flush     *time.Timer // runs while records wait
+	flushing  sync.Mutex  // so that an older value is not written after a newer one
 
 	mu      sync.Mutex // guards the fields below; locked only briefly
 	recent  *simplelru.LRU[string, []byte]
@@ -78,8 +82,24 @@ func Open(path string, log *zap.Logger) *DB { return openDB(path, compactSize, l
 func openDB(path string, compactSize int64, log *zap.Logger) *DB {
 	recent, _ := simplelru.NewLRU[string, []byte](maxRecent, nil) // fails only for a size below 1
 	t := &DB{path: path, log: log, compactSize: compactSize, flush: time.NewTimer(flushInterval), recent: recent, waiting: map[string][]byte{}}
+	_, err := os.Lstat(path)
+	t.fresh.Store(errors.Is(err, fs.ErrNotExist))
 	t.open()
 	return t
+}
+
+// IsNew reports whether the records of earlier processes were not found.
+func (t *DB) IsNew() bool { return t.fresh.Load() }
+
+// Unsaved returns an error while there is no file, so that all records end with this process.
+func (t *DB) Unsaved() error {
+	if t.handle.Load() != nil {
+		return nil
+	}
+	if err := t.lastError.Load(); err != nil {
+		return *err
+	}
+	return errNoDatabase
 }
 
 // Changes returns a number that is greater after each change of a record.

@@ -41,6 +41,7 @@ func (t *DB) open() {
 		case damaged(err):
 			t.setAside(err)
 		default:
+			t.lastError.Store(&err)
 			if text := err.Error(); text != t.openError { // a file system without locks gives the same error each time
 				t.log.Warn("metadata is kept in memory only for now", zap.Error(err))
 				t.openError = text
@@ -53,6 +54,7 @@ func (t *DB) open() {
 // setAside renames a database that cannot be used.
 func (t *DB) setAside(err error) {
 	t.resets++
+	t.fresh.Store(true)
 	aside := t.path + ".bad"
 	t.log.Warn("cannot read the metadata database; starting with an empty one",
 		zap.String("as", aside), zap.Error(err))

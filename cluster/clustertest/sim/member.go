@@ -32,6 +32,8 @@ type member struct {
 	lie        atomic.Uint32 // how it answers others: see lies
 	skew       atomic.Int64  // of its wall clock, in nanoseconds
 	dark       bool          // its host has no power
+	retired    bool          // it will not be started again
+	disk       diskFaults
 
 	run *running // nil: nobody runs there
 }
@@ -71,8 +73,9 @@ type running struct {
 
 	claims    *cluster.Claims // nil: clients push nothing
 	clients   http.Handler
-	serves    atomic.Bool  // clients may ask it
-	answering atomic.Int64 // requests of clients
+	serves    atomic.Bool   // clients may ask it
+	ready     chan struct{} // closed when a rollout may continue
+	answering atomic.Int64  // requests of clients
 }
 
 // changes is closed when what it knows of the others changes.
@@ -97,9 +100,9 @@ var secret = [][]byte{[]byte("a secret of sixteen bytes and more")}
 func (s *Sim) start(m *member) error {
 	m.starts++
 	if m.dir == "" {
-		m.dir = filepath.Join(s.dir, fmt.Sprintf("%s-%d", m.name, m.starts))
+		m.dir = filepath.Join(s.dir, fmt.Sprintf("m%d-%d", m.number, m.starts))
 	}
-	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{})}
+	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{}), ready: make(chan struct{})}
 	r.alive, r.die = context.WithCancel(s.ctx)
 	id, err := cluster.Identify(m.name, secret)
 	if err != nil {
@@ -151,6 +154,7 @@ func (s *Sim) start(m *member) error {
 	if r.claims != nil {
 		r.claims.Open(ctx, r.store)
 		r.work.Go(r.claims.Run)
+		r.work.Go(func() { r.awaitReplicas(ctx) })
 	}
 	r.serves.Store(true)
 	return nil
@@ -188,7 +192,7 @@ func (s *Sim) enter(r *running, log *zap.Logger) error {
 	}
 	o := cluster.Options{
 		Name: r.member.name, Secrets: secret, Bind: netip.AddrPortFrom(r.member.at, gossipPort).String(),
-		Join: []string{s.members[0].host(), s.members[min(1, len(s.members)-1)].host()}, PeerAddr: r.member.addr(), Zone: r.member.zone,
+		Join: s.seeds(), PeerAddr: r.member.addr(), Zone: r.member.zone,
 		Transport: transport, Claims: true, Log: log,
 	}
 	if r.gossip, err = cluster.Join(s.ctx, o); err != nil {
@@ -202,16 +206,27 @@ func (s *Sim) enter(r *running, log *zap.Logger) error {
 	return nil
 }
 
+// seeds returns the addresses that members join.
+func (s *Sim) seeds() (hosts []string) {
+	for _, m := range s.members {
+		if !m.retired && len(hosts) < 2 {
+			hosts = append(hosts, m.host())
+		}
+	}
+	return hosts
+}
+
 // crash ends a member's process at once: what was in its memory is lost, and what its files held at this moment is what
 // the next process finds. dark: its host went with it, so that its lines do not even break.
 func (s *Sim) crash(m *member, dark bool) error {
 	r := m.run
 	s.settle() // nobody is in the middle of a write to a file: the copy is of one moment
-	after := filepath.Join(s.dir, fmt.Sprintf("%s-%d", m.name, m.starts+1))
+	after := filepath.Join(s.dir, fmt.Sprintf("m%d-%d", m.number, m.starts+1))
 	if err := copyAll(after, m.dir); err != nil {
 		return err
 	}
 	r.die()
+	m.disk.thaw()
 	_ = r.line.Close() // it does not fail. What is left of the process would acknowledge pushes that the copy does not have
 	m.dark = dark
 	if dark {
@@ -263,7 +278,7 @@ func (s *Sim) leave(m *member) error {
 	if r.claims == nil {
 		time.Sleep(drainTime / 2)
 	}
-	hurry, done := context.WithTimeout(s.ctx, drainTime/2)
+	hurry, done := context.WithTimeout(s.ctx, map[bool]time.Duration{true: drainTime / 2, false: handOverTime}[r.claims == nil])
 	defer done()
 	r.copies.HandOver(hurry)
 	r.awaitClients()
@@ -298,6 +313,9 @@ func (s *Sim) stop(m *member) error {
 
 // drainTime is how long a member that leaves stays reachable.
 const drainTime = 10 * time.Second
+
+// handOverTime is how long it may take to hand over pushed images: the default of --drain.
+const handOverTime = 30 * time.Second
 
 func copyAll(to, from string) error {
 	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {

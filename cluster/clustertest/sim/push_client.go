@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -36,6 +37,7 @@ type Clients struct {
 	targets func() []Target
 	repos   []*repository
 	began   time.Time
+	resting atomic.Bool // Run sends nothing
 
 	mu     sync.Mutex // guards the next fields, and the last ones of repos
 	result PushResult
@@ -151,6 +153,9 @@ func (c *Clients) Run(random *rand.Rand, pause time.Duration, stop <-chan struct
 		case <-stop:
 			return
 		case <-time.After(time.Duration(random.Int64N(int64(pause)))):
+			if c.resting.Load() {
+				continue
+			}
 			if what := action(random.IntN(int(actions))); !c.Earlier || what != pushIfMatch && what != deleteDigest {
 				c.askAnything(random, what)
 			}
@@ -171,7 +176,7 @@ func (c *Clients) images(r *repository, more bool) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if more || r.images == 0 {
-		r.images = min(r.images+1, maxImages)
+		r.images = min(r.images+1, maxImages-1) // the last one is for withManyTags
 	}
 	return r.images
 }
@@ -244,13 +249,18 @@ func (c *Clients) send(to Target, q question) (status int) {
 	if !to.Answer(w, q.request(ctx)) {
 		w.Code = 0
 	}
-	a, refused := reply{status: w.Code, member: to.Name()}, w.Code != 0 && !isAnswer(w.Code)
+	full := w.Code == http.StatusForbidden && strings.Contains(w.Body.String(), "disk")
+	a, refused := reply{status: w.Code, member: to.Name()}, w.Code != 0 && !isAnswer(w.Code) || full
+	if waited := time.Since(c.began) - began; waited > longestWait && w.Code != 0 {
+		c.fail("%v in %s has waited for %v at %s", q.action, q.repo.name, waited.Round(time.Second), a.member)
+	}
 	switch {
+	case full: // it must have had no effect
 	case w.Code == 0 || refused:
 		if refused && (w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "member")) {
 			c.fail("%s refuses %v in %s without the reason or the time: %s", a.member, q.action, q.repo.name, w.Body)
 		}
-		a.unknown = q.changes() && !strings.Contains(w.Header().Get("Cache-Status"), "detail=members-missing") // then nothing was changed
+		a.unknown = q.changes() && (w.Code == 0 || c.mayHaveChanged(w))
 	case w.Code >= http.StatusInternalServerError || w.Code == http.StatusBadRequest || q.action == pullLayer && uploaded && w.Code != http.StatusOK:
 		c.fail("%s answers %v of image %d in %s with %d: %s", a.member, q.action, q.image, q.repo.name, w.Code, w.Body)
 		a.unknown, a.status = q.changes(), 0
@@ -259,8 +269,16 @@ func (c *Clients) send(to Target, q question) (status int) {
 	}
 	// A member that cannot ask the others serves the digests on its disk, even if they were deleted since, and says so.
 	unconfirmed := q.action == pullDigest && w.Header().Get("Warning") != ""
-	c.record(q, a, began, refused, a.unknown || isAnswer(a.status) && !unconfirmed)
+	c.record(q, a, began, refused, a.unknown || isAnswer(a.status) && !unconfirmed && !full)
 	return w.Code
+}
+
+// mayHaveChanged reports whether a rejection says that its result is unknown. Earlier versions say only when it is known.
+func (c *Clients) mayHaveChanged(w *httptest.ResponseRecorder) bool {
+	if c.Earlier {
+		return !strings.Contains(w.Header().Get("Cache-Status"), "detail=members-missing")
+	}
+	return strings.Contains(w.Body.String(), "not known whether")
 }
 
 // readAnswer puts into a what the body of a pull says.
@@ -271,7 +289,9 @@ func (c *Clients) readAnswer(q question, a *reply, body []byte) {
 		var list struct{ Tags []string }
 		right = json.Unmarshal(body, &list) == nil
 		for _, tag := range list.Tags {
-			a.tags |= 1 << (tag[1] - '0')
+			if tag[0] == 't' { // the model has no others
+				a.tags |= 1 << (tag[1] - '0')
+			}
 		}
 	case pullLayer:
 		right = bytes.Equal(body, q.repo.layer(q.image))

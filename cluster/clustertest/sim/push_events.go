@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -41,7 +40,22 @@ var pushEvents = map[string]pushEvent{
 	"cut off one way":   {3, func(s *Sim) error { return s.cutFor(1, true, outage) }},
 	"cut off for 3 s":   {3, func(s *Sim) error { return s.cutFor(1, false, 3*time.Second) }},
 	"cut in halves":     {4, func(s *Sim) error { return s.cutFor(2, false, outage) }},
-	"random":            {0, (*Sim).randomEvents},
+
+	"crash and rollout":            {3, func(s *Sim) error { return s.crashAndRoll(false) }},
+	"crash and rollout, new names": {3, func(s *Sim) error { return s.crashAndRoll(true) }},
+	"crash and rollout of a pair":  {2, func(s *Sim) error { return s.crashAndRoll(false) }},
+	"two empty disks":              {3, (*Sim).loseDisks},
+	"kill of 2 in 8":               {8, (*Sim).killUnrelated},
+	"hanging disk":                 {3, (*Sim).freezeDisk},
+	"full disk":                    {3, (*Sim).fillDisk},
+	"old snapshot":                 {3, (*Sim).restoreSnapshot},
+	"clone":                        {3, (*Sim).startClone},
+	"import, kill of 4 in 5":       {5, (*Sim).importAndKill},
+	"many tags, join":              {2, func(s *Sim) error { return s.withManyTags(func(*member) error { return s.join(4) }) }},
+	"many tags, leave":             {3, func(s *Sim) error { return s.withManyTags(s.leave) }},
+	"many tags, kill":              {3, func(s *Sim) error { return s.withManyTags(func(m *member) error { return s.crash(m, false) }) }},
+
+	"random": {0, (*Sim).randomEvents},
 }
 
 func (s *Sim) anyMember() *member { return s.one(s.live()).member }
@@ -73,15 +87,6 @@ func (s *Sim) leaveAll() error {
 	}
 	leaving.Wait()
 	return errors.Join(errs...)
-}
-
-// wipe kills a member and empties its disk.
-func (s *Sim) wipe(m *member) error {
-	if err := s.crash(m, false); err != nil {
-		return err
-	}
-	s.wiped = true
-	return os.RemoveAll(m.dir)
 }
 
 // cutOff keeps n random members from reaching the others, and unless oneWay the others from reaching them.
@@ -121,7 +126,9 @@ func (s *Sim) randomEvents() error {
 		if err := s.randomEvent(); err != nil {
 			return err
 		}
-		time.Sleep(s.between(0, 12*time.Second))
+		pause := s.between(0, 12*time.Second)
+		time.Sleep(min(pause, 3*time.Second)) // leases and silent members take that long
+		s.rest(pause - 3*time.Second)
 	}
 	return nil
 }
@@ -132,14 +139,16 @@ func (s *Sim) randomEvent() error {
 		return s.startAll()
 	}
 	m := s.one(live).member
-	switch n := s.random.IntN(20); {
+	switch n := s.random.IntN(26); {
+	case n >= 20:
+		return s.randomLoss(m, n-20)
 	case n < 4:
 		s.logf("%s crashes", m.name)
 		return s.crash(m, n == 0)
-	case n < 5 && !s.wiped:
+	case n < 5 && !s.wiped && len(live) > 1:
 		s.logf("%s loses its disk", m.name)
 		return s.wipe(m)
-	case n < 7:
+	case n < 7 && m.disk.works():
 		s.logf("%s leaves", m.name)
 		return s.leave(m)
 	case n < 9:
@@ -153,10 +162,42 @@ func (s *Sim) randomEvent() error {
 	case n < 16:
 		return s.jump(m)()
 	default:
-		if i := slices.IndexFunc(s.members, func(m *member) bool { return m.run == nil }); i >= 0 {
+		if i := slices.IndexFunc(s.members, func(m *member) bool { return m.run == nil && !m.retired }); i >= 0 {
 			s.after.Wait() // see startAll
 			return s.restart(s.members[i])
 		}
+	}
+	return nil
+}
+
+// randomLoss has one of the events happen that threaten replicas.
+func (s *Sim) randomLoss(m *member, n int) error {
+	switch {
+	case n == 0 && s.pushCopies > 1: // a full disk with the only replica gives up deleted images, which the model forbids
+		s.logf("the disk of %s is full, or has space again", m.name)
+		m.disk.byQuota.Store(true)
+		m.disk.full.Store(!m.disk.full.Load())
+		s.disturb()
+	case n == 1 && m.disk.works():
+		s.logf("the disk of %s hangs", m.name)
+		m.run.serves.Store(false)
+		m.disk.freeze()
+		time.Sleep(time.Second)
+		s.rest(s.between(0, 2*outage))
+		m.disk.thaw()
+		m.run.serves.Store(true)
+		s.disturb()
+	case n == 2 && len(s.live()) > 1: // without a survivor, nobody would know that anything is lost
+		s.heal()
+		s.rest(repairTime)
+		s.checkReportedReplicas(false)
+		s.logf("%s loses its disk after a quiet time", m.name)
+		return s.wipe(m)
+	case n > 2 && !s.unsafeToRoll(m):
+		s.heal()
+		s.rest(notice)
+		s.logf("%s is replaced; under a new name: %t", m.name, n == 3)
+		return s.roll(m, n == 3)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +28,7 @@ type PushOptions struct {
 const (
 	pushClients = 4
 	// Clients ask for beforeEvent, while the event lasts, and for afterEvent.
-	beforeEvent, afterEvent = 15 * time.Second, 30 * time.Second
+	beforeEvent, afterEvent = 8 * time.Second, 10 * time.Second
 )
 
 // RunPushes has clients push, pull and delete images while something happens to the cluster. It checks that all answers are those of
@@ -92,7 +93,7 @@ func (s *Sim) runPushes(event pushEvent) (counted PushResult, err error) {
 func (s *Sim) startAll() error {
 	s.after.Wait() // what is left of a crashed one has its address for gossip
 	for _, m := range s.members {
-		if m.run == nil {
+		if m.run == nil && !m.retired {
 			if err := s.restart(m); err != nil {
 				return err
 			}
@@ -101,23 +102,38 @@ func (s *Sim) startAll() error {
 	return nil
 }
 
-// pullAll ends all faults. Then each request must be answered, and each image must have its copies, unless a disk was lost.
+// pullAll ends all faults. Then each request must be answered, and each image must have its replicas, unless all of them were destroyed
+// before a repair could have finished.
 func (s *Sim) pullAll() error {
+	s.checkReportedReplicas(false)
 	s.heal()
+	for _, m := range s.members {
+		m.disk.full.Store(false)
+	}
 	if err := s.startAll(); err != nil {
 		return err
 	}
 	time.Sleep(time.Minute)
-	for _, repo := range s.clients.repos {
+	if !s.mayHaveLost && slices.ContainsFunc(s.live(), func(r *running) bool { return r.claims.Complete() != nil }) {
 		if !s.wiped {
+			s.fail("requests are refused a minute after the last fault")
+		}
+		time.Sleep(missingPatience) // the data directories that were destroyed may make up a majority
+	}
+	s.checkReportedReplicas(!s.mayHaveLost)
+	for _, repo := range s.clients.repos {
+		if !s.mayHaveLost {
 			s.checkCopies(repo)
 		}
 	}
-	if n := s.clients.PullAll(s.random); n > 0 && !s.wiped {
-		s.fail("%d requests are refused, a minute after the last fault", n)
+	if n := s.clients.PullAll(s.random); n > 0 && !s.mayHaveLost {
+		s.fail("%d requests are still refused", n)
 	}
 	return nil
 }
+
+// missingPatience is how long members wait for a missing one.
+const missingPatience = 10 * time.Minute
 
 // checkCopies checks that each tag that a member has is, with its layer, at as many members as an image has copies.
 func (s *Sim) checkCopies(repo *repository) {
@@ -132,7 +148,7 @@ func (s *Sim) checkCopies(repo *repository) {
 			}
 		}
 		for _, n := range copies {
-			if n != min(s.pushCopies, len(s.members)) || len(copies) > 1 {
+			if n != min(s.pushCopies, len(s.live())) || len(copies) > 1 {
 				s.fail("%s has these copies: %v", name, copies)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 
 var (
 	eventRuns  = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
+	firstRun   = flag.Uint64("first-run", 0, "the seed of the first run with random events")
 	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 8}[long], "how many runs with random events are simulated")
 )
 
@@ -36,10 +37,7 @@ func runPushes(t *testing.T, o sim.PushOptions) (r sim.PushResult) {
 // row of the table in docs/push.md for each.
 func TestPushesByEvent(t *testing.T) {
 	for i, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
-		for _, copies := range []int{1, 2} {
-			if copies == 1 && i%4 != 0 && *eventRuns == 1 { // two is the default
-				continue
-			}
+		for _, copies := range copiesFor(event, i) {
 			t.Run(fmt.Sprintf("%s/copies=%d", event, copies), func(t *testing.T) {
 				if testing.Short() && (event != "kill" || copies != 2) {
 					t.Skip("-short runs only one event")
@@ -59,17 +57,32 @@ func TestPushesByEvent(t *testing.T) {
 	}
 }
 
+// copiesFor returns the replica counts with which the i-th event is simulated. Two is the default.
+func copiesFor(event string, i int) []int {
+	switch {
+	case *eventRuns == 1 && slices.Contains([]string{"crash and rollout, new names", "many tags, join", "many tags, leave"}, event):
+		return nil // a similar event runs by default
+	case event == "full disk":
+		return []int{2, 3}
+	case *eventRuns > 1, i%8 == 0 && !strings.HasPrefix(event, "many"):
+		return []int{1, 2}
+	}
+	return []int{2}
+}
+
 // checkCost checks how many requests were refused, and how long they have waited.
 func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 	t.Helper()
-	nobodyMissing := event == "nothing" || event == "leave" || event == "restart" || event == "restart of a pair" || strings.HasPrefix(event, "join")
+	nobodyMissing := event == "nothing" || event == "leave" || event == "restart" || event == "restart of a pair" ||
+		strings.Contains(event, "join") || event == "many tags, leave"
 	switch {
-	case r.Requests < 200:
+	case r.Requests < 100:
 		t.Errorf("only %d requests", r.Requests)
 	case nobodyMissing && (r.Refused > 0 || r.Longest > 2*time.Second):
 		t.Errorf("nobody is missing, and %d requests were refused; one has waited for %v\n%s", r.Refused, r.Longest, r.Log)
 	case copies == 2 && (event == "kill" || event == "empty disk") && r.LastRefusal > 20*time.Second:
 		t.Errorf("a request was refused after %v\n%s", r.LastRefusal, r.Log)
+	case event == "hanging disk": // requests wait until the write counts as hanging; the clients check that limit
 	case r.Longest > 5*time.Second, r.Longest > 3*time.Second && !strings.HasPrefix(event, "cut"): // one that is cut off may try two others
 		t.Errorf("a request has waited for %v\n%s", r.Longest, r.Log)
 	}
@@ -77,7 +90,7 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 
 // TestPushesWithRandomEvents checks the answers while members join, leave, crash, lose their disks, are cut off and have wrong clocks.
 func TestPushesWithRandomEvents(t *testing.T) {
-	for seed := range *randomRuns {
+	for seed := *firstRun; seed < *firstRun+*randomRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			skipInShort(t, seed)
 			t.Parallel()

@@ -75,6 +75,9 @@ type Sim struct {
 	pushCopies int // of each pushed image; 0: clients push nothing
 	clients    *Clients
 	wiped      bool // a member has lost its disk
+	// mayHaveLost means that a disk was destroyed before a repair could have finished.
+	mayHaveLost bool
+	perFile     time.Duration // see diskFaults
 
 	mu       sync.Mutex // guards what is below
 	members  []*member
@@ -163,6 +166,7 @@ func (s *Sim) run() error {
 func (s *Sim) found() *member {
 	n := len(s.members) + 1
 	m := &member{name: fmt.Sprintf("m%d", n), number: n, at: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)})}
+	m.disk.perFile.Store(int64(s.perFile))
 	if s.o.Seed%3 == 0 {
 		m.zone = fmt.Sprintf("z%d", n%2)
 	}
@@ -214,6 +218,7 @@ func (s *Sim) settle() { synctest.Wait() }
 func (s *Sim) end() error {
 	s.net.Heal()
 	for _, m := range s.members {
+		m.disk.thaw()
 		if m.dark {
 			s.net.Power(m.host(), true)
 		}

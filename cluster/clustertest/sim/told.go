@@ -46,7 +46,7 @@ func (s *Sim) tell(at *running) {
 func (s *Sim) around(r *running) map[string]cluster.Member {
 	all := map[string]cluster.Member{}
 	for _, o := range s.live() {
-		if o == r || s.net.Connected(r.member.host(), o.member.host()) {
+		if _, taken := all[o.member.name]; o == r || !taken && s.net.Connected(r.member.host(), o.member.host()) {
 			all[o.member.name] = o.says()
 		}
 	}

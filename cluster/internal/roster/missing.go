@@ -1,7 +1,6 @@
 package roster
 
 import (
-	"slices"
 	"time"
 )
 
@@ -19,6 +18,7 @@ func (r *Roster) Answered(id ID) {
 		r.answering[id.Name] = id
 		r.silent(id.Name, id)
 		delete(r.missing, id)
+		r.presence++
 	}
 }
 
@@ -37,6 +37,7 @@ func (r *Roster) silent(name string, except ID) {
 	for id, x := range r.records {
 		if _, known := r.missing[id]; !known && id.Name == name && id != except && !x.IsGone() {
 			r.missing[id] = time.Now()
+			r.presence++
 		}
 	}
 }
@@ -112,35 +113,35 @@ func (r *Roster) Lose(id ID, version uint64) bool {
 	return true
 }
 
-// Blocking returns the members without which this one and the present ones may not decide about a repository; none: they may.
-//
-// Each acknowledged entry is at as many members as their records say. So the present ones have all entries if fewer are missing. They
-// also need a majority, because they may have to acknowledge entries with fewer copies, and the missing ones might do the same.
-func (r *Roster) Blocking(present map[ID]bool) (missing []Missing) {
+// Presence returns a number that is greater whenever members have come or gone, or can take more or less than before.
+func (r *Roster) Presence() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	votes, copies, first, hasFirst := 0, len(r.records), "", false
-	for id, x := range r.records {
-		here := present[id] || id == r.self
-		switch {
-		case x.IsGone(), here && !x.Votes:
-			continue
-		case here:
-			votes++
-		default:
-			since, known := r.missing[id]
-			if !known {
-				since = time.Now()
-			}
-			missing, copies = append(missing, Missing{x, since}), min(copies, x.Copies)
-		}
-		if first == "" || id.Name < first {
-			first, hasFirst = id.Name, here
-		}
-	}
-	if n := len(missing); n == 0 || n < copies && (votes > n || votes == n && hasFirst) {
-		return nil
-	}
-	slices.SortFunc(missing, func(a, b Missing) int { return a.Since.Compare(b.Since) })
-	return missing
+	return r.presence
 }
+
+// HasMissing reports whether any member is missing.
+func (r *Roster) HasMissing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.missing) > 0
+}
+
+// IsPresent reports whether a keeper's member responds, with the same data directory.
+func (r *Roster) IsPresent(k Keeper) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x, known := r.records[k.ID]
+	_, missing := r.missing[k.ID]
+	return known && !missing && !x.IsGone() && x.Restored == k.Restored
+}
+
+// Answering returns the record of the member that responds under a name, or zero.
+func (r *Roster) Answering(name string) Record {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.records[r.answering[name]]
+}
+
+// IsFull reports whether the disk of the member that responds under a name takes no more.
+func (r *Roster) IsFull(name string) bool { return r.Answering(name).Full }

@@ -25,13 +25,20 @@ type ID struct {
 // Record is what a member says of itself. Only Lost and Apart are set by others.
 type Record struct {
 	ID
-	Version uint64 `json:"version"` // the greater one counts
+	Version uint64 `json:"version"` // the greater one counts; see also generationSize
 	Addr    string `json:"addr"`
 	// Copies is the least number of members that have any one of its entries. If as many members are missing, the others may know
 	// nothing of it.
 	Copies int `json:"copies"`
-	// Votes means that it has met all members since it joined. Until then it does not count towards a majority: new members on both sides
-	// of a partition would make two.
+	// Protocol is that of its version. Earlier versions drop this and the next three fields when they pass a record on.
+	Protocol int `json:"protocol,omitempty"`
+	// Placed means that the keepers of all its repositories are recorded. Without it, the member may have any repository.
+	Placed bool `json:"placed,omitempty"`
+	Full   bool `json:"full,omitempty"` // its disk takes no more
+	// Restored is the Version at which it last found that its data directory was an old snapshot.
+	Restored uint64 `json:"restored,omitempty"`
+	// Votes means that it has met all members since it joined, or a majority of them. Until then it does not count towards a majority:
+	// new members on both sides of a partition would make two.
 	Votes bool      `json:"votes,omitempty"`
 	Left  time.Time `json:"left,omitzero"` // when it left, after others had stored all that it has
 	Lost  time.Time `json:"lost,omitzero"` // since when it is missing, if others go on without it
@@ -39,6 +46,24 @@ type Record struct {
 	Apart     Span       `json:"apart,omitzero"`
 	Conflicts []Conflict `json:"conflicts,omitempty"` // that it has decided
 }
+
+// Protocol is that of members that record placements and take sealed copies.
+const Protocol = 1
+
+// generationSize divides versions into generations. A member begins a new one soon after it has stored entries. If the others know a later
+// generation than its own, it has lost entries: its data directory was restored from a snapshot.
+const generationSize = 1 << 20
+
+func nextGeneration(version uint64) uint64 { return (version/generationSize + 1) * generationSize }
+
+// Keeper is a data directory that has all entries of a repository. After a restore it is another one.
+type Keeper struct {
+	ID
+	Restored uint64 `json:"restored,omitempty"`
+}
+
+// Keeper returns the member's data directory as it is now.
+func (r Record) Keeper() Keeper { return Keeper{r.ID, r.Restored} }
 
 // Span is a time from one moment to another.
 type Span struct {
@@ -59,7 +84,13 @@ func (r Record) IsGone() bool { return !r.Left.IsZero() || !r.Lost.IsZero() }
 
 // replaces reports whether r is later than another record of the same member.
 func (r Record) replaces(other Record) bool {
-	return r.Version > other.Version || r.Version == other.Version && other.Lost.IsZero() && !r.Lost.IsZero()
+	if r.Version != other.Version {
+		return r.Version > other.Version
+	}
+	if r.Lost.IsZero() != other.Lost.IsZero() {
+		return other.Lost.IsZero()
+	}
+	return r.Protocol > other.Protocol
 }
 
 const (
@@ -99,7 +130,10 @@ type Roster struct {
 	missing   map[ID]time.Time // since when members do not answer
 	answering map[string]ID    // which member of each name answered last, unless it is silent since
 	absent    map[string]bool  // see IsAbsent; nil: it has to be made anew
+	earlier   int              // records of members with an earlier protocol that are not gone
+	opened    time.Time
 	changes   uint64
+	presence  uint64
 	epoch     uint64
 	sum       uint64
 }
@@ -109,6 +143,7 @@ type Roster struct {
 func Open(file File, name, addr string, first func() Record) (r *Roster, existed bool, err error) {
 	r = &Roster{
 		file: file, saving: make(chan struct{}, 1), records: map[ID]Record{}, missing: map[ID]time.Time{}, answering: map[string]ID{},
+		opened: time.Now(),
 	}
 	var doc document
 	b, err := file.ReadMembers()
@@ -130,6 +165,7 @@ func Open(file File, name, addr string, first func() Record) (r *Roster, existed
 		own = first()
 	}
 	own.ID, own.Version, own.Addr, own.Votes, own.Left = r.self, own.Version+1, addr, own.Votes && own.Left.IsZero(), time.Time{}
+	own.Protocol = Protocol
 	r.set(own)
 	return r, b != nil, err
 }
@@ -177,7 +213,8 @@ func (r *Roster) Sum() uint64 {
 	return r.sum
 }
 
-// Epoch changes when a member appears that may have taken pushes without a claim from this one. Earlier claims are not valid any more.
+// Epoch changes when a member appears that may have taken pushes without a claim from this one, and when AllPlace changes. Earlier claims
+// are not valid any more.
 func (r *Roster) Epoch() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -192,6 +229,32 @@ func (r *Roster) Update(change func(own *Record)) {
 	change(&own)
 	own.Version++
 	r.set(own)
+}
+
+// NextGeneration has this member's record show that it has stored entries.
+func (r *Roster) NextGeneration() {
+	r.Update(func(own *Record) { own.Version = nextGeneration(own.Version) })
+}
+
+// IsOutdated reports whether a member has had a later generation than a version of its record.
+func (r *Roster) IsOutdated(id ID, version uint64) bool {
+	x, _ := r.Get(id)
+	return x.Protocol > 0 && x.Version >= nextGeneration(version)
+}
+
+// Get returns the record of a member.
+func (r *Roster) Get(id ID) (x Record, known bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x, known = r.records[id]
+	return x, known
+}
+
+// AllPlace reports whether all members that are not gone record placements.
+func (r *Roster) AllPlace() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.earlier == 0
 }
 
 // AddConflict records a conflict that this member has decided.
@@ -232,7 +295,11 @@ func (r *Roster) Merge(records ...Record) {
 		}
 		now := old
 		switch {
-		case x.ID == r.self && x.replaces(old): // it was lost, or its directory is a backup
+		case x.ID == r.self && x.Version >= nextGeneration(old.Version): // its directory is a snapshot, which lacks placements too
+			now.Version = nextGeneration(x.Version)
+			now.Restored, now.Votes = now.Version, false
+			x.Apart = Span{r.opened, later(time.Now(), later(x.Apart.To, old.Apart.To).Add(1))}
+		case x.ID == r.self && x.replaces(old): // it was lost
 			now.Version = x.Version + 1
 		case x.replaces(old) || !known:
 			now = x
@@ -256,11 +323,13 @@ func apartAfter(merged, a, b Record) Span {
 	}
 	for _, lost := range []time.Time{a.Lost, b.Lost} {
 		if merged.Lost.IsZero() && !lost.IsZero() && !lost.Equal(last.From) {
-			return Span{lost, slices.MaxFunc([]time.Time{time.Now(), last.To.Add(1)}, time.Time.Compare)} // whichever clock made the last one
+			return Span{lost, later(time.Now(), last.To.Add(1))} // whichever clock made the last one
 		}
 	}
 	return last
 }
+
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
 
 func (r Record) hasExpired() bool {
 	return r.IsGone() && time.Since(r.Left) > goneTTL && time.Since(r.Lost) > goneTTL
@@ -268,8 +337,17 @@ func (r Record) hasExpired() bool {
 
 // set stores a record. r.mu is held.
 func (r *Roster) set(x Record) {
-	if old, known := r.records[x.ID]; known {
+	old, known := r.records[x.ID]
+	allPlaced := r.earlier == 0
+	if known {
 		r.sum ^= old.sum()
+		r.earlier -= old.countsAsEarlier()
+	}
+	if r.earlier += x.countsAsEarlier(); allPlaced != (r.earlier == 0) {
+		r.epoch++
+	}
+	if !known || old.IsGone() != x.IsGone() || old.Full != x.Full || old.Restored != x.Restored || old.Votes != x.Votes {
+		r.presence++
 	}
 	r.records[x.ID] = x
 	r.sum ^= x.sum()
@@ -282,6 +360,13 @@ func (r *Roster) set(x Record) {
 	}
 }
 
+func (r Record) countsAsEarlier() int {
+	if r.Protocol < Protocol && !r.IsGone() {
+		return 1
+	}
+	return 0
+}
+
 // ForgetGone forgets the members that are gone for long.
 func (r *Roster) ForgetGone() {
 	r.mu.Lock()
@@ -291,7 +376,9 @@ func (r *Roster) ForgetGone() {
 	for i, x := range gone {
 		if i >= maxGone || x.hasExpired() {
 			delete(r.records, x.ID)
-			delete(r.answering, x.Name)
+			if r.answering[x.Name] == x.ID {
+				delete(r.answering, x.Name)
+			}
 			r.absent = nil
 		}
 	}

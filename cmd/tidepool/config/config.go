@@ -27,6 +27,7 @@ type Config struct {
 	Admin           Address              `yaml:"admin" doc:"address for operators (health, status, metrics): host:port, or off"`
 	Metrics         Address              `yaml:"metrics" doc:"address for monitoring (/metrics, /livez, /readyz and /healthz only): host:port, or off"`
 	Data            string               `yaml:"data" doc:"data directory"`
+	DataMustExist   bool                 `yaml:"data_must_exist" doc:"do not start unless the data directory has a store, in case its volume is not mounted"`
 	Disk            Budget               `yaml:"disk" doc:"disk budget: a size, a share of the file system (80%), or of its free space (50% of free)"`
 	Overcommit      bool                 `yaml:"overcommit" doc:"accept a disk budget larger than the file system, for volumes that grow"`
 	Memory          Size                 `yaml:"memory" doc:"memory for manifests and small blobs"`

@@ -8,7 +8,7 @@ import (
 )
 
 // fixed are the keys that take effect only at a start. Each key below one of them does too.
-var fixed = []string{"listen", "admin", "metrics", "data", "disk", "overcommit", "memory", "connections_per_client", "missing",
+var fixed = []string{"listen", "admin", "metrics", "data", "data_must_exist", "disk", "overcommit", "memory", "connections_per_client", "missing",
 	"ranges", "fill", "scrub", "reload_on_change", "deltas.processors",
 	"bucket.url", "bucket.cached", "bucket.endpoint", "bucket.region", "bucket.ca_file", "bucket.style", "bucket.storage_class", "bucket.kms_key",
 	"bucket.google", "bucket.public_endpoint",

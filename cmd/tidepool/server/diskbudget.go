@@ -25,9 +25,13 @@ func diskBudget(cfg config.Config) int64 {
 	return max(cfg.Disk.Of(freeFor(cfg.Data)), 1) // 0 would be the store's own default
 }
 
-// checkVolume returns an error if the file system is too small for the budget and has no store yet: then the volume for it may not be
-// mounted, and images would fill another one. A server whose disk became smaller starts, and stores less.
+// checkVolume returns an error if there is no store although there must be one, or if the file system is too small for the budget and has
+// no store yet. Then the volume may not be mounted, and images would fill another one. A server whose disk became smaller starts, and stores less.
 func checkVolume(cfg config.Config) error {
+	if cfg.DataMustExist && !cache.IsStore(cfg.Data) {
+		return config.Unusable(notMounted{fmt.Errorf("data_must_exist: there is no store in %s: mount its volume; "+
+			"to create a new store, start tidepool once without data_must_exist", cfg.Data)})
+	}
 	err := cfg.CheckDisk()
 	if err == nil || cache.IsStore(cfg.Data) {
 		return nil

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -17,6 +18,9 @@ func (r *Server) ready() error {
 	if r.draining.Load() {
 		return errDraining
 	}
+	if r.host.Cluster != nil {
+		return r.host.Cluster.Claims.Ready()
+	}
 	return nil
 }
 
@@ -24,13 +28,16 @@ func (r *Server) ready() error {
 func (r *Server) health() []admin.Check {
 	checks := []admin.Check{{Name: "disk", Err: r.host.Store.Health()}}
 	if checks[0].Err == nil {
-		checks[0].Err, checks[0].Mild = pinsFill(r.host.Store), true
+		checks[0].Err, checks[0].Mild = storeWarning(r.host.Store), true
 	}
 	for _, f := range r.features {
 		checks = append(checks, f.Health()...)
 	}
 	return append(checks, r.configHealth())
 }
+
+// storeWarning returns what an operator should know of a store whose disk works.
+func storeWarning(store *cache.Cache) error { return cmp.Or(store.Warning(), pinsFill(store)) }
 
 // pinsFill returns an error if pinned images leave little space for others.
 func pinsFill(store *cache.Cache) error {

@@ -69,7 +69,7 @@ func (r *Server) status(ctx context.Context) Status {
 			Pinned: &store.PinnedBytes, Replaced: unused[cache.Replaced], Deleted: unused[cache.Deleted], Since: store.DiskFailedSince.UTC()},
 		Memory: TierStatus{Used: store.MemoryBytes, Budget: int64(h.Config.Memory)},
 	}
-	if err := cmp.Or(h.Store.Health(), pinsFill(h.Store)); err != nil {
+	if err := cmp.Or(h.Store.Health(), storeWarning(h.Store)); err != nil {
 		s.Disk.Error = err.Error()
 	}
 	for _, f := range r.features {

@@ -53,11 +53,14 @@ func (r *Server) storeOptions() cache.Options {
 	h, cfg := r.host, r.host.Config
 	return cache.Options{
 		Dir: cfg.Data, Disk: diskBudget(cfg), Memory: int64(cfg.Memory),
-		Absence:      cmp.Or(time.Duration(cfg.Missing), -1), // negative: no 404 is remembered
-		Aging:        func(ref content.Ref) cache.Aging { return config.TagRules(h.Live().Config.Tags).Aging(ref) },
-		Private:      func(registry string) bool { return h.Live().Upstream(registry).Private },
-		Callers:      func(registry string) time.Duration { return h.Live().Upstream(registry).Callers },
-		Hosted:       func(registry string) bool { return h.Live().Hosted(registry) && !h.InBucket(registry) },
+		Absence: cmp.Or(time.Duration(cfg.Missing), -1), // negative: no 404 is remembered
+		Aging:   func(ref content.Ref) cache.Aging { return config.TagRules(h.Live().Config.Tags).Aging(ref) },
+		Private: func(registry string) bool { return h.Live().Upstream(registry).Private },
+		Callers: func(registry string) time.Duration { return h.Live().Upstream(registry).Callers },
+		Hosted:  func(registry string) bool { return h.Live().Hosted(registry) && !h.InBucket(registry) },
+		Imported: func(registry string) bool {
+			return !h.Live().Config.Hosted(registry) && registry != content.ListsRegistry
+		},
 		Offline:      func(registry string) bool { return !h.InBucket(registry) && h.Live().Registries.IsOffline(registry) },
 		TagRule:      r.ruleOfPushes,
 		UnusedFor:    func(why cache.Unused) time.Duration { return h.Live().Config.Push.UnusedFor(why) },

@@ -113,7 +113,7 @@ func beside(addr string) string {
 // Connect has a cache keep what this member owns, and tell the other members what it stores.
 func (n *Node) Connect(o *cache.Options, claims cluster.ClaimOptions) {
 	claims.Copies, claims.Count, claims.Hosted, claims.Log = n.Copies, n.cfg.PushCopies(), o.Hosted, n.log
-	claims.Announce, claims.Seeking = n.Gossip.SetPushes, n.Gossip.Seeking
+	claims.Announce, claims.Seeking, claims.Namesake = n.Gossip.SetPushes, n.Gossip.Seeking, n.Gossip.Namesake
 	n.Claims = cluster.NewClaims(claims)
 	o.Keep, o.Owns, o.Lied, o.Named, o.Moved, o.Claims = n.Router.Keep, n.Router.Owns, n.Router.Lied, n.Copies.Named, n.tellMoved, n.Claims
 	landed := o.Landed

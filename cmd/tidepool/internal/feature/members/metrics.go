@@ -21,7 +21,7 @@ func (s *service) counted() *metrics.Cluster {
 	m.Streams, m.Health = gossip.Streams, gossip.Health
 	m.HotCopies = s.Store.Stats().HotCopyBytes
 	if p := s.pushStatus(); p != nil {
-		m.Missing, m.PushesRefused = len(p.Missing), p.Refused != ""
+		m.Missing, m.PushesRefused, m.LeastReplicas = len(p.Missing), p.Refused != "", p.Least
 	}
 	e := gossip.Events
 	m.Events = map[string]uint64{"sent": e.Sent, "received": e.Received, "dropped": e.Dropped, "refused": e.Refused}

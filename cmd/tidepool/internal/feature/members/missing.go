@@ -62,10 +62,11 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 
 // PushStatus says whether pushed images have their copies, and what waits for missing members.
 type PushStatus struct {
-	Replicas  int             `json:"replicas"`          // how many members keep a pushed image
-	Least     int             `json:"least_copies"`      // some images of this member may have only so many copies
-	Upgrading bool            `json:"upgrading"`         // members of an earlier version run, so repositories are not claimed
-	Refused   string          `json:"refused,omitempty"` // why pushes, deletions and pulls by a tag that may have moved are refused
+	Replicas  int             `json:"replicas"`           // how many members keep a pushed image
+	Least     int             `json:"least_copies"`       // the fewest replicas that an image of this member is known to have
+	Degraded  int             `json:"degraded,omitempty"` // repositories of this member with fewer replicas than they could have
+	Upgrading bool            `json:"upgrading"`          // members of an earlier version run, so repositories are not claimed
+	Refused   string          `json:"refused,omitempty"`  // why pushes, deletions and pulls by a tag that may have moved are refused
 	Missing   []MissingMember `json:"missing,omitempty"`
 	Conflicts []Conflict      `json:"conflicts,omitempty"` // the latest first
 }
@@ -87,7 +88,7 @@ func (s *service) pushStatus() *PushStatus {
 	if !ok {
 		return nil
 	}
-	p := &PushStatus{Replicas: c.Copies, Least: c.Least, Upgrading: c.Older, Conflicts: c.Conflicts}
+	p := &PushStatus{Replicas: c.Copies, Least: c.Least, Degraded: c.Degraded, Upgrading: c.Older, Conflicts: c.Conflicts}
 	if c.Blocked != nil {
 		p.Refused = c.Blocked.Error()
 	}
@@ -102,6 +103,9 @@ func (s *PushStatus) Err() error {
 	switch {
 	case s.Refused != "":
 		return errors.New("pushes, deletions and pulls by a tag that may have moved are refused: " + s.Refused)
+	case s.Degraded > 0:
+		return fmt.Errorf("%d repositories have too few replicas, some only %d of %d; if that lasts, look for a full disk in the log",
+			s.Degraded, s.Least, s.Replicas)
 	case len(s.Missing) > 0:
 		return fmt.Errorf("pushes go on without the member %s; if it will not come back: tidepool ring --lost %[1]s", s.Missing[0].Name)
 	}

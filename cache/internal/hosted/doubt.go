@@ -1,0 +1,45 @@
+package hosted
+
+import (
+	"cmp"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// DoubtError means that the store may have pushed content that it cannot see. It then calls nothing absent and changes nothing: the tag
+// that it would create may exist, and be immutable.
+type DoubtError struct{ Cause error }
+
+func (e *DoubtError) Error() string {
+	return "the store of pushed images is not usable: " + e.Cause.Error()
+}
+
+// Unwrap hides the cause, which must not be taken for a full disk.
+func (e *DoubtError) Unwrap() error { return content.ErrUnavailable }
+
+// StoreInDoubt marks the error for packages that cannot import this one.
+func (e *DoubtError) StoreInDoubt() {}
+
+// Doubt returns a *DoubtError if the data directory is not in its place, or records of pushed content cannot be read. It looks at the
+// file system.
+func (s *Pins) Doubt() error {
+	if cause := cmp.Or(s.disk.CheckPlace(), s.unreadableError()); cause != nil {
+		return &DoubtError{cause}
+	}
+	return nil
+}
+
+// Displaced returns a *DoubtError if the data directory was not in its place at the last look.
+func (s *Pins) Displaced() error {
+	if cause := s.disk.Displaced(); cause != nil {
+		return &DoubtError{cause}
+	}
+	return nil
+}
+
+func (s *Pins) unreadableError() error {
+	if err := s.unreadable.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+// Package transport carries requests between the members of a cluster: HTTP/1.1 over mutual TLS. It keeps the connections, notices members
+// that do not respond, and encodes errors and pins. It does not know what the requests are for.
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"maps"
+	"net"
+	"net/http"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/tidepool-oci/tidepool/cluster/membership"
+)
+
+const (
+	// DialTime is how long a host may take to accept a connection, and HandshakeTime how long the member may then take for TLS.
+	// If a new image starts on all nodes, all of them connect to its owner at once, and it needs a while for that.
+	DialTime, HandshakeTime = time.Second, 3 * time.Second
+	// HeaderTimeout is the timeout for request headers.
+	HeaderTimeout = 10 * time.Second
+	// IdleTimeout is how long a server keeps unused connections. Clients close them earlier, so that no request is sent on a connection
+	// that is being closed.
+	IdleTimeout = 2 * time.Minute
+	// MaxHeaderSize limits the headers of requests and responses.
+	MaxHeaderSize = 16 << 10
+	// maxIdle is the maximum number of idle connections per member.
+	maxIdle = 64
+)
+
+// keepAliveConfig are TCP keep-alive probes that detect a dead host within five seconds. They are needed because a
+// member that reads a body sends nothing, and would not notice otherwise.
+var keepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
+
+// Dial connects to a member over the network.
+func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	return (&net.Dialer{Timeout: DialTime, KeepAliveConfig: keepAliveConfig}).DialContext(ctx, network, addr)
+}
+
+// Pool has the clients for all other members. Its exported fields must be set.
+type Pool struct {
+	TLS     func(member string) *tls.Config
+	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)
+	Refused func(member string) // called when a member's address refuses a connection
+
+	mu         sync.Mutex
+	all        map[string]*Client           // by name
+	members    map[string]membership.Member // members at the last Keep; nil: not called yet
+	exclusions map[string]uint64            // how often each member was excluded, by name
+	closed     bool
+
+	probes  sync.WaitGroup
+	probing singleflight.Group // by member
+}
+
+// Client returns the client for a member at its current address.
+func (r *Pool) Client(m membership.Member) *Client {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if x := r.all[m.Name]; x != nil && x.Member.Addr == m.Addr {
+		return x
+	}
+	if old := r.all[m.Name]; old != nil {
+		old.close()
+	}
+	if r.all == nil {
+		r.all = map[string]*Client{}
+	}
+	x := r.newClient(m)
+	r.all[m.Name] = x
+	return x
+}
+
+func (r *Pool) newClient(m membership.Member) *Client {
+	x := &Client{Member: m, pool: r, probe: probe{over: r.closed}}
+	x.Transport = &http.Transport{
+		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			began, cancel := context.WithTimeout(ctx, DialTime)
+			defer cancel()
+			c, err := r.Dial(began, network, addr)
+			if errors.Is(err, syscall.ECONNREFUSED) {
+				r.Refused(m.Name)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if connected, ok := ctx.Value(connectedKey{}).(func()); ok {
+				connected()
+			}
+			ctx, cancel = context.WithTimeout(ctx, HandshakeTime)
+			defer cancel()
+			tlsConn := tls.Client(c, r.TLS(m.Name))
+			if err := tlsConn.HandshakeContext(ctx); err != nil {
+				return nil, errors.Join(err, c.Close())
+			}
+			return tlsConn, nil
+		},
+		MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: IdleTimeout / 2, DisableCompression: true,
+		MaxResponseHeaderBytes: MaxHeaderSize, WriteBufferSize: 4 << 10, ReadBufferSize: 64 << 10,
+	}
+	x.client = &http.Client{Transport: x.Transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return x
+}
+
+// Keep removes the clients and statistics of members that are gone, have moved or have restarted. So a member that
+// returns gets requests at once.
+func (r *Pool) Keep(members map[string]membership.Member) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.members = members
+	for name, x := range r.all {
+		if m, ok := members[name]; !ok || m.Addr != x.Member.Addr || m.State == membership.Joining {
+			x.close()
+			delete(r.all, name)
+		}
+	}
+	maps.DeleteFunc(r.exclusions, func(name string, _ uint64) bool {
+		m, ok := members[name]
+		return !ok || m.State == membership.Joining
+	})
+}
+
+// drop removes a client if its member is gone or has moved, and reports whether that is so. A request that started
+// before the last Keep may have created the client again.
+func (r *Pool) drop(x *Client) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if m, ok := r.members[x.Member.Name]; r.members == nil || ok && m.Addr == x.Member.Addr {
+		return false
+	}
+	if r.all[x.Member.Name] == x {
+		delete(r.all, x.Member.Name)
+	}
+	x.close()
+	return true
+}
+
+// Close stops all probes and closes idle connections.
+func (r *Pool) Close() error {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+	r.Keep(nil)
+	r.probes.Wait()
+	return nil
+}
+
+// Client sends requests to one member.
+type Client struct {
+	Member    membership.Member
+	Transport *http.Transport
+	Health    Health
+
+	client *http.Client
+	probe  probe
+	pool   *Pool
+}
+
+// close is called when the member is gone or has moved.
+func (x *Client) close() {
+	x.probe.end()
+	x.Transport.CloseIdleConnections()
+}
+
+// connectedKey is the context key of a function that is called when a member's host has accepted a new connection.
+type connectedKey struct{}
+
+// OnConnect returns a context whose request calls connected when a member's host has accepted a new connection, before the TLS handshake.
+func OnConnect(ctx context.Context, connected func()) context.Context {
+	return context.WithValue(ctx, connectedKey{}, connected)
+}

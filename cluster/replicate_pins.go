@@ -1,0 +1,163 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+)
+
+// pinLoop copies new pins to other members, and moves the copies after each change of the ring, until ctx ends.
+func (c *Copies) pinLoop(ctx context.Context) {
+	ticker := time.NewTicker(pinsInterval)
+	defer ticker.Stop()
+	sent := map[string]time.Time{}
+	var last *Ring
+	var passed, nextAll time.Time // the last pass; the next one over all pins
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		v := c.Router.view()
+		if v == nil {
+			continue
+		}
+		if v.Ring != last {
+			if !c.waitStable(ctx, v) {
+				continue
+			}
+			clear(sent)
+			last, nextAll = v.Ring, time.Time{}
+		}
+		now := time.Now()
+		pins := c.pinsSince(passed.Add(-pinsInterval))
+		if all := !now.Before(nextAll); all {
+			pins, nextAll = c.Store.Pins(), now.Add(rebalanceInterval)
+		}
+		if _, complete := c.replicatePins(ctx, v, pins, sent); !complete {
+			nextAll = now.Add(pinRetryInterval)
+		}
+		passed = now
+	}
+}
+
+// pinsSince returns the pins that were set since a time.
+func (c *Copies) pinsSince(t time.Time) []cache.Pin {
+	if s, ok := c.Store.(interface{ PinsSince(time.Time) []cache.Pin }); ok {
+		return s.PinsSince(t)
+	}
+	return c.Store.Pins()
+}
+
+// copyPrefix is the start of the owner's name of a pin that is a copy of another member's pin.
+const copyPrefix = "copy of "
+
+// homeOf returns the member that made a pin, and the owner's name there.
+func homeOf(p cache.Pin, self string) (home, owner string) {
+	if rest, ok := strings.CutPrefix(p.Owner, copyPrefix); ok {
+		home, owner, _ = strings.Cut(rest, "/")
+		return home, owner
+	}
+	return self, p.Owner
+}
+
+// OwnerOf returns the original owner of a pin or of its copy.
+func OwnerOf(p cache.Pin) string {
+	_, owner := homeOf(p, "")
+	return owner
+}
+
+// HeldFor returns the owner's name for a copy of another member's pin.
+func HeldFor(member, owner string) string { return copyPrefix + member + "/" + owner }
+
+// replicatePins copies pins to the members that should have them, and removes those that only others should have, once these have
+// stored them. sent has the copies that were accepted, and when to send them again. complete is false if one was refused.
+func (c *Copies) replicatePins(ctx context.Context, v *View, pins []cache.Pin, sent map[string]time.Time) (accepted int, complete bool) {
+	maps.DeleteFunc(sent, func(_ string, until time.Time) bool { return !time.Now().Before(until) })
+	complete = true
+	for _, p := range pins {
+		if ctx.Err() != nil {
+			return accepted, false
+		}
+		holders, owner, moved := c.placeOf(v, p)
+		doc, all := transport.PinOf(p), true
+		doc.Owner = owner
+		for _, m := range holders {
+			key := m.Name + "\x00" + doc.Owner + "\x00" + p.Ref.String() + "\x00" + p.At.String()
+			if _, there := sent[key]; there {
+				continue
+			}
+			if err := c.sendPin(ctx, m, doc, p); err != nil {
+				all, complete = false, false
+				orNop(c.Log).Warn("a pinned image has too few copies", zap.String("member", m.Name), zap.Stringer("image", p.Ref), zap.Error(err))
+				continue
+			}
+			sent[key] = time.Now().Add(rebalanceInterval)
+			accepted++
+			c.count.pins.Add(1)
+		}
+		if all && moved {
+			c.forget(p)
+		}
+	}
+	return accepted, complete
+}
+
+// placeOf returns the members to which this one copies a pin, and the owner's name there. moved means that this member should not have
+// it any more.
+func (c *Copies) placeOf(v *View, p cache.Pin) (holders []Member, owner string, moved bool) {
+	if IsPushed(p.Owner) {
+		if c.Router.claims.Decides(p.Ref.Registry) {
+			return nil, "", false
+		}
+		// A member that leaves forgets nothing: the others may leave too, and the last one would have the only copy. Nor does one during
+		// an upgrade: a repair has it forget later, when the owners are sure to keep their copies.
+		owners := c.ownersOf(v.Ring, p.Ref)
+		keeps := !isAmong(v.Ring.All(), v.Self) || c.Router.claims != nil && c.Router.claims.protocol.HasOlder()
+		return without(owners, v.Self), p.Owner, !keeps && !isAmong(owners, v.Self)
+	}
+	if c.Router.alone(p.Ref) {
+		return nil, "", false
+	}
+	home, owner := homeOf(p, v.Self)
+	holders = c.pinHolders(v, p.Ref, home)
+	if _, there := v.Members[home]; home != v.Self && there {
+		ready := v.Ring.All()
+		if moved = isAmong(ready, home) && isAmong(ready, v.Self) && !isAmong(holders, v.Self); !moved {
+			return nil, "", false // its home makes the copies
+		}
+	}
+	return without(holders, v.Self), HeldFor(home, owner), moved
+}
+
+// pinHolders returns the members that should have a copy of a pin from member home. If home is leaving, there is at
+// least one.
+func (c *Copies) pinHolders(v *View, ref content.Ref, home string) []Member {
+	n := max(1, c.Router.Replicas)
+	if isAmong(v.Ring.All(), home) {
+		n--
+	}
+	holders := without(v.Ring.Owners(KeyOf(ref), n+1), home)
+	return holders[:min(n, len(holders))]
+}
+
+// forget removes a pin that other members have. It is not recorded as removed, because it may have to come back.
+func (c *Copies) forget(p cache.Pin) {
+	if s, ok := c.Store.(interface{ Forget(cache.Pin) }); ok {
+		s.Forget(p)
+	}
+}
+
+// without returns the members but the one with this name.
+func without(members []Member, name string) []Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Name == name })
+}
