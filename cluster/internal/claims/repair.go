@@ -91,7 +91,10 @@ func (c *Claims) repair(ctx context.Context, x *claim, o repairOrder) (r repaire
 	if err != nil {
 		return r, err
 	}
-	if owners := c.owners(x.repo, c.o.Count); len(owners) > 0 && !isAmong(owners, c.self()) && !h.draining && !o.final && c.roster.AllPlace() {
+	// If the ring has changed meanwhile, the owner has not caught up, and clients would wait for its claim. The next repair moves on.
+	owners := c.owners(x.repo, c.o.Count)
+	hasCaughtUp := len(owners) > 0 && (h.isKeeper(owners[0].Name) || c.o.Count == 1)
+	if hasCaughtUp && !isAmong(owners, c.self()) && !h.draining && !o.final && c.roster.AllPlace() {
 		q := requestOf(x.repo, 0)
 		q.Final = true
 		err = c.call(ctx, owners[0], repairPath, q, &r)
