@@ -176,6 +176,18 @@ networkPolicy:
   # More rules, as in a NetworkPolicy.
   extraEgress: []
 
+# A CronJob that tells tidepool which images this cluster runs, so that they survive an outage of their registries (docs/outage.md). It
+# uses tidepool's image, may only list nodes, pods and workloads, and has a token that can only replace its list.
+imageList:
+  enabled: false
+  name: kubernetes
+  schedule: "17 * * * *"
+  # An existing Secret with that token, of 16 characters or more. By default the chart creates one; with Argo CD, name your own.
+  existingSecret: ""
+  secretKey: token
+  # The URL at which the job reaches the members; by default their Service. Set it if their certificate is not valid for that name.
+  server: ""
+
 # For the Prometheus operator. It needs metrics.expose, and networkPolicy.metrics to let Prometheus in.
 serviceMonitor:
   enabled: false
