@@ -229,7 +229,7 @@ func nextRing(last *Ring, all map[string]Member) *Ring {
 	if slices.Equal(ready, last.members) {
 		return last
 	}
-	return NewRing(ready)
+	return ringAfter(last, ready)
 }
 
 // signal wakes the reader of c without blocking.

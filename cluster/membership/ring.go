@@ -10,8 +10,8 @@ import (
 )
 
 // pointsPerWeight is the number of points on the ring of a member with weight 1. The shares of equal members then have
-// a standard deviation of 8.4 percent, about the root of 1/128. Half of that would take four times the memory, and a
-// change of the ring with 1,000 members would take half a second instead of a tenth.
+// a standard deviation of 8.4 percent, about the root of 1/128. Half of that would take four times the memory, and
+// four times as long for each change of the ring.
 const pointsPerWeight = 128
 
 // Ring maps keys to the members that own them (consistent hashing). It is immutable and safe for concurrent use. All
@@ -31,7 +31,10 @@ type point struct {
 
 // NewRing returns the ring of the ready members. If two have the same name, only the first in the order of their fields
 // is used.
-func NewRing(members []Member) *Ring {
+func NewRing(members []Member) *Ring { return ringAfter(&Ring{}, members) }
+
+// ringAfter is NewRing that takes the points of the members that stay from the last ring, so that only those of new ones have to be sorted.
+func ringAfter(last *Ring, members []Member) *Ring {
 	r := &Ring{}
 	for _, m := range members {
 		if m.State == Ready {
@@ -40,14 +43,36 @@ func NewRing(members []Member) *Ring {
 	}
 	slices.SortFunc(r.members, compareMembers)
 	r.members = slices.CompactFunc(r.members, func(a, b Member) bool { return a.Name == b.Name })
+	var added []point
+	total, renumbered := 0, slices.Repeat([]int32{-1}, len(last.members))
 	for i, m := range r.members {
-		r.points = appendPoints(r.points, int32(i), m)
+		old, stays := slices.BinarySearchFunc(last.members, m.Name, func(x Member, name string) int { return cmp.Compare(x.Name, name) })
+		if stays && weight(last.members[old]) == weight(m) {
+			renumbered[old] = int32(i)
+		} else {
+			added = appendPoints(added, int32(i), m)
+		}
+		total += pointsPerWeight * weight(m)
 		r.zoned = r.zoned || m.Zone != r.members[0].Zone
 	}
-	slices.SortFunc(r.points, func(a, b point) int { // members are sorted by name, and so are equal hashes
-		return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.member, b.member))
-	})
+	slices.SortFunc(added, comparePoints)
+	r.points = make([]point, 0, total)
+	for _, p := range last.points {
+		if p.member = renumbered[p.member]; p.member < 0 {
+			continue
+		}
+		for len(added) > 0 && added[0].hash <= p.hash && comparePoints(added[0], p) < 0 {
+			r.points, added = append(r.points, added[0]), added[1:]
+		}
+		r.points = append(r.points, p)
+	}
+	r.points = append(r.points, added...)
 	return r
+}
+
+// comparePoints orders equal hashes by the names of their members, by which those are sorted.
+func comparePoints(a, b point) int {
+	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.member, b.member))
 }
 
 func compareMembers(a, b Member) int {
