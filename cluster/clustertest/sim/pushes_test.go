@@ -83,7 +83,8 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 	case copies == 2 && (event == "kill" || event == "empty disk") && r.LastRefusal > 20*time.Second:
 		t.Errorf("a request was refused after %v\n%s", r.LastRefusal, r.Log)
 	case event == "hanging disk": // requests wait until the write counts as hanging; the clients check that limit
-	case r.Longest > 5*time.Second, r.Longest > 3*time.Second && !strings.HasPrefix(event, "cut"): // one that is cut off may try two others
+	case r.Longest > 5*time.Second, r.Longest > 3*time.Second && copies > 1 && !strings.HasPrefix(event, "cut"):
+		// A request that is rejected may try two members first: at a partitioned member, or if its only replica is missing.
 		t.Errorf("a request has waited for %v\n%s", r.Longest, r.Log)
 	}
 }
