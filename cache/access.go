@@ -213,7 +213,7 @@ func (c *Cache) headUpstream(ctx context.Context, req Request) (Found, error) {
 // headWithin is headUpstream with a limit for the time to wait; 0: none.
 func (c *Cache) headWithin(ctx context.Context, req Request, timeout time.Duration) (Found, error) {
 	req = c.merged(req)
-	f, _, err := c.headRequests.Do(ctx, mergeKey(req), timeout, func(ctx context.Context) (Found, error) {
+	key, head := mergeKey(req), func(ctx context.Context) (Found, error) {
 		a, err := c.askResolve(ctx, req, Whole)
 		if errors.Is(err, ErrDenied) {
 			c.revoke(req)
@@ -233,7 +233,12 @@ func (c *Cache) headWithin(ctx context.Context, req Request, timeout time.Durati
 			f.Desc = doc.Desc
 		}
 		return f, err
-	})
+	}
+	f, joined, err := c.headRequests.Do(ctx, key, timeout, head)
+	if joined && isPersonal(err) {
+		key.only = content.RequesterOf(ctx)
+		f, _, err = c.headRequests.Do(ctx, key, timeout, head)
+	}
 	return f, err
 }
 

@@ -38,8 +38,10 @@ type Options struct {
 	// Aging returns how long a tag or a list is fresh and how long it is served stale. Default: fresh for 5 minutes,
 	// then stale without limit.
 	Aging func(Ref) Aging
-	// Absence is how long a "not found" of the source is remembered. Default: 30 s.
+	// Absence is how long a "not found" of the source is remembered, and its denial of an unknown repository. Default: 30 s.
 	Absence time.Duration
+	// LimitsPulls reports whether a registry counts GET requests for manifests against a limit. Default: none does.
+	LimitsPulls func(registry string) bool
 	// Keep returns whether content is stored after its last reader has finished. Default: all content is.
 	Keep func(Ref) disk.Keeping
 	// Owns reports whether the other members of the cluster request this content from this member. Default: none.
@@ -151,6 +153,7 @@ type Cache struct {
 	resolver      *resolver.Resolver // decides which digests are served and retained
 	downloads     *download.Downloads
 	invalidations *invalidations
+	thrift        thrift
 	stats         counters
 
 	tagWatches     tagWatches
@@ -198,7 +201,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	}
 	c := &Cache{
 		o: o, source: src, callers: newCallerAnswers(), saved: newSavedPermissions(), log: o.Log, disk: d, memory: m,
-		invalidations: newInvalidations(), recentSeed: maphash.MakeSeed(),
+		invalidations: newInvalidations(), thrift: newThrift(), recentSeed: maphash.MakeSeed(),
 		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(), renewed: newPauses(),
 		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),
 		metadata: metadata.Open(d.In("facts.db"), o.Log),

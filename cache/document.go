@@ -23,6 +23,11 @@ type answer struct {
 	Found
 	doc *document // of a tag: nil if only its digest is known
 	via string    // the cluster member that has said it; empty if none did
+
+	// isPolled says that the tag has moved to a manifest that nobody has wanted yet. Only pollers get this answer.
+	isPolled bool
+	// isPersonal says that the tag is served as last known only because of who has asked.
+	isPersonal bool
 }
 
 // exists reports whether a has a digest: there is none for a tag that is not known.

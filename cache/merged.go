@@ -13,9 +13,10 @@ import (
 type requestKey struct {
 	content.RequestKey
 	direct bool
+	only   content.Requester // merged only with this requester's; zero: with anybody's
 }
 
-func mergeKey(req Request) requestKey { return requestKey{req.Key(), req.Direct()} }
+func mergeKey(req Request) requestKey { return requestKey{RequestKey: req.Key(), direct: req.Direct()} }
 
 // merged returns req as it is made for all requests that are merged into it.
 func (c *Cache) merged(req Request) Request {
@@ -25,16 +26,30 @@ func (c *Cache) merged(req Request) Request {
 	return req
 }
 
-// doWithRetry calls fn for req, or waits for another request that has already called it. If that one failed with an error
-// that may not apply to this request, it calls fn once more. See Group.Do.
-func doWithRetry[V any](ctx context.Context, g *Group[requestKey, V], req Request, timeout time.Duration,
-	fn func(context.Context, Request) (V, error)) (v V, joined bool, err error) {
-	call := func(ctx context.Context) (V, error) { return fn(ctx, req) }
-	v, joined, err = g.Do(ctx, mergeKey(req), timeout, call)
-	if joined && othersLimit(req, err) {
-		v, joined, err = g.Do(ctx, mergeKey(req), timeout, call)
+// doWithRetry calls fn for req, or waits for another request that has already called it. If the result of that one may not apply to this
+// request, it calls fn once more. See Group.Do.
+func doWithRetry(ctx context.Context, g *Group[requestKey, answer], req Request, timeout time.Duration,
+	fn func(context.Context, Request) (answer, error)) (a answer, joined bool, err error) {
+	key, call := mergeKey(req), func(ctx context.Context) (answer, error) { return fn(ctx, req) }
+	a, joined, err = g.Do(ctx, key, timeout, call)
+	own := content.RequesterOf(ctx)
+	isForAnother := func() bool {
+		return joined && (isPersonal(err) || a.isPersonal || a.isPolled && own.Purpose != content.ToPoll)
 	}
-	return v, joined, err
+	if isForAnother() || joined && othersLimit(req, err) {
+		a, joined, err = g.Do(ctx, key, timeout, call)
+	}
+	if isForAnother() { // the other client keeps asking
+		key.only = own
+		a, joined, err = g.Do(ctx, key, timeout, call)
+	}
+	return a, joined, err
+}
+
+// isPersonal reports whether the source has refused a request only because of its content.Requester.
+func isPersonal(err error) bool {
+	limit, ok := errors.AsType[*LimitedError](err)
+	return ok && limit.Personal || errors.Is(err, ErrNotHeld)
 }
 
 // othersLimit reports whether err is a rate limit that applied only to the merged request's first caller, so that a

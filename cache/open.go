@@ -139,7 +139,13 @@ func (c *Cache) Open(ctx context.Context, ref Ref, want Want) (*Blob, error) {
 	if !confirmed {
 		b.Aged = Unconfirmed
 	}
-	c.stats.opened[b.From].Add(1)
+	isPrepaid := want.Off == 0 && want.N < 0 && req.Urgency() == Interactive && c.thrift.prepaid.Contains(b.Digest)
+	if isPrepaid && c.thrift.prepaid.Remove(b.Digest) { // it was fetched for this pull, so its first read has saved nothing
+		b.From = FromUpstream
+	}
+	if req.Urgency() < Warming { // otherwise it is no response to anybody
+		c.stats.opened[b.From].Add(1)
+	}
 	if req.Keep {
 		c.retain(ref, b)
 	}
@@ -291,6 +297,9 @@ func (c *Cache) ask(ctx context.Context, req Request, want Want,
 		req.Evidence = nil
 		return ask(req.Context(ctx), req.Ref, want)
 	}
+	if d, ok := c.thrift.denied.Peek(req.Key()); ok && began.Before(d.until) && !req.Asking && !c.HasServed(req.Ref) {
+		return Answer{}, d.err
+	}
 	req.Evidence = c.resolver
 	answer, err := ask(req.Context(ctx), req.Ref, want)
 	c.resolver.Answered(req, confirms && answer.Via == "" && !answer.Stale, err)
@@ -303,6 +312,9 @@ func (c *Cache) ask(ctx context.Context, req Request, want Want,
 		c.missing.begin(req, c.o.Absence)
 	case err == nil:
 		c.missing.end(req)
+		c.thrift.denied.Remove(req.Key())
+	default:
+		c.rememberDenial(req, err)
 	}
 	return answer, err
 }

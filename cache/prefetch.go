@@ -53,10 +53,14 @@ func (c *Cache) prefetch(ctx context.Context, req Request) {
 		ctx, cancel := context.WithCancel(req.WithUrgency(Warming).Context(context.WithoutCancel(ctx)))
 		defer cancel()
 		defer context.AfterFunc(requested, func() { time.AfterFunc(prefetchGrace, cancel) })()
+		c.thrift.prepaid.Add(req.Ref.Digest, struct{}{}) // first, because the client may join before Open returns
 		b, err := c.Open(ctx, req.Ref, Whole)
 		if err == nil {
 			err = b.Prove(ctx)
 			_ = b.Close()
+		}
+		if err != nil || b.From != FromUpstream {
+			c.thrift.prepaid.Remove(req.Ref.Digest)
 		}
 		if err != nil {
 			c.log.Debug("a layer was not downloaded ahead of its request", zap.Stringer("ref", req.Ref), zap.Error(err))

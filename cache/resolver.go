@@ -48,6 +48,9 @@ func (c cacheForResolver) Find(ctx context.Context, req Request) (resolver.Answe
 		find = c.current
 	}
 	a, err := find(ctx, req)
+	if err == nil && req.Ref.Kind == KindManifest {
+		c.notePrepaid(ctx, a)
+	}
 	return a.brief(), err
 }
 

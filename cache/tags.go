@@ -100,6 +100,9 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 		}
 	}
 	known, state := c.knownTag(req)
+	if c.isPoll(ctx, req) {
+		known, state = c.knownToPollers(req, known, state)
+	}
 	if state == fresh && c.catalog.IsBuildCache(known.Digest) && !c.aging(req.Ref).BuildCache {
 		req.Asking = true
 	}
@@ -128,6 +131,9 @@ func (c *Cache) latest(ctx context.Context, req Request) (answer, error) {
 	}
 	a, err := c.revalidate(ctx, req, known, state == staleIfError && !warming)
 	if a.Aged == Unconfirmed {
+		if known.isPolled && a.AsOf.Before(known.AsOf) { // it has joined a request that knew less
+			a = known
+		}
 		c.stats.stale.Add(1)
 		a = c.stale(req.Ref, a, Unconfirmed)
 	}
@@ -258,27 +264,17 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		req.Spare = true
 	}
 	a, err := c.updateTag(ctx, req, known)
+	if known.isPolled && content.IsAbsent(err) { // what can be kept is in the record
+		c.thrift.polled.Remove(req.Key())
+		known, _ = c.knownTag(req)
+	}
 	c.resolver.RecordIfVanished(req, known.brief(), err)
 	switch {
 	case errors.Is(err, ErrCorrupt) && a.via != "" && req.Doubts == 0:
 		req.Doubts = 1
 		return c.askUpstream(ctx, req, known) // this request goes to the registry itself
 	case err == nil:
-		c.retryAfter.end(req)
-		c.retryAfter.end(wholeRegistry(req))
-		if a.via != "" {
-			c.resolver.RememberReason(req.Ref, a.brief())
-			return a, nil
-		}
-		if a.Aged != Unconfirmed {
-			c.resolver.Confirmed(req.Ref, a.Digest)
-		}
-		if c.o.Named != nil && req.Caller == "" && req.Ref.Kind == KindManifest {
-			c.o.Named(req.Ref, a.Desc, a.AsOf)
-		}
-		if known.exists() && a.Digest != known.Digest {
-			c.notifyTagChanged(req, known.Digest, a.Digest, a.AsOf)
-		}
+		c.tagAnswered(req, known, a)
 		return a, nil
 	case known.exists() && c.resolver.Outlives(req, known.brief(), err):
 		c.retryAfter.begin(req, errorBackoff)
@@ -297,10 +293,13 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 		c.revoke(req)
 	case errors.Is(err, ErrUnsupported) || errors.Is(err, ErrClosed):
 	case isUsable():
-		c.startBackoff(req, err)
+		c.noteHeldBack(ctx, req, err)
+		if known.isPersonal = isPersonal(err); !known.isPersonal {
+			c.startBackoff(req, err)
+		}
 		level := zap.WarnLevel
-		if errors.Is(err, ErrOffline) {
-			level = zap.DebugLevel // expected, because an operator has turned requests off
+		if errors.Is(err, ErrOffline) || known.isPersonal {
+			level = zap.DebugLevel // an operator has turned requests off, or no pause keeps this from repeating with each request
 		}
 		c.log.Log(level, "tag served as last known", zap.Stringer("ref", req.Ref), zap.Time("as_of", known.AsOf), zap.Error(err))
 		return known.unconfirmed(), nil
@@ -310,13 +309,41 @@ func (c *Cache) askUpstream(ctx context.Context, req Request, known answer) (ans
 	return answer{}, err
 }
 
+// tagAnswered tells everyone who needs to know that the source has answered a for a tag.
+func (c *Cache) tagAnswered(req Request, known, a answer) {
+	c.retryAfter.end(wholeRegistry(req))
+	polled, _ := c.thrift.polled.Peek(req.Key())
+	if a.isPolled {
+		c.thrift.polled.Add(req.Key(), a)
+	} else {
+		c.retryAfter.end(req)
+		c.thrift.heldBack.Remove(req.Ref)
+	}
+	if a.via != "" {
+		c.resolver.RememberReason(req.Ref, a.brief())
+		return
+	}
+	if a.Aged != Unconfirmed {
+		c.resolver.Confirmed(req.Ref, a.Digest)
+	}
+	if !a.isPolled {
+		c.thrift.polled.Remove(req.Key())
+	}
+	if c.o.Named != nil && req.Caller == "" && req.Ref.Kind == KindManifest && !a.isPolled {
+		c.o.Named(req.Ref, a.Desc, a.AsOf)
+	}
+	if known.exists() && a.Digest != known.Digest && a.Digest != polled.Digest {
+		c.notifyTagChanged(req, known.Digest, a.Digest, a.AsOf)
+	}
+}
+
 // updateTag fetches a tag, and records it.
 func (c *Cache) updateTag(ctx context.Context, req Request, known answer) (answer, error) {
 	if c.inBucket(req.Ref.Registry) {
 		return c.updateBucketTag(ctx, req, known)
 	}
 	a, err := c.fetchTag(ctx, req, known)
-	if err == nil {
+	if err == nil && !a.isPolled {
 		c.storeTag(req, tagRecord{Desc: a.Desc, AsOf: a.AsOf})
 	}
 	return a, err
@@ -324,7 +351,7 @@ func (c *Cache) updateTag(ctx context.Context, req Request, known answer) (answe
 
 // fetchTag returns what the source says about a tag. If the known manifest is stored, the tag changes only together
 // with the new content. Otherwise a registry that answers HEAD but refuses GET, as with a limit on pulls, would make
-// the old content unavailable and offer nothing instead.
+// the old content unavailable and offer nothing instead. A poller is told the new digest, and leaves the tag as it is.
 func (c *Cache) fetchTag(ctx context.Context, req Request, known answer) (answer, error) {
 	got, err := c.answerFor(ctx, req, known)
 	a := known
@@ -338,14 +365,23 @@ func (c *Cache) fetchTag(ctx context.Context, req Request, known answer) (answer
 		}
 	}
 	a.AsOf, a.From, a.via, a.Reason = c.confirmedAt(got), tierOf(download.OriginOf(got)), got.Via, got.Reason
-	if known.exists() && a.Digest != known.Digest && a.doc == nil && c.disk.Holds(known.Digest) {
+	a.isPolled = c.isPoll(ctx, req) && c.isAheadOfRecord(req, a)
+	if known.exists() && a.Digest != known.Digest && a.doc == nil && c.disk.Holds(known.Digest) && !a.isPolled {
+		if req.Urgency() == Interactive && c.aging(req.Ref).Fresh == 0 && !c.inBucket(req.Ref.Registry) {
+			req.Spare = false // the operator wants this tag to be current, so it may use the reserve
+		}
 		doc, err := c.documentOfTag(ctx, req.At(a.Digest))
 		if err != nil {
 			return answer{}, err
 		}
-		a.Desc, a.doc = doc.Desc, doc.doc
+		a = a.with(doc)
+		if !req.Reads {
+			c.notePrepaid(ctx, doc)
+		}
 	}
 	if got.Stale { // a member answered that could not ask the registry
+		asker := content.RequesterOf(ctx)
+		a.isPersonal = got.Via != "" && (asker.Bulk || asker.Purpose == content.ToInspect) // it may have asked for others
 		return a.unconfirmed(), nil
 	}
 	return a.comparedWith(known), nil
@@ -353,7 +389,7 @@ func (c *Cache) fetchTag(ctx context.Context, req Request, known answer) (answer
 
 // answerFor makes the cheapest request that is sufficient. It is a HEAD if the content is not needed or may be stored already.
 func (c *Cache) answerFor(ctx context.Context, req Request, known answer) (Answer, error) {
-	if req.Reads && !known.exists() && !c.knownToOthers(req) {
+	if req.Reads && !known.exists() && !c.knownToOthers(req) && !c.headsFirst(req) {
 		return c.askOpen(ctx, req, Whole)
 	}
 	a, err := c.askResolve(ctx, req, Want{N: -1, Known: known.Digest})

@@ -71,7 +71,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if q.pull() && p.Heat.Worth(q.ref.Digest) {
 		w.Header().Set(headKeep, "1")
 	}
-	ctx := content.WithDirect(content.WithUrgency(r.Context(), q.urgency))
+	ctx := content.WithDirect(content.WithUrgency(withRequester(r.Context(), r.Header), q.urgency))
 	if q.revalidate {
 		ctx = content.WithAsking(ctx)
 	}

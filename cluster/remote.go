@@ -152,6 +152,7 @@ func (x peerClient) exchange(ctx context.Context, q peerRequest, cancel context.
 		return content.Answer{}, fmt.Errorf("%w: %s: %w", transport.ErrMember, x.Member.Name, err)
 	}
 	req.Header.Set(headWork, strconv.FormatInt(x.hotspots.Work(), 10))
+	writeRequester(ctx, req.Header)
 	res, err := x.Do(req)
 	if err != nil {
 		return content.Answer{}, fmt.Errorf("%w: %s: %w", transport.ErrMember, x.Member.Name, err)

@@ -114,6 +114,8 @@ upstreams:
     push: false
     # The share of a pull limit that is kept for images that are not stored.
     reserve: 10%
+    # Clients with a share of the limits of their own, which is both set aside for them and their cap (docs/rate-limits.md).
+#    shares: [{who: "network:10.1.0.0/16", share: 50%}]
     # A fixed rate for requests of every kind, as 100/m. Off: learn it from the registry's refusals. A cluster shares the rate.
     requests: off
     # Use the next login when one has no pulls left.
@@ -335,7 +337,7 @@ tags:
 #  - {match: "ghcr.io/org/**", fresh: never, stale_if_error: 7d, on_delete: keep}
   - {match: "**", fresh: 5m}
 
-# How long an upstream's 404 is remembered; 0s: not at all.
+# How long an upstream's 404 is remembered, and Docker Hub's 401 for a repository that it has never served; 0s: not at all.
 missing: 30s
 
 # Tags that were pulled within this time are checked with their registries once a day. If one was deleted, its image is kept for so long,

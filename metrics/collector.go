@@ -42,6 +42,9 @@ func (r collector) Collect(out chan<- prometheus.Metric) {
 			"found there, missing, uploaded, and dropped because it was slow or down.",
 			"outcome", r.BucketCached())
 	}
+	if r.HeldBack != nil {
+		to.gauge("tags_held_back", "Moved tags whose older images clients got in the last 30 minutes, to save pulls.", float64(r.HeldBack()))
+	}
 	if r.InUse != nil {
 		to.inUse(r.InUse())
 	}
@@ -185,6 +188,7 @@ func (to sink) logins(l Logins) {
 func (to sink) upstream(u Upstream) {
 	to = to.with("upstream", u.Name)
 	to.counter("upstream_requests_total", "Requests to an upstream, its token servers and redirects.", u.Requests)
+	to.counter("upstream_pulls_total", "Pulls spent at an upstream, one for each platform of an image.", u.Pulls)
 	to.counter("upstream_failures_total", "Requests that failed because of the upstream.", u.Failures)
 	to.counters("upstream_limited_total", "Requests refused by an upstream's limit on pulls or on all requests.",
 		"kind", map[string]uint64{"pulls": u.LimitedPulls, "requests": u.LimitedRequests})

@@ -37,6 +37,8 @@ type Sources struct {
 	// InUse returns how many of the images in use that this member looks after would survive an outage; nil: that is not known yet.
 	// Optional.
 	InUse func() *cache.InUseReport
+	// HeldBack returns how many moved tags this member holds back to save pulls. Optional.
+	HeldBack func() int
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.
 	BucketDown func() bool
 	// BucketCached returns how many objects of upstream registries were found, missing, uploaded and dropped. Optional.
@@ -96,6 +98,7 @@ type Warmed struct {
 type Upstream struct {
 	Name            string // as configured, or one common name for all others
 	Requests        uint64
+	Pulls           uint64 // as Docker Hub counts them
 	Failures        uint64
 	LimitedPulls    uint64 // refused because of a pull limit
 	LimitedRequests uint64 // refused because of a limit on all requests

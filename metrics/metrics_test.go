@@ -36,6 +36,7 @@ func example() *metrics.Metrics {
 			return &r
 		},
 		Vanished:     func() map[string]int { return map[string]int{"kept": 2} },
+		HeldBack:     func() int { return 1 },
 		BucketCached: func() map[string]uint64 { return map[string]uint64{"found": 1} },
 		Logins: func() metrics.Logins {
 			return metrics.Logins{Faults: map[string]int{"htpasswd": 2}, Faulty: map[string][]string{"htpasswd": {"bob"}}, Ends: []metrics.LoginEnd{{Kind: "token", Name: "ci", Until: time.Unix(2e9, 0)}}}

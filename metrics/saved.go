@@ -15,7 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// Sum is the saved upstream traffic. Pulls are manifests that were served without requesting them from the upstream.
+// Sum is the saved upstream traffic. Pulls are manifests, other than indexes, that were served without requesting them from the upstream.
 // Bytes were served without downloading them.
 type Sum struct {
 	Pulls uint64 `json:"pulls"`
@@ -156,8 +156,14 @@ func addDay[N comparable](days map[string]N, day string, n N, plus func(a, b N) 
 	return days
 }
 
+// OwnWork is the client, and the user, for whom pulls are counted that no client has caused.
+const OwnWork = "tidepool"
+
 // Network returns the network that a client is counted in. client is its IP address, or that network already.
 func Network(client string) string {
+	if client == OwnWork {
+		return client
+	}
 	if p, err := netip.ParsePrefix(client); err == nil {
 		return p.String()
 	}
@@ -326,7 +332,7 @@ func (s *Saved) Describe(chan<- *prometheus.Desc) {}
 func (s *Saved) Collect(out chan<- prometheus.Metric) {
 	for _, r := range s.Report().Upstreams {
 		to := sink{out: out}.with("upstream", r.Name)
-		to.counter("saved_pulls_total", "Manifests served without a counted pull at the upstream, kept over restarts.", r.Total.Pulls)
+		to.counter("saved_pulls_total", "Pulls served without the upstream, one for each platform of an image, kept over restarts.", r.Total.Pulls)
 		to.counter("saved_bytes_total", "Bytes served without being fetched from the upstream, kept over restarts.", r.Total.Bytes)
 	}
 }

@@ -60,7 +60,7 @@ func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) 
 		ctx = content.WithExempt(ctx)
 		a.reuse = neverStored
 	}
-	return h.identify(ctx, a)
+	return h.identify(h.withRequester(ctx, a), a)
 }
 
 // serveFirst sends a manifest or a blob from the first candidate that has it.

@@ -58,6 +58,7 @@ var kinds = []struct {
 	advice string
 }{
 	{content.ErrNotFound, errorKind{404, "", "tidepool; fwd=uri-miss; detail=not-found"}, 0, ""},
+	{content.ErrNotHeld, errorKind{404, "", "tidepool; detail=not-stored"}, 0, ""}, // only for content.ToInspect
 	{content.ErrChanged, errorKind{412, "DENIED", refused}, 0, "read it again"},
 	// UNSUPPORTED is shown with the message and not tried again. Docker turns DENIED into "repository does not exist". An upstream that is
 	// a tidepool may have recalled the image too; that is also an ErrDenied.
@@ -125,6 +126,8 @@ func errorResponse(err error, kind content.Kind) *httpError {
 		advice := row.advice
 		if l, ok := errors.AsType[*content.LimitedError](err); ok && l.Of == content.LimitOnRequests {
 			advice = "it is not stored here: pull it again later" // another login does not help
+		} else if ok && l.Personal {
+			advice = "it is not stored here: pull it again later, or ask the operator for a share (shares in tidepool's configuration)"
 		}
 		r := refuse(row.errorKind, "%s", sentence(err.Error(), advice))
 		if r.code == "" {

@@ -51,6 +51,9 @@ type Handler struct {
 	// Exempt reports whether a client gets what the rule for new images of a repository holds back. Optional.
 	Exempt func(client *access.Identity, repo content.Ref) bool
 
+	// ShareOf returns the name of the configured share of a registry's limits that a client spends from; "": none. Optional.
+	ShareOf func(client *access.Identity, registry string) string
+
 	// Guard decides who may do what. nil: everybody may pull.
 	Guard *access.Guard
 
@@ -91,6 +94,7 @@ type Exchange struct {
 	Ref       content.Ref // the reference that was served or tried last; zero if the request named none
 	Asked     string      // registry and repository as the client named them; "": as in Ref
 	Digest    string      // of the served content; "": none
+	MediaType string      // of that content
 	Status    int         // 499: the client left before the response
 	Sent      int64       // bytes of the body
 	Tier      string      // source of the content, from cache.Tier.String; "": none

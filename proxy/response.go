@@ -34,22 +34,23 @@ type response struct {
 	values      [10]string
 	nvalues     int
 
-	began    time.Time
-	id       string
-	ask      parsedRequest
-	caller   callerKind
-	mapper   LoginMapper      // maps this client to a login; optional
-	identity *access.Identity // who the client is; nil: the Guard was not asked
-	login    bool             // this is a login to tidepool itself
-	reuse    reuse            // what caches in front of tidepool may do with a successful response
-	goesOn   bool             // err is reported as 404, so that a push goes on (push_missing.go)
-	digest   string           // of the served content
-	reason   *content.Reason  // why its tag gives that
-	tier     string
-	err      error
-	refused  *Refused
-	waited   time.Duration
-	panicked bool
+	began     time.Time
+	id        string
+	ask       parsedRequest
+	caller    callerKind
+	mapper    LoginMapper      // maps this client to a login; optional
+	identity  *access.Identity // who the client is; nil: the Guard was not asked
+	login     bool             // this is a login to tidepool itself
+	reuse     reuse            // what caches in front of tidepool may do with a successful response
+	goesOn    bool             // err is reported as 404, so that a push goes on (push_missing.go)
+	digest    string           // of the served content
+	mediaType string           // of that content
+	reason    *content.Reason  // why its tag gives that
+	tier      string
+	err       error
+	refused   *Refused
+	waited    time.Duration
+	panicked  bool
 }
 
 const (
@@ -128,7 +129,7 @@ func (a *response) setOrigin(f cache.Found) {
 	if !f.AsOf.IsZero() {
 		a.set("Age", strconv.FormatInt(int64(max(0, a.began.Sub(f.AsOf)/time.Second)), 10))
 	}
-	a.reason = f.Reason
+	a.reason, a.mediaType = f.Reason, f.MediaType
 	if f.Reason != nil || f.Stale() || a.ask.called != "" {
 		a.warn(f)
 	}
@@ -294,7 +295,7 @@ func (a *response) closeAfterResponse() {
 func (a *response) exchange() Exchange {
 	x := Exchange{
 		Began: a.began, Took: time.Since(a.began), Method: a.r.Method, Ref: a.ask.ref, Asked: a.ask.requestedName(), Digest: a.digest,
-		Status: a.status, Sent: a.sent, Tier: a.tier, Client: peer(a.r), UserAgent: a.r.UserAgent(), ID: a.id,
+		MediaType: a.mediaType, Status: a.status, Sent: a.sent, Tier: a.tier, Client: peer(a.r), UserAgent: a.r.UserAgent(), ID: a.id,
 		Err: a.err, Limited: a.refused, Held: a.waited, Torn: a.aborted, Panicked: a.panicked,
 		Request: a.r, OwnLogin: a.caller == known, Identity: a.identity, Login: a.login,
 	}

@@ -122,6 +122,8 @@ func (h *Handler) explainAnswer(pull *response) []string {
 		return append(lines, "A digest always names the same image.")
 	case pull.reason.Is(content.TagSetHere), h.Pushes != nil && h.isHosted(ref.Registry), pull.reason == nil && h.wasImported(pull):
 		return append(lines, ref.String()+" was pushed or imported here, or set by tidepool tag.")
+	case h.isHeldBack(ref):
+		return append(lines, "But the tag has moved, and is held back to save pulls at "+ref.Registry+": clients may get the stored, older image.")
 	case pull.reason == nil:
 		return append(lines, "That is what "+ref.Registry+" names for "+ref.String()+". "+asked)
 	case !pull.reason.Newest.IsZero():
@@ -164,6 +166,12 @@ func (h *Handler) pushedDigest(tag content.Ref) string {
 		}
 	}
 	return ""
+}
+
+// isHeldBack reports whether pulls of a tag get an older image than the page's own request, which only polls.
+func (h *Handler) isHeldBack(tag content.Ref) bool {
+	store, ok := h.Store.(interface{ HeldBack() []cache.HeldBackTag })
+	return ok && slices.ContainsFunc(store.HeldBack(), func(t cache.HeldBackTag) bool { return t.Image == tag.String() })
 }
 
 // explainEarlier says what is known of another digest that the reader has got for a tag.

@@ -61,6 +61,7 @@ type LimitedError struct {
 	Whose    string    // the address or account that the limit counts, if the upstream registry says it
 	Until    time.Time // when to try again; zero if not known
 	Detail   string    // the message of the upstream registry, cleaned and shortened
+	Personal bool      // only the share of the client in Whose is used up; other clients may be served
 }
 
 // What a rate limit may count.

@@ -192,3 +192,6 @@ func (l *ReferrerList) add(digest string, entry json.RawMessage) bool {
 	l.Manifests = append(l.Manifests, entry)
 	return true
 }
+
+// IsIndex reports whether a media type is that of a list of manifests.
+func IsIndex(mediaType string) bool { return mediaType == TypeIndex || mediaType == TypeList }

@@ -283,3 +283,44 @@ func WithParts(ctx context.Context, parts []Part) context.Context {
 
 // PartsOf returns the ranges that WithParts set. The caller must not change them.
 func PartsOf(ctx context.Context) []Part { return inContext(ctx).Parts }
+
+// Requester says on whose behalf an upstream's limits are spent. Unlike the fields of a Request, it stays with all the work that a client's
+// request causes, at other members too. It grants no access to content.
+type Requester struct {
+	Who     string  `json:"who,omitempty"`     // as a rule would name the client: user:ann or network:10.1.2.3; empty: tidepool itself
+	User    string  `json:"user,omitempty"`    // its identity as reports show it; empty: it has none
+	Address string  `json:"address,omitempty"` // of its connection, or as a trusted proxy reports it
+	Agent   string  `json:"agent,omitempty"`   // its User-Agent, or the kind of background work
+	Share   string  `json:"share,omitempty"`   // the configured share that it spends from; empty: none
+	Bulk    bool    `json:"bulk,omitempty"`    // it is a copying tool, a scanner or an update bot
+	Purpose Purpose `json:"purpose,omitempty"`
+}
+
+// Purpose says what a client wants from a manifest.
+type Purpose uint8
+
+// The purposes.
+const (
+	ToPull    Purpose = iota
+	ToPoll            // it wants a tag's digest, and is not expected to fetch the manifest
+	ToInspect         // it wants only manifests that cost no pull; for others the error is ErrNotHeld
+)
+
+// InspectHeader marks the requests of commands that only look at an image, which are not recorded as pulls. With the value "free" their
+// purpose is ToInspect.
+const InspectHeader = "Tidepool-Inspect"
+
+type requesterInContext struct{}
+
+// WithRequester returns ctx for work on behalf of r, which must not change afterwards.
+func WithRequester(ctx context.Context, r *Requester) context.Context {
+	return context.WithValue(ctx, requesterInContext{}, r)
+}
+
+// RequesterOf returns what WithRequester has set, or the zero Requester.
+func RequesterOf(ctx context.Context) Requester {
+	if r, ok := ctx.Value(requesterInContext{}).(*Requester); ok {
+		return *r
+	}
+	return Requester{}
+}

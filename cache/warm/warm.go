@@ -131,7 +131,7 @@ const (
 // Run stops early only if ctx ends.
 func (w *Warmer) Run(ctx context.Context, o Order, onEvent func(Event)) Summary {
 	w.once.Do(func() { w.downloadSlots = semaphore.NewWeighted(maxDownloads) })
-	ctx = content.WithSpare(content.WithUrgency(ctx, content.Warming))
+	ctx = background(ctx, content.ToPull)
 	if o.Owner != "" {
 		ctx = content.WithKeep(ctx)
 	}
@@ -155,6 +155,12 @@ func (w *Warmer) Run(ctx context.Context, o Order, onEvent func(Event)) Summary 
 	}
 	_ = g.Wait() // the functions never return an error
 	return r.sum
+}
+
+// background returns ctx for requests that yield to clients, and leave them the reserve of a pull limit.
+func background(ctx context.Context, purpose content.Purpose) context.Context {
+	ctx = content.WithRequester(ctx, &content.Requester{Agent: "warm", Purpose: purpose})
+	return content.WithSpare(content.WithUrgency(ctx, content.Warming))
 }
 
 // run is a running order.

@@ -21,7 +21,8 @@ func reportCmd() *cobra.Command {
 		Use:   "report",
 		Short: "Show what was saved at registries, and by whom",
 		Long: `Show how many pulls and bytes were saved at registries in the last days, and how much longer clients would have waited: by registry,
-repository, group, user and network. A pull is saved if its manifest came from the cache.
+repository, group, user and network. Pulls are counted as Docker Hub counts them: one for each platform of an image. A pull is saved if
+that manifest came from the cache. What tidepool has spent itself, such as for warm, is listed under the name tidepool.
 
 Networks get names under networks in the server's configuration. With a price, each row shows what its saved bytes are worth.
 

@@ -21,8 +21,10 @@ func showCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show IMAGE",
 		Short: "Show what is in an image, what belongs to it, and who pulled it",
-		Long: `Show the platforms and layers of an image, its signatures, SBOMs and attestations, and who pulled it. tidepool fetches the manifests
-that it does not have, and no layers.
+		Long: `Show the platforms and layers of an image, its signatures, SBOMs and attestations, and who pulled it. Looking does not count as a pull.
+
+tidepool fetches the manifests that it does not have, and no layers. At a registry with a pull rate limit, such as Docker Hub, each would
+cost a pull. There it shows only the stored ones, unless --fetch or --sbom is given; of an image that is not stored at all, it fetches the first.
 
 Who pulled it is known from the audit log (access.audit), and shown to those who may use the admin listener.`,
 		Example: "  tidepool show alpine:3\n  tidepool show ghcr.io/org/app:1.2 --sbom --platform linux/arm64 >sbom.json",
@@ -31,6 +33,8 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 	asJSON := output(cmd)
 	registry := addRegistryFlags(cmd, "from", "`URL` of the registry that has the image under its full name (default: that of --server)", "admin")
 	registry.addAdminFlags(cmd)
+	registry.inspects = true
+	fetch := cmd.Flags().Bool("fetch", false, "also fetch the manifests that cost a pull")
 	sbom := cmd.Flags().Bool("sbom", false, "print the image's SBOM")
 	platform := cmd.Flags().String("platform", "linux/"+runtime.GOARCH, "`OS/ARCH` of the SBOM")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -51,7 +55,7 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 		if !*sbom { // before the requests of this command are in the log too
 			pulls, unknown = pullsOf(cmd.Context(), registry.admin, refs[0])
 		}
-		image, err := inspect.Read(content.WithAsking(cmd.Context()), src, refs[0])
+		image, err := readImage(content.WithAsking(cmd.Context()), src, refs[0], *fetch || *sbom)
 		if err != nil {
 			return err
 		}
@@ -83,6 +87,22 @@ Who pulled it is known from the audit log (access.audit), and shown to those who
 		return showPulls(cmd.OutOrStdout(), pulls)
 	}
 	return cmd
+}
+
+// readImage reads an image. Unless it may spend pulls, it spends one only if there is nothing to show without it.
+func readImage(ctx context.Context, src content.Source, ref content.Ref, maySpend bool) (inspect.Image, error) {
+	if maySpend {
+		return inspect.Read(ctx, src, ref)
+	}
+	free := content.WithRequester(ctx, &content.Requester{Purpose: content.ToInspect})
+	image, err := inspect.Read(free, src, ref)
+	if !errors.Is(err, content.ErrNotHeld) {
+		return image, err
+	}
+	if _, _, err := content.ReadAll(ctx, src, ref, content.MaxManifest); err != nil {
+		return image, err
+	}
+	return inspect.Read(free, src, ref)
 }
 
 // shownImage is what show prints as JSON.
@@ -123,7 +143,9 @@ func showImage(out io.Writer, i inspect.Image) error {
 	table := newTable(out, "PLATFORM", "LAYERS", "SIZE", "DIGEST")
 	for _, p := range i.Platforms {
 		table.row(cmp.Or(p.Platform, "-"), len(p.Layers), size(p.Size), p.Digest)
-		if p.Missing {
+		if p.NotStored {
+			table.row("", "", "", "not stored here; --fetch spends a pull on it")
+		} else if p.Missing {
 			table.row("", "", "", "its manifest is not there")
 		}
 		for _, l := range p.Layers {

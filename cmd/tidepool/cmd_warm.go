@@ -12,6 +12,7 @@ import (
 	"github.com/vbauerster/mpb/v8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -22,7 +23,7 @@ func warmCmd() *cobra.Command {
 		Short: "Fetch images into a running tidepool ahead of time",
 		Long: `Fetch images into a running tidepool ahead of time. Stored content is not fetched again: an image that has not changed
 costs one HEAD, and a second run continues an interrupted one. Clients' pulls go first, and the reserve of a pull limit
-is theirs.
+is theirs. At a registry with such a limit, the command first shows how many pulls it will spend: one for each platform of an image.
 
 Instead of a tag, write a range of versions (app:~1.4, "app:>=1.2 <2", app:^2-alpine for tags that end so) or a pattern
 (app:v1.*). --newest limits how many of the matching tags are fetched.
@@ -53,7 +54,7 @@ In a cluster, the member that owns the tag pins the image, and the list has the 
 }
 
 // warmLike builds the common part of the commands warm and pin.
-func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
+func warmLike(cmd *cobra.Command, isPin bool) *cobra.Command {
 	find, asJSON := adminClientFlag(cmd), output(cmd)
 	var o admin.WarmOrder
 	flags := cmd.Flags()
@@ -62,9 +63,10 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 	flags.StringVar(&o.Referrers, "referrers", "once", "`WHEN` to ask for signatures, attestations and SBOMs: once for each image, always, or never")
 	flags.Lookup("referrers").NoOptDefVal = "always"
 	flags.IntVar(&o.Newest, "newest", 0, "`N` newest of the tags that a range or a pattern matches; 0: all of them")
-	o.Pin = pins
+	flags.BoolVar(&o.DryRun, "dry-run", false, "only show how many pulls it would cost at registries with a pull rate limit")
+	o.Pin = isPin
 	var list listFlags
-	if !pins {
+	if !isPin {
 		list.add(flags)
 		flags.BoolVar(&o.Pin, "pin", false, "never evict the images, until tidepool unpin")
 	}
@@ -88,7 +90,7 @@ func warmLike(cmd *cobra.Command, pins bool) *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case len(o.Images) == 0 && pins && *files == nil:
+		case len(o.Images) == 0 && isPin && *files == nil:
 			return show(cmd, find, pathFor("/api/v1/pins", *here), nil, *asJSON, showPins)
 		case len(o.Images) == 0 && *files != nil:
 			return usageError{fmt.Errorf("--file: %s names no image: write one on a line, as in alpine:3", strings.Join(*files, ", "))}
@@ -125,19 +127,29 @@ const longestLine = 64 << 10
 type warmed struct {
 	server.WarmSummary
 	Results []server.WarmEvent `json:"results"` // how each image ended
+	Costs   []pins.WarmCost    `json:"costs,omitempty"`
 }
 
 // warmBy sends an order and shows its progress.
 func warmBy(cmd *cobra.Command, t *adminClient, o admin.WarmOrder, asJSON bool) error {
 	all := warmed{Results: []server.WarmEvent{}}
 	show := progress{newBars(cmd.ErrOrStderr()), map[string]*mpb.Bar{}}
-	err := t.stream(cmd.Context(), "/api/v1/warm", o, func(line []byte) error {
+	err := t.stream(cmd.Context(), "/api/v1/warm?cost=true", o, func(line []byte) error {
 		var e server.WarmEvent
 		if err := json.Unmarshal(line, &e); err != nil {
 			return err
 		}
 		if e.State == server.StateOver {
 			return json.Unmarshal(line, &all.WarmSummary)
+		}
+		if e.State == pins.StateCost {
+			var cost pins.WarmCost
+			err := json.Unmarshal(line, &cost)
+			all.Costs = append(all.Costs, cost)
+			if !o.DryRun {
+				show.say("%s", costLine(cost))
+			}
+			return err
 		}
 		if show.event(e) {
 			all.Results = append(all.Results, e)
@@ -151,6 +163,9 @@ func warmBy(cmd *cobra.Command, t *adminClient, o admin.WarmOrder, asJSON bool) 
 	if err != nil {
 		return err
 	}
+	if o.DryRun && !asJSON {
+		return sayCosts(cmd.OutOrStdout(), all.Costs)
+	}
 	if err := sayWarmed(cmd.OutOrStdout(), all, asJSON); err != nil {
 		return err
 	}
@@ -158,6 +173,31 @@ func warmBy(cmd *cobra.Command, t *adminClient, o admin.WarmOrder, asJSON bool) 
 		return partlyError{fmt.Errorf("the registry lacks parts of %d of %d images", all.Partly, all.Images)}
 	}
 	return someFailed(all.Failed, all.Images, "fetched")
+}
+
+func sayCosts(out io.Writer, costs []pins.WarmCost) error {
+	text := ""
+	for _, c := range costs {
+		text += costLine(c) + "\n"
+	}
+	if text == "" {
+		text = "None of these images was found at a registry with a pull rate limit.\n"
+	}
+	_, err := io.WriteString(out, text)
+	return err
+}
+
+// costLine says what an order will spend at a registry, and whether that much is left.
+func costLine(c pins.WarmCost) string {
+	text := fmt.Sprintf("%s: this costs %s, plus one for each new signature", printable(c.Registry), counting(c.Pulls, "pull"))
+	if c.Limit == 0 {
+		return text
+	}
+	text += fmt.Sprintf("; %d of %d are left", c.Remaining, c.Limit)
+	if usable := max(0, c.Remaining-c.Reserve); c.Pulls > usable {
+		text += fmt.Sprintf(", so it stops at the reserve after %d (--platform lowers the cost)", usable)
+	}
+	return text
 }
 
 func sayWarmed(out io.Writer, w warmed, asJSON bool) error {

@@ -115,7 +115,8 @@ var importRules = []importRule{
 	},
 		"it cannot reach an upstream: all it can ask for is a content.Ref"},
 	{"proxy/plain", nil, nil, "it serves requests as net/http does, and knows nothing of what they are for"},
-	{"proxy/upstream", []string{"cache/content", "cache/retry", "cache/merge", "cache/textfile", "cache/system"}, []string{
+	{"proxy/internal/fair", nil, nil, "it divides a limit among clients, and knows neither what the limit counts nor the time"},
+	{"proxy/upstream", []string{"cache/content", "cache/retry", "cache/merge", "cache/textfile", "cache/system", "proxy/internal/fair"}, []string{
 		"go.uber.org/zap", "github.com/golang-jwt/jwt/v5", "github.com/google/go-containerregistry", "github.com/hashicorp/golang-lru/v2",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
 	},

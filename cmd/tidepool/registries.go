@@ -26,6 +26,7 @@ type registryFlags struct {
 	keyFile      string
 	dockerConfig string
 	load         func() (config.Loaded, error)
+	inspects     bool // the command only looks at images
 
 	// Set by addAdminFlags.
 	findAdmin    adminFinder
@@ -58,6 +59,7 @@ func (r *registryFlags) open(cfg config.Loaded, registries []string, push bool) 
 		o.AnyUpstream = cfg.AnyUpstream
 		return upstream.New(cfg.RegistryConfigs(), o)
 	}
+	o.Inspect = r.inspects
 	base, err := r.base(cfg)
 	if err != nil {
 		return nil, err

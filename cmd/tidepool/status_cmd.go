@@ -24,7 +24,7 @@ func statusCmd() *cobra.Command {
 		Use:   "status",
 		Short: "Show the status of a running tidepool",
 		Long: "Show the status of a running tidepool: where answers came from, what was saved at upstreams, what is stored,\n" +
-			"which upstreams answer, and what is left of their limits. The command asks the admin listener.",
+			"which upstreams answer, what is left of their limits, and who has spent them. The command asks the admin listener.",
 		Example: "  tidepool status\n  tidepool status --watch --server http://tidepool.corp:5001\n  tidepool status --output json",
 		Args:    cobra.NoArgs,
 	}

@@ -63,6 +63,8 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.tiers(s)
 	p.upstreams(s)
 	p.limits(s)
+	p.spenders(s)
+	p.heldBack(s)
 	p.logins(s.Logins, s.Now)
 	p.waiting(s.Waiting)
 	p.vanished(s.Vanished)

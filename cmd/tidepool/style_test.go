@@ -59,6 +59,7 @@ var waits = map[string]string{
 	"download.writeWindow": "for readers to make room",
 	"node.Close":           "for connections to end",
 	"receiver.find":        "for a delta to be made, while the layer is downloaded",
+	"upstream.awaitShare":  "for room in a client's share of the request rate",
 	"warm.waitOpen":        "for the hours in which it may fetch"}
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.

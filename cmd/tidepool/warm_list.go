@@ -41,7 +41,7 @@ func (f *listFlags) isGiven(flags *pflag.FlagSet) bool {
 }
 
 func (f *listFlags) check(flags *pflag.FlagSet, hasImages bool) error {
-	for _, other := range []string{"pin", "newest", "referrers", "here"} {
+	for _, other := range []string{"pin", "newest", "referrers", "here", "dry-run"} {
 		if flags.Changed(other) {
 			return fmt.Errorf("--%s does not apply to a list of images in use: leave it out, or --list", other)
 		}

@@ -59,18 +59,24 @@ groups:
           summary: "{{ $labels.instance }} cannot use its bucket"
           description: "Pushes are refused, and pushed images that are not on its disk cannot be pulled. tidepool status says why."
       - alert: TidepoolPullLimitNear
-        expr: tidepool_upstream_pulls_remaining / tidepool_upstream_pull_limit < 0.1
+        expr: tidepool_upstream_pulls_remaining / tidepool_upstream_pull_limit <= 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the pulls at {{ $labels.upstream }} are left"
-          description: "New images will be refused until the limit resets. GET /api/v1/saved at the admin listener lists who pulls most; a login raises the limit."
+          description: "Moved tags are held back, and new images will soon be refused. tidepool status lists who has spent the pulls; credentials raise the limit."
+      - alert: TidepoolTagsHeldBack
+        expr: tidepool_tags_held_back > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves older images for {{ $value }} moved tags, to save pulls"
+          description: "tidepool status lists the tags, and who has spent the pulls. Tags with fresh: never may use the reserve."
       - alert: TidepoolPullsRefused
         expr: sum by (instance) (increase(tidepool_http_limited_refusals_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.instance }} are refused because an upstream limits pulls"
-          description: "tidepool status says until when. Give the upstream another login (credentials), or warm the images at night."
+          description: "tidepool status shows who is stopped, and until when. Give the client a share (shares), the upstream other credentials, or warm the images at night."
       - alert: TidepoolImagesRefused
         expr: sum by (instance, reason) (increase(tidepool_admit_refused_total{dry_run="no"}[15m])) > 0
         labels: {severity: warning}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -208,18 +209,9 @@ func (g *Guard) Explain(d Decision, id *Identity, action Action, repository stri
 
 // ruleFor returns the rule that would allow a request.
 func ruleFor(id *Identity, action Action, repository string) string {
-	who := string(Anyone)
-	switch by, name := id.Name(); {
-	case id.user != "":
-		who = "user:" + name
-	case id.token != "":
-		who = "token:" + name
-	case id.issuer != "":
-		who = "issuer:" + id.issuer + "?sub=" + fmt.Sprint(id.claims["sub"])
-	case by == "certificate":
-		who = "certificate:" + id.Certificates[0]
-	case id.Address.IsValid():
-		who = "network:" + id.Address.String()
+	who, _ := id.Principal()
+	if who == "" && id.Address.IsValid() {
+		who = Who("network:" + id.Address.String())
 	}
 	actions, on := string(action), ""
 	if action == Push {
@@ -228,7 +220,7 @@ func ruleFor(id *Identity, action Action, repository string) string {
 	if action != Admin {
 		on = fmt.Sprintf(", on: %q", repository)
 	}
-	return fmt.Sprintf("{who: %q, may: [%s]%s}", truncate(who), actions, on)
+	return fmt.Sprintf("{who: %q, may: [%s]%s}", truncate(string(cmp.Or(who, Anyone))), actions, on)
 }
 
 // Refusal is the answer to a request that is not allowed.

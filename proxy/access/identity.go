@@ -63,6 +63,38 @@ func (id *Identity) Name() (by, name string) {
 	return "none", ""
 }
 
+// Principal returns how a rule would name the client's proven identity, and how reports do. Both are empty if it has none.
+func (id *Identity) Principal() (who Who, shown string) {
+	by, name := id.Name()
+	switch {
+	case id.user != "":
+		who, by = Who("user:"+name), "user"
+	case id.token != "":
+		who = Who("token:" + name)
+	case id.issuer != "":
+		who = Who("issuer:" + id.issuer + "?sub=" + fmt.Sprint(id.claims["sub"]))
+	case len(id.Certificates) > 0:
+		who = Who("certificate:" + id.Certificates[0])
+	default:
+		return "", ""
+	}
+	if id.Anonymous() { // reports list logins only
+		return who, ""
+	}
+	return who, strings.ReplaceAll(by, "_", " ") + " " + name
+}
+
+// AtSender returns the identity with the address that the request came from, even if that may be a proxy's. It is for restrictions, which
+// a client must not escape by sending a forwarding header. It must not be used to allow access.
+func (id *Identity) AtSender() *Identity {
+	if id.Address.IsValid() {
+		return id
+	}
+	at := *id
+	at.Address = id.sender
+	return &at
+}
+
 // String describes the client in messages.
 func (id *Identity) String() string {
 	switch by, name := id.Name(); by {

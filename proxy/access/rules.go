@@ -72,7 +72,7 @@ func (p Permission) compile(name string) (*permission, error) {
 			continue
 		case w.Kind() == "network" && one.denies: // any client can send a forwarding header, and then has no Address
 			inNetwork := fits
-			fits = func(id *Identity) bool { return inNetwork(id) || inNetwork(&Identity{Address: id.sender}) }
+			fits = func(id *Identity) bool { return inNetwork(id.AtSender()) }
 		case w.Kind() == "group" && one.denies:
 			certain, name := fits, anyText(client)
 			fits = func(id *Identity) bool {

@@ -121,6 +121,13 @@ paths:
       description: |
         The answer comes as the images do, and ends with the last of them; who closes the connection stops it. What has
         come by then is kept, and the same order goes on from there.
+      parameters:
+        - name: cost
+          in: query
+          schema: {type: boolean}
+          description: |
+            Begin with a line for each registry with a pull rate limit. Its `state` is `cost`, and it has the `registry`, the `pulls` that the
+            images will cost without their signatures, and the `limit`, `remaining` and `reserve` pulls.
       requestBody: {$ref: "#/components/requestBodies/warm"}
       responses:
         "200":
@@ -406,6 +413,7 @@ components:
               newest: {type: integer, minimum: 0, description: "How many of the tags that a range or a pattern matches; 0: all."}
               pin: {type: boolean}
               here: {type: boolean, description: "Pin them at this member of a cluster, even if others own their tags."}
+              dry_run: {type: boolean, description: "Send only the lines about the cost, and an empty summary."}
     images:
       required: true
       content:

@@ -18,6 +18,9 @@ type WarmOrder struct {
 	Newest    int      `json:"newest"`
 	Pin       bool     `json:"pin"`
 	Here      bool     `json:"here,omitempty"` // pin them at this member of a cluster, even if others own their tags
+
+	DryRun bool `json:"dry_run,omitempty"` // only say how many pulls it would cost
+	Cost   bool `json:"-"`                 // say that first; it is ?cost=true, which earlier versions ignore
 }
 
 // PurgeOrder is the body of POST /api/v1/purge.
@@ -129,6 +132,7 @@ func (h Handler) warm(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err)
 		return
 	}
+	o.Cost = r.URL.Query().Get("cost") == "true"
 	line := http.NewResponseController(w)
 	_ = line.SetReadDeadline(time.Time{}) // later reads only detect that the client left
 	ctx, cancel := context.WithCancel(r.Context())

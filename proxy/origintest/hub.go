@@ -52,7 +52,8 @@ func (o *Origin) edge(req *Request, r *http.Request) *answer {
 	return a
 }
 
-// limit counts pulls as Docker Hub does: every GET of a manifest is one.
+// limit counts pulls as Docker documents it (https://docs.docker.com/docker-hub/usage/pulls/): a GET of an image's manifest is one, a
+// multi-platform image costs one for each platform, and HEAD is free. So an index costs nothing, but at the limit every GET is refused.
 type limit struct {
 	on     bool
 	pulls  int
@@ -79,15 +80,15 @@ func (o *Origin) RetryAfter() {
 }
 
 // take counts a request for a manifest where it is a pull, and refuses it where the limit is reached.
-func (l *limit) take(pull bool) (headers map[string]string, refusal *answer) {
+func (l *limit) take(isGET, isIndex bool) (headers map[string]string, refusal *answer) {
 	if !l.on {
 		return nil, nil
 	}
 	if time.Since(l.since) >= l.window {
 		l.since, l.used = time.Now(), 0
 	}
-	over := pull && l.used >= l.pulls
-	if pull && !over {
+	over := isGET && l.used >= l.pulls
+	if isGET && !isIndex && !over {
 		l.used++
 	}
 	w := int(l.window.Seconds())

@@ -70,6 +70,12 @@ func (c *registryClient) send(ctx context.Context, e *endpoint, q query) (r *res
 			err, another = c.refusal(r), true
 		}
 		in.leave(nil)
+		if err == nil && r.isPull() {
+			c.count.pulls.Add(1)
+			if c.shared.Pulled != nil {
+				c.shared.Pulled(ctx, c.name, q.repo)
+			}
+		}
 		if !another {
 			return r, err
 		}
@@ -86,6 +92,7 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 		switch d.state {
 		case loginAnonymous, loginAuthorized:
 			if r, err = d.doFollowingRedirects(ctx, d.e, d.q, d.sent.header); err != nil {
+				d.in.isDoubtful = !errors.Is(err, content.ErrLimited)
 				return nil, err
 			}
 			if d.sent.answer.scheme == basic && (r.foreign || r.StatusCode < 400) { // who is sent elsewhere is welcome

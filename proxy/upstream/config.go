@@ -61,6 +61,8 @@ type Config struct {
 
 	// Reserve is the percentage of a pull limit that is kept for content that is not stored; 0: 10, negative: none.
 	Reserve int
+	// Shares are the percentages of the pull limit and of Requests that belong to some clients alone, by content.Requester.Share.
+	Shares map[string]int
 	// Requests limits the rate of requests of any kind to each endpoint and its token server. Zero: the rate is learned
 	// from refusals.
 	Requests Pace
@@ -87,6 +89,7 @@ type Options struct {
 	Version     string   // for the User-Agent; empty: "dev"
 	NoProxy     bool     // requests are this program's own, and passed on for nobody: they have no Via header
 	Import      bool     // requests are those of tidepool import, see content.ImportHeader
+	Inspect     bool     // requests are those of tidepool show, see content.InspectHeader
 	Timeouts    Timeouts // zero fields take their defaults
 
 	// Hold is how long a client's request waits for a registry's rate limit; 0: 10 s, negative: it is refused at once.
@@ -105,6 +108,9 @@ type Options struct {
 
 	// Ledger is the result of Registries.Ledger of the last process. If it cannot be read, it is ignored with a warning.
 	Ledger []byte
+
+	// Pulled is called for each pull that a registry counts, with the context of its request. Optional.
+	Pulled func(ctx context.Context, registry, repo string)
 
 	Counters *Counters // that others have begun; nil: all are 0
 

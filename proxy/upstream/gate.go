@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 )
 
 // gate decides whether an endpoint may be asked now. Whatever goes to the endpoint or to its token server enters here: a
@@ -24,6 +25,7 @@ type gate struct {
 	rate     rate
 	pulls    pulls
 	learned  learned
+	accounts accounts
 }
 
 const (
@@ -60,7 +62,13 @@ type visit struct {
 	since   time.Time
 	trial   chan struct{} // of a fetch that finds out whether the endpoint answers again
 	brought bool          // the fetch has brought content
-	number  uint64        // of the pull; 0: it is none
+
+	// These are for a pull.
+	number     uint64 // 0: it is none
+	spender    fair.Client
+	ledger     *fair.Ledger // holds the pull for the spender
+	isCounted  bool         // the registry has said that it counts the pull
+	isDoubtful bool         // it has not answered, and may count it
 }
 
 // enter lets in pass, after a wait if that is short, or returns why not. The caller calls leave.
@@ -71,7 +79,7 @@ func (g *gate) enter(ctx context.Context, in entry) (p *visit, err error) {
 		p.trial, err = g.awaitHealth(ctx)
 	case withLogin:
 		if err = g.suspended(in.login); err == nil && in.pull {
-			p.number, err = g.reservePull(in.login, content.SpareOf(ctx))
+			err = g.reservePull(ctx, p)
 		}
 	case httpRequest:
 		p.since, err = g.awaitTurn(ctx)
@@ -91,7 +99,7 @@ func (p *visit) leave(err error) {
 	case withLogin:
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.pulls.over(p.login.account(), p.number)
+		g.endPull(p)
 	case httpRequest:
 		limit, refused := errors.AsType[*content.LimitedError](err)
 		g.mu.Lock()

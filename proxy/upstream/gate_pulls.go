@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
@@ -22,6 +23,7 @@ type accountLimit struct {
 	Source    string    `json:"source,omitempty"`   // whom it counts: an address or an account, in its own words
 	Said      time.Time `json:"said,omitzero"`      // when; zero: never
 	Blocked   time.Time `json:"blocked,omitzero"`   // until then it grants none
+	Refused   time.Time `json:"refused,omitzero"`   // when it said so
 	Refusals  int       `json:"refusals,omitempty"` // in a row
 }
 
@@ -32,6 +34,7 @@ type pullLimit struct {
 	heard    uint64          // last, when Remaining was reported
 	flying   map[uint64]bool // pulls that are not answered yet, by number
 	reported bool            // what was said was said to another process
+	isLow    bool            // the reserve is reached, and that was logged
 	spending spending
 }
 
@@ -81,28 +84,49 @@ func (b *pulls) of(account string) *pullLimit {
 	return b.all[account]
 }
 
-// reservePull reserves a pull for a login, if there is one: not before the time that a refusal named, and not from the
-// reserve if stored content can be used. It returns the pull's number.
-func (g *gate) reservePull(who credential, spare bool) (number uint64, err error) {
+// reservePull reserves a pull for p, if there is one: not before the time that a refusal named, and only within the requester's share.
+func (g *gate) reservePull(ctx context.Context, p *visit) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	account := who.account()
+	account := p.login.account()
 	l, now := g.pulls.of(account), time.Now()
-	limit := &content.LimitedError{Registry: g.client.name, Of: content.LimitOnPulls, Whose: l.Source, Until: l.Blocked}
+	limit := &content.LimitedError{Registry: g.client.name, Of: content.LimitOnPulls}
 	others, whose := g.withOthers(account, l, now)
+	p.spender, p.ledger = printable(spenderOf(ctx)), g.pullLedger(account)
 	switch {
+	case content.RequesterOf(ctx).Purpose == content.ToInspect && l.isRecent(now):
+		return &upstreamError{kind: content.ErrNotHeld, unasked: true, text: "it is not stored here, and fetching it would cost a pull"}
 	case others.After(l.Blocked):
-		limit.Whose, limit.Until = whose, others
+		limit.Whose, limit.Until = cmp.Or(whose, p.login.called()), others
 	case now.Before(l.Blocked):
-	case l.counts(now) && spare && (l.left()-1)*100 < l.Limit*int64(g.client.conf.Reserve):
-		limit.Until, limit.Detail = time.Time{}, "the rest is kept for clients' pulls of images that are not stored here (reserve)"
+		limit.Whose, limit.Until = cmp.Or(l.Source, p.login.called()), l.Blocked
 	default:
-		l.last++
-		l.flying[l.last] = true
-		return l.last, nil
+		limit = g.judgePull(ctx, p, l, now)
 	}
-	limit.Whose = cmp.Or(limit.Whose, who.called())
-	return 0, g.refusal(limit)
+	if limit != nil {
+		return g.refusal(limit)
+	}
+	l.last++
+	p.number, l.flying[l.last] = l.last, true
+	p.ledger.Hold(p.spender)
+	return nil
+}
+
+// endPull settles what reservePull has reserved. mu must be held.
+func (g *gate) endPull(p *visit) {
+	if p.number == 0 {
+		return
+	}
+	p.ledger.Release(p.spender)
+	l := g.pulls.of(p.login.account())
+	if l.flying[p.number] && p.isDoubtful {
+		l.Remaining = max(0, l.Remaining-1)
+	}
+	delete(l.flying, p.number)
+	if p.isCounted {
+		p.ledger.Record(p.spender, l.Said, time.Duration(l.Window)*time.Second)
+		g.client.shared.signalSpending()
+	}
 }
 
 // withOthers updates l, an account's limit, by other members' messages. It returns until when pulls are refused, and whose
@@ -116,7 +140,7 @@ func (g *gate) withOthers(account string, l *pullLimit, now time.Time) (until ti
 	if l.reported {
 		own = ""
 	}
-	name := g.opaque(account)
+	name, block := g.opaque(account), accountLimit{}
 	for _, w := range g.pulls.reported {
 		if w.Account != name || own != "" && w.Source != "" && own != w.Source {
 			continue
@@ -125,10 +149,17 @@ func (g *gate) withOthers(account string, l *pullLimit, now time.Time) (until ti
 			l.Limit, l.Remaining, l.Window = w.Limit, w.Remaining, w.Window
 			l.Said, l.reported, l.Source = w.Said, true, cmp.Or(w.Source, own)
 		}
-		if now.Before(w.Blocked) && w.Blocked.After(until) {
-			until, source = w.Blocked, cmp.Or(w.Source, own)
+		if now.Before(w.Blocked) && w.Blocked.After(block.Blocked) {
+			block = w
 		}
 	}
+	if l.reported && l.hasPullsAfter(l.Refused) {
+		l.Blocked = time.Time{}
+	}
+	if l.hasPullsAfter(cmp.Or(block.Refused, block.Said)) { // earlier versions do not say when they were refused
+		return until, ""
+	}
+	until, source = block.Blocked, cmp.Or(block.Source, own)
 	return until, source
 }
 
@@ -146,27 +177,44 @@ func (l *pullLimit) counts(now time.Time) bool {
 	return !l.Said.IsZero() && now.Sub(l.Said) < time.Duration(l.Window)*time.Second
 }
 
-// over ends a pull. One without an answer may have been counted.
-func (b *pulls) over(account string, number uint64) {
-	if l := b.all[account]; l != nil && l.flying[number] {
-		delete(l.flying, number)
-		l.Remaining = max(0, l.Remaining-1)
+// hasPullsAfter reports whether the registry has reported pulls left after a refusal, which ends that refusal.
+func (l *pullLimit) hasPullsAfter(refused time.Time) bool {
+	return !refused.IsZero() && l.Remaining > 0 && l.Said.After(refused)
+}
+
+// isRecent reports whether the registry is known to limit this account, even if the numbers are out of date.
+func (l *accountLimit) isRecent(now time.Time) bool {
+	return now.Sub(later(l.Said, l.Blocked)) < longestWindow
+}
+
+// isLimited reports whether the endpoint limits any account.
+func (b *pulls) isLimited(now time.Time) bool {
+	for _, l := range b.all {
+		if l.isRecent(now) {
+			return true
+		}
 	}
+	for _, l := range b.reported {
+		if l.isRecent(now) {
+			return true
+		}
+	}
+	return false
 }
 
 // note reads Docker Hub's headers: "ratelimit-limit: 100;w=21600", "ratelimit-remaining: 76", "docker-ratelimit-source:
-// 192.0.2.7". number is the pull that was answered; 0: none. granted: it was successful.
-func (b *pulls) note(account string, number uint64, header http.Header, granted bool) {
+// 192.0.2.7". number is the pull that was answered; 0: none. granted: it was successful. It reports whether the headers are there.
+func (b *pulls) note(account string, number uint64, header http.Header, granted bool) (isLimited bool) {
 	if l := b.all[account]; l != nil && granted {
 		l.Refusals = 0
 	}
 	limit, window, ok := quantity(header.Get("Ratelimit-Limit"))
 	if !ok {
-		return
+		return false
 	}
 	remaining, _, ok := quantity(header.Get("Ratelimit-Remaining"))
 	if !ok {
-		return
+		return false
 	}
 	if window == 0 {
 		window = defaultWindow
@@ -184,6 +232,10 @@ func (b *pulls) note(account string, number uint64, header http.Header, granted 
 	l.Limit, l.Remaining, l.Window, l.Said, l.reported = limit, remaining, int64(window/time.Second), now, false
 	l.Source = clean(header.Get("Docker-Ratelimit-Source"))
 	l.spending.note(now, remaining)
+	if remaining > 0 { // if this response is a refusal all the same, block follows
+		l.Blocked = time.Time{}
+	}
+	return true
 }
 
 // quantity reads "100;w=21600".
@@ -206,6 +258,6 @@ func (b *pulls) block(account string, until time.Time) time.Time {
 	if until.IsZero() {
 		until = time.Now().Add(doubled(firstBlock, longBlock, l.Refusals))
 	}
-	l.Blocked = later(l.Blocked, until)
+	l.Blocked, l.Refused = later(l.Blocked, until), time.Now()
 	return l.Blocked
 }

@@ -29,6 +29,7 @@ type savedEndpoint struct {
 	Accounts []accountLimit `json:"accounts,omitempty"`
 	Quiet    time.Time      `json:"quiet,omitzero"`
 	Sent     []savedSent    `json:"sent,omitempty"`
+	savedAccounts
 }
 
 // savedSent are requests counted by a configured rate, and the time of the last of them.
@@ -54,7 +55,7 @@ func (r *Registries) Ledger() []byte {
 // saved returns the known limits of each endpoint.
 func (c *registryClient) saved() (all []savedEndpoint) {
 	for _, e := range c.endpoints {
-		if s := e.gate.save(); len(s.Accounts)+len(s.Sent) > 0 || !s.Quiet.IsZero() { // most do not, and are asked again and again
+		if s := e.gate.save(); len(s.Accounts)+len(s.Sent)+len(s.Visitors) > 0 || !s.Quiet.IsZero() { // most do not, and are asked again and again
 			all = append(all, s)
 		}
 	}
@@ -125,7 +126,7 @@ func (g *gate) save() savedEndpoint {
 	if g.rate.named.After(now) {
 		s.Quiet = g.rate.named.UTC()
 	}
-	s.Sent = g.rate.sums(now)
+	s.Sent, s.savedAccounts = g.rate.sums(now), g.saveAccounts(time.Time{})
 	return s
 }
 
@@ -136,6 +137,7 @@ func (g *gate) restore(s savedEndpoint) {
 	for _, a := range s.Accounts {
 		g.pulls.of(a.Account).accountLimit = a
 	}
+	g.mergeAccounts(s.savedAccounts)
 	r := &g.rate
 	r.quiet, r.named = s.Quiet, s.Quiet
 	for _, sum := range s.Sent {
@@ -154,7 +156,7 @@ func (b *pulls) known() (all []pullLimit) {
 		if isClientAccount(account) || l.Blocked.IsZero() && (l.reported || l.Said.IsZero()) {
 			continue
 		}
-		l.Remaining, l.Said, l.Blocked = l.left(), l.Said.UTC(), l.Blocked.UTC()
+		l.Remaining, l.Said, l.Blocked, l.Refused = l.left(), l.Said.UTC(), l.Blocked.UTC(), l.Refused.UTC()
 		all = append(all, l)
 	}
 	return all
@@ -180,7 +182,7 @@ func (l accountLimit) clamped(now time.Time, longestBlock time.Duration) account
 	l.Account, l.Source = clean(l.Account), clean(l.Source)
 	l.Limit, l.Remaining = min(max(0, l.Limit), 1e9), min(max(0, l.Remaining), 1e9)
 	l.Window, l.Refusals = min(max(0, l.Window), int64(longestWindow/time.Second)), max(0, l.Refusals)
-	l.Said, l.Blocked = notAfter(l.Said, now), notAfter(l.Blocked, now.Add(longestBlock))
+	l.Said, l.Refused, l.Blocked = notAfter(l.Said, now), notAfter(l.Refused, now), notAfter(l.Blocked, now.Add(longestBlock))
 	return l
 }
 

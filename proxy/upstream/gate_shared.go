@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -84,7 +85,7 @@ func (g *gate) words(all map[string]sharedLimit) {
 		w := head
 		w.accountLimit = l.accountLimit
 		if l.reported {
-			w.accountLimit = accountLimit{Blocked: l.Blocked}
+			w.accountLimit = accountLimit{Blocked: l.Blocked, Refused: l.Refused}
 		}
 		w.Account, w.Refusals = g.opaque(l.Account), 0
 		all[w.Account] = w
@@ -123,7 +124,7 @@ func (r *Registries) HearLimit(word []byte) error {
 	return nil
 }
 
-// hearOthers records a message. One that another member may pull does not cancel a refusal, and a refusal of requests
+// hearOthers records a message. Only pulls that are reported after a refusal cancel it (see withOthers), and a refusal of requests
 // does not teach a rate. accounts are those that are used here: their limits are shown, though nobody may ask with them.
 func (g *gate) hearOthers(w sharedLimit, accounts []string) {
 	g.mu.Lock()
@@ -140,7 +141,9 @@ func (g *gate) hearOthers(w sharedLimit, accounts []string) {
 		if was.Said.After(said.Said) {
 			said, was = was, said
 		}
-		said.Blocked = later(said.Blocked, was.Blocked)
+		if was.Blocked.After(said.Blocked) && !was.Refused.Before(said.Refused) {
+			said.Blocked, said.Refused = was.Blocked, cmp.Or(was.Refused, was.Said)
+		}
 	}
 	b.reported = merge.Keep(b.reported, maxReported, from, said)
 	for _, account := range accounts {

@@ -26,7 +26,7 @@ func (g *gate) exchange(ctx context.Context, send func() (*response, error)) (*r
 		p, err := g.enter(ctx, entry{kind: httpRequest})
 		limit, isLimit := errors.AsType[*content.LimitedError](err)
 		switch {
-		case isLimit && refusal == nil:
+		case isLimit && (refusal == nil || limit.Personal):
 			return nil, g.refusal(limit)
 		case isLimit:
 			refusal.Until = limit.Until
@@ -67,12 +67,18 @@ func (g *gate) awaitTurn(ctx context.Context) (sent time.Time, err error) {
 		since = time.Now()
 	}
 	last := since.Add(g.client.patience(ctx))
-	w := &waiter{urgency: func() content.Urgency { return content.UrgencyOf(ctx) }, since: since, last: last, over: make(chan struct{})}
+	t, err := g.awaitShare(ctx, last)
+	if err != nil {
+		return sent, err
+	}
+	urgency := func() content.Urgency { return content.UrgencyOf(ctx) }
+	w := &waiter{urgency: urgency, level: t.level, since: since, last: last, over: make(chan struct{})}
 	g.mu.Lock()
 	now := time.Now()
 	g.rate.forget(now)
 	if at := g.rate.free(now, w.urgency(), g.ahead(w)); at.After(now) && at.After(last) {
 		defer g.mu.Unlock()
+		g.settle(t, false)
 		return sent, g.rateLimit(now, at)
 	}
 	g.add(g, w)
@@ -86,6 +92,7 @@ func (g *gate) awaitTurn(ctx context.Context) (sent time.Time, err error) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.settle(t, !w.sent.IsZero())
 	if !w.sent.IsZero() {
 		return w.sent, nil
 	}
@@ -119,7 +126,7 @@ func (g *gate) pass(now time.Time, w *waiter) (at time.Time) {
 // ahead returns how many waiting requests go before t. mu must be held.
 func (g *gate) ahead(t *waiter) (n int) {
 	for _, o := range g.waiting {
-		if o.urgency() < t.urgency() || o.urgency() == t.urgency() && !o.since.After(t.since) {
+		if cmp.Or(byPriority(o, t), o.since.Compare(t.since)) <= 0 {
 			n++
 		}
 	}
@@ -129,8 +136,7 @@ func (g *gate) ahead(t *waiter) (n int) {
 // refuseLate refuses waiting requests whose turn is now too late. mu must be held.
 func (g *gate) refuseLate() {
 	now, stay := time.Now(), 0
-	byUrgency := func(a, b *waiter) int { return cmp.Compare(a.urgency(), b.urgency()) }
-	for _, w := range slices.SortedStableFunc(slices.Values(g.waiting), byUrgency) {
+	for _, w := range slices.SortedStableFunc(slices.Values(g.waiting), byPriority) {
 		if at := g.rate.free(now, w.urgency(), stay); !at.After(now) || !at.After(w.last) {
 			stay++
 			continue

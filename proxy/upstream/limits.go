@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -15,7 +17,7 @@ import (
 // hours, and the registry reports how many are left: pulls follows it. The other limit counts requests of every kind from
 // an address, and the registry only refuses: rate stays below it. Here is how they are read from answers.
 
-// counted reports whether q counts as a pull.
+// counted reports whether q is subject to a pull limit.
 func (q query) counted() bool {
 	return q.method == http.MethodGet && strings.HasPrefix(q.tail, "manifests/")
 }
@@ -34,13 +36,30 @@ func sooner(a, b error) error {
 
 // note reads the pull limit from the answer to q, which was made with p's login.
 func (p *visit) note(q query, r *response) {
-	r.who = p.login
+	r.who, p.isDoubtful = p.login, r.StatusCode >= http.StatusInternalServerError
 	if r.foreign || r.StatusCode == http.StatusUnauthorized { // that was not asked as anybody
 		return
 	}
-	p.gate.mu.Lock()
-	defer p.gate.mu.Unlock()
-	p.gate.pulls.note(p.login.account(), p.number, r.Header, q.counted() && r.StatusCode < 400)
+	g, account := p.gate, p.login.account()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.pulls.note(account, p.number, r.Header, q.counted() && r.StatusCode < 400) {
+		return
+	}
+	p.isCounted = r.isPull()
+	l := g.pulls.of(account)
+	isLow := l.Remaining == 0 || l.Remaining*100 <= l.Limit*int64(g.client.conf.Reserve)
+	if isLow && !l.isLow && !isClientAccount(account) {
+		g.client.shared.Log.Warn("an upstream's pull rate limit is down to its reserve; tidepool status shows who has spent it",
+			zap.String("registry", g.client.name), zap.Int64("remaining", l.Remaining), zap.Int64("limit", l.Limit))
+	}
+	l.isLow = isLow
+}
+
+// isPull reports whether Docker Hub counts r as a pull. It counts one for each architecture, so an index is free. At the limit it refuses
+// indexes too, which is why their requests pass the gate as pulls.
+func (r *response) isPull() bool {
+	return r.counted && r.StatusCode == http.StatusOK && !content.IsIndex(mediaType(r.Header))
 }
 
 // limit returns the error for a refused pull, or for a limit of a server that the endpoint redirected to.
@@ -58,7 +77,12 @@ func (c *registryClient) limit(r *response) error {
 	l.Of, l.Whose = content.LimitOnPulls, cmp.Or(l.Whose, r.who.called())
 	r.at.gate.mu.Lock()
 	defer r.at.gate.mu.Unlock()
+	isNews := r.at.gate.pulls.of(r.who.account()).Refusals == 0
 	l.Until = r.at.gate.pulls.block(r.who.account(), l.Until)
+	if isNews && r.who.caller == "" {
+		c.shared.Log.Warn("an upstream's pull rate limit is used up; tidepool status shows who has spent it",
+			zap.String("registry", c.name), zap.Error(l))
+	}
 	return l
 }
 

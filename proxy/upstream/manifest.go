@@ -42,10 +42,11 @@ func (c *registryClient) statManifest(ctx context.Context, e *endpoint, ref cont
 }
 
 // refusesHeads reports whether err may mean that e refuses HEAD requests in general, as some registries do with 403 or
-// 404. It does not if e has answered a HEAD before, or is known to.
+// 404. It does not if e has answered a HEAD before, or is known to, as every registry with a pull limit does.
 func (e *endpoint) refusesHeads(err error) bool {
-	status := faultOf(err).status
-	return !e.gate.knows().heads && e.origin.host != dockerHub && (status == http.StatusNotFound || status == http.StatusForbidden)
+	status, known := faultOf(err).status, e.gate.knows()
+	return (status == http.StatusNotFound || status == http.StatusForbidden) &&
+		!known.heads && !known.tidepool && e.origin.host != dockerHub && !e.gate.limitsPulls()
 }
 
 func manifestQuery(ref content.Ref) query {

@@ -25,21 +25,24 @@ func TestPullLimitOfManyAtOnce(t *testing.T) {
 			g := &h.configured["reg.test"].endpoints[0].gate
 			g.pulls = pulls{}
 			b := &g.pulls
-			var pulls [3]uint64
-			for i := range pulls {
-				if pulls[i], _ = g.reservePull(credential{}, false); pulls[i] == 0 {
-					t.Fatal("nothing is known, and nothing granted")
+			reserve := func() *visit {
+				p, err := g.enter(t.Context(), entry{kind: withLogin, pull: true})
+				if err != nil {
+					t.Fatal(err)
 				}
+				return p
 			}
+			pulls := []*visit{reserve(), reserve(), reserve()}
 			for n, i := range answered {
-				b.note("", pulls[i], left(9-slices.Index(counted, i)), true)
+				b.note("", pulls[i].number, left(9-slices.Index(counted, i)), true)
 				if got := b.all[""].left(); got > 7 || n == 2 && got != 7 {
 					t.Errorf("counted %v, answered %v: %d left after %d answers, 7 are", counted, answered, got, n+1)
 				}
-				b.over("", pulls[i])
+				pulls[i].leave(nil)
 			}
-			lost, _ := g.reservePull(credential{}, false)
-			b.over("", lost)
+			lost := reserve()
+			lost.isDoubtful = true
+			lost.leave(nil)
 			if got := b.all[""].left(); got != 6 {
 				t.Errorf("%d left after a pull without an answer", got)
 			}

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -8,7 +9,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// queue has those who wait for a limit. The most urgent may pass first, and of those the one that has waited longest.
+// queue has those who wait for a limit. The most urgent may pass first, of those the ones whose clients have spent little, and of
+// those the one that has waited longest.
 type queue struct {
 	mu      sync.Mutex // guards all below, and the state of the limit
 	waiting []*waiter  // by the time since when they wait
@@ -17,12 +19,18 @@ type queue struct {
 
 type waiter struct {
 	urgency func() content.Urgency // which may change while it waits
+	level   int                    // see turn
 	since   time.Time
 	over    chan struct{} // closed when it may pass, or when it no longer makes sense to wait
 
 	bytes int       // that were read, for a limit on those
 	last  time.Time // when a request waits no longer
 	sent  time.Time // when a request could be sent; zero: not yet
+}
+
+// byPriority orders waiters, except by their time.
+func byPriority(a, b *waiter) int {
+	return cmp.Or(cmp.Compare(a.urgency(), b.urgency()), cmp.Compare(a.level, b.level))
 }
 
 // limit decides when waiters pass. The queue's mutex is held.
@@ -59,7 +67,7 @@ func (q *queue) serve(l limit) {
 	}
 	now := time.Now()
 	for len(q.waiting) > 0 {
-		w := slices.MinFunc(q.waiting, func(a, b *waiter) int { return int(a.urgency()) - int(b.urgency()) }) // the first of them
+		w := slices.MinFunc(q.waiting, byPriority) // the first of them
 		if at := l.pass(now, w); at.After(now) {
 			q.timer = time.AfterFunc(at.Sub(now), func() {
 				q.mu.Lock()

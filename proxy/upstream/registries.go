@@ -48,6 +48,7 @@ func New(configs []Config, o Options) (*Registries, error) {
 	r := &Registries{shared: &shared{Options: o.withDefaults(), limits: make(chan struct{}, 1)}, configured: map[string]*registryClient{}}
 	r.shared.closing, r.shared.close = context.WithCancelCause(context.Background())
 	r.shared.offline.Store(o.Offline)
+	r.shared.signalSpending()
 	r.shared.uplink.rate = r.shared.Uplink
 	r.shared.logins.Pause, r.shared.logins.Retry = makePause, makePause
 	r.other, _ = simplelru.NewLRU(maxOther, r.retire) // these fail only for a size below 1
@@ -105,6 +106,9 @@ func (r *Registries) Open(ctx context.Context, ref content.Ref, want content.Wan
 	one, err := r.clientFor(ref, want)
 	if err != nil {
 		return content.Answer{}, err
+	}
+	if ref.Kind == content.KindBlob {
+		ctx = context.WithValue(ctx, forBlob{}, true)
 	}
 	return one.open(waitingSince(ctx, time.Now()), ref, want)
 }

@@ -44,6 +44,8 @@ type shared struct {
 	closing context.Context // ends with Close, and all connections with it
 	close   context.CancelCauseFunc
 	limits  chan struct{} // full where there is something new to tell of limits
+
+	spent atomic.Pointer[chan struct{}] // see signalSpending
 }
 
 // try asks the endpoints one after another until one answers.
@@ -88,6 +90,7 @@ func (c *registryClient) attempt(ctx context.Context, e *endpoint, ask func(*end
 	if err != nil {
 		return content.Answer{}, err
 	}
+	e.gate.noteVisit(ctx)
 	a, err := ask(e)
 	if b, coming := a.Body.(*body); coming {
 		e.gate.markAnswering()

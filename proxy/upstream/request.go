@@ -60,6 +60,9 @@ func (c *registryClient) request(ctx context.Context, q query, u *url.URL, pass 
 	} else if content.AskingOf(ctx) {
 		header.Set(content.RevalidateHeader, "1")
 	}
+	if c.shared.Inspect {
+		header.Set(content.InspectHeader, map[bool]string{true: "free", false: "fetch"}[content.RequesterOf(ctx).Purpose == content.ToInspect])
+	}
 	if c.shared.Import {
 		header.Set(content.ImportHeader, "1")
 	}

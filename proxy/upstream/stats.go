@@ -14,6 +14,7 @@ import (
 type Stats struct {
 	Registry        string
 	Requests        uint64 // sent, to endpoints, token servers and where they redirect to
+	Pulls           uint64 // manifests received, without indexes: what Docker Hub counts
 	Failures        uint64 // that an endpoint is to blame for
 	LimitedPulls    uint64 // pulls refused because of a limit on them
 	LimitedRequests uint64 // requests refused because of a limit on requests of every kind
@@ -91,13 +92,14 @@ func (g *gate) stats(now time.Time) EndpointStats {
 
 // counters are an upstream's counters since the start.
 type counters struct {
-	requests, failures, limitedPulls, limitedRequests, unasked, bytes atomic.Uint64
+	requests, pulls, failures, limitedPulls, limitedRequests, unasked, bytes atomic.Uint64
 }
 
 func (c *counters) read(n int) { c.bytes.Add(uint64(n)) }
 
 func (c *counters) addTo(s *Stats) {
 	s.Requests += c.requests.Load()
+	s.Pulls += c.pulls.Load()
 	s.Failures += c.failures.Load()
 	s.LimitedPulls += c.limitedPulls.Load()
 	s.LimitedRequests += c.limitedRequests.Load()

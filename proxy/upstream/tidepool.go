@@ -18,6 +18,8 @@ func tidepoolReason(r *response) error {
 	switch statuses, isTidepool := tidepoolStatus(r); {
 	case isTidepool && r.StatusCode == http.StatusMethodNotAllowed:
 		return ErrOnlyPulls
+	case slices.Contains(statuses, "detail=not-stored"):
+		return content.ErrNotHeld
 	case slices.Contains(statuses, "detail=recalled"):
 		return content.ErrRecalled
 	case slices.Contains(statuses, "fwd=uri-miss; detail=refusing"):

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -39,9 +40,17 @@ func (c *registryClient) token(ctx context.Context, e *endpoint, key tokenKey, r
 		return "", false, err
 	}
 	isOther := func(kept Secret) bool { return kept != refused && ctx.Value(newTokens{}) == nil }
-	return c.shared.tokens.Get(ctx, key, isOther, func(ctx context.Context) (Secret, time.Time, error) {
-		return c.fetchToken(ctx, e, realm, key)
-	})
+	for {
+		var isOwnCall atomic.Bool
+		pass, fresh, err = c.shared.tokens.Get(ctx, key, isOther, func(ctx context.Context) (Secret, time.Time, error) {
+			isOwnCall.Store(true)
+			return c.fetchToken(ctx, e, realm, key)
+		})
+		if limit, ok := errors.AsType[*content.LimitedError](err); !ok || !limit.Personal || isOwnCall.Load() {
+			return pass, fresh, err
+		}
+		// It has joined the call of a client whose share is used up.
+	}
 }
 
 // realm returns the URL of the token server in e's challenge, if the login may be sent there: it is on e's own host and

@@ -80,7 +80,7 @@ func hasManifests(doc *Manifest) bool {
 // oldEnough returns the digest of a tag that its rule chooses. a is what its registry names, or what another member has chosen.
 func (r *Resolver) oldEnough(ctx context.Context, req Request, rule *AdmitRule, a Answer) (Answer, error) {
 	h, isOwner := r.admissions.history, r.isOwner(req.Ref)
-	if req.Urgency() == content.Interactive {
+	if req.Urgency() == content.Interactive && content.RequesterOf(ctx).Purpose != content.ToInspect {
 		r.catalog.MarkPulled(req.Ref) // also for the clients of other members
 	}
 	if isOwner && !req.HeldOnly {

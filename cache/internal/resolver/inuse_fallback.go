@@ -3,6 +3,7 @@ package resolver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -126,7 +127,11 @@ func (u *InUse) isSupplied(ctx context.Context, req Request, platforms string, i
 		return true
 	}
 	_, _, err := u.probes.Do(ctx, image.Ref, timeout, func(ctx context.Context) (none struct{}, err error) {
-		if err = u.probe(ctx, image, platforms); err != nil {
+		err = u.probe(ctx, image, platforms)
+		if limit, ok := errors.AsType[*content.LimitedError](err); ok && limit.Personal { // other clients may be supplied
+			return none, err
+		}
+		if err != nil {
 			u.unfit.begin(image, unfitFor)
 			u.log.Warn("the registry cannot supply an image", zap.Stringer("image", image.Ref), zap.Error(err))
 		} else {

@@ -42,6 +42,7 @@ type failure struct {
 	Whose    string    `json:"whose,omitempty"`
 	Until    time.Time `json:"until,omitzero"`
 	Detail   string    `json:"detail,omitempty"`
+	Personal bool      `json:"personal,omitempty"`
 	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; earlier versions would reject a new Kind
 }
 
@@ -58,6 +59,7 @@ func failureOf(err error) failure {
 	switch {
 	case errors.As(err, &limit):
 		f.Registry, f.Of, f.Whose, f.Until, f.Detail = limit.Registry, limit.Of, limit.Whose, limit.Until, limit.Detail
+		f.Personal = limit.Personal
 	case errors.As(err, &outage):
 		f.Registry, f.Until, f.Detail = outage.Registry, outage.Until, outage.Why
 	}
@@ -83,7 +85,7 @@ func ReadFailure(b []byte) error {
 	case f.Kind == "limited":
 		return &content.LimitedError{
 			Registry: content.OneLine(f.Registry), Of: content.OneLine(f.Of), Whose: content.OneLine(f.Whose),
-			Until: f.Until, Detail: content.OneLine(f.Detail),
+			Until: f.Until, Detail: content.OneLine(f.Detail), Personal: f.Personal,
 		}
 	case f.Refusing:
 		return &remoteError{content.OneLine(f.Message), content.ErrRefusing}

@@ -217,6 +217,7 @@ func (l *loader) checkUpstream(name string, u *Upstream) {
 	l.checkAccess(key, u)
 	l.checkCallers(key, u)
 	l.checkClouds(key, u)
+	l.checkShares(key, u)
 	for i, e := range u.Endpoints {
 		if e.exposed() && u.hasLoginFor(e) && !u.CleartextLogin {
 			l.wrong(fmt.Sprintf("%s.endpoints[%d]", key, i), "the login would be sent unencrypted: use https, or set cleartext_login: true")

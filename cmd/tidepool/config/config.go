@@ -54,7 +54,7 @@ type Config struct {
 	Webhooks        []Webhook            `yaml:"webhooks" doc:"URLs that are told what happens"`
 	Traces          Traces               `yaml:"traces"`
 	Cluster         Cluster              `yaml:"cluster"`
-	Missing         Duration             `yaml:"missing" doc:"how long an upstream's 404 is remembered"`
+	Missing         Duration             `yaml:"missing" doc:"how long an upstream's 404 is remembered, and its 401 or 403 for an unknown repository"`
 	KeepVanished    Duration             `yaml:"keep_vanished" doc:"how long an image in use is kept after its registry has deleted it"`
 	InUse           ImagesInUse          `yaml:"in_use"`
 	Hold            Duration             `yaml:"hold" doc:"how long a request waits for a rate limit to end before it is refused"`
@@ -107,6 +107,8 @@ type Upstream struct {
 	Reserve            Share        `yaml:"reserve" doc:"share of the pull limit that is kept for images that are not stored"`
 	Requests           Pace         `yaml:"requests" doc:"highest rate of requests to each endpoint: 100/m, 5000/h, or off to learn it from refusals"`
 	Together           bool         `yaml:"credentials_together" doc:"use the next login when one has no pulls left"`
+
+	Shares []ClientShare `yaml:"shares" doc:"clients with a share of the limits of their own; the first match applies"`
 }
 
 // Credential is one login.
@@ -279,7 +281,7 @@ func (c Config) RegistryConfigs() []upstream.Config {
 			Name:            name, DockerConfig: u.DockerConfig, Guests: c.Callers(name), Realms: u.Realm, RedirectHosts: u.RedirectHosts,
 			CAFile: u.CAFile, CertFile: u.CertFile, KeyFile: u.KeyFile, InsecureSkipVerify: u.InsecureSkipVerify,
 			Offline: u.Offline, Fetches: u.Fetches, Connections: u.Connections, Limit: int64(u.Limit),
-			Reserve: int(u.Reserve), Requests: upstream.Pace(u.Requests), CredentialsTogether: u.Together,
+			Reserve: int(u.Reserve), Shares: u.sharesByName(), Requests: upstream.Pace(u.Requests), CredentialsTogether: u.Together,
 			Proxy: u.Proxy.forUpstream(),
 		}
 		for _, e := range u.Endpoints {

@@ -85,7 +85,7 @@ func accounts(t *testing.T, p *tidepool) string {
 func TestClusterLimits(t *testing.T) {
 	testenv.NeedsLong(t)
 	t.Parallel()
-	g := gatherAt(t, "")
+	g := gatherAt(t, "upstreams: {docker.io: {reserve: 0%}}\n") // otherwise tidepool stops the only client before the registry does
 	const allowed, repos = 4, 14
 	for i := range repos { // some of them for each member to ask for
 		g.o.PutImage(fmt.Sprintf("library/r%d", i), "1", origintest.Spec{Seed: uint64(i)})

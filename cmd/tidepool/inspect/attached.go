@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -61,7 +62,7 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 		if d.Annotations[referenceType] == "" {
 			continue
 		}
-		more, err := r.layersOf(ctx, d.DigestText, platforms[d.Annotations[referenceDigest]])
+		more, err := r.layersOf(ctx, d.DigestText, platforms[d.Annotations[referenceDigest]], Attestation)
 		if err != nil {
 			return nil, err
 		}
@@ -69,7 +70,7 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 	}
 	subjects := []string{i.Digest}
 	for _, p := range i.Platforms {
-		if p.Digest != i.Digest {
+		if p.Digest != i.Digest && !p.NotStored {
 			subjects = append(subjects, p.Digest)
 		}
 	}
@@ -95,9 +96,12 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 	return all, nil
 }
 
-// layersOf returns what the layers of a manifest say.
-func (r reader) layersOf(ctx context.Context, digest, platform string) (all []Attached, err error) {
+// layersOf returns what the layers of a manifest say. If reading it would cost a pull, it is listed as one thing of the expected kind.
+func (r reader) layersOf(ctx context.Context, digest, platform, expected string) (all []Attached, err error) {
 	m, err := r.manifest(ctx, digest)
+	if errors.Is(err, content.ErrNotHeld) {
+		return []Attached{{Kind: expected, Platform: platform, Digest: digest}}, nil
+	}
 	if errors.Is(err, content.ErrNotFound) { // a file of tidepool export may leave it out
 		return nil, nil
 	}
@@ -115,7 +119,7 @@ func (r reader) layersOf(ctx context.Context, digest, platform string) (all []At
 
 func (r reader) referrers(ctx context.Context, d content.Digest, platform string) (all []Attached, err error) {
 	_, list, err := r.document(ctx, r.repo.Referrers(d))
-	if errors.Is(err, content.ErrNotFound) {
+	if errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrNotHeld) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -127,7 +131,7 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 		}
 		if kindOf(what) == Other { // some clients write the list without the type, or with a wrong one
 			m, err := r.manifest(ctx, x.DigestText)
-			if err != nil && !errors.Is(err, content.ErrNotFound) {
+			if err != nil && !errors.Is(err, content.ErrNotFound) && !errors.Is(err, content.ErrNotHeld) {
 				return nil, err
 			}
 			types := append([]string{m.ArtifactType, m.Config.MediaType}, mediaTypes(m.Layers)...)
@@ -148,6 +152,8 @@ func mediaTypes(list []content.Descriptor) (types []string) {
 	return types
 }
 
+var kindByEnding = map[string]string{".sig": Signature, ".att": Attestation, ".sbom": SBOM}
+
 // tagged returns what is under tags such as sha256-….sig. The one without an ending has the list of referrers.
 func (r reader) tagged(ctx context.Context, d content.Digest, platform string) (all []Attached, err error) {
 	for _, tag := range content.AttachedTags(d) {
@@ -161,7 +167,7 @@ func (r reader) tagged(ctx context.Context, d content.Digest, platform string) (
 		}
 		var more []Attached
 		if err == nil {
-			more, err = r.layersOf(ctx, a.Digest.String(), platform)
+			more, err = r.layersOf(ctx, a.Digest.String(), platform, cmp.Or(kindByEnding[path.Ext(tag)], Other))
 		}
 		if err != nil {
 			return nil, err
@@ -195,7 +201,7 @@ func (i Image) ReadSBOM(ctx context.Context, src content.Source, repo content.Re
 	case chosen == nil:
 		return nil, fmt.Errorf("%s has no SBOM", i.Image)
 	}
-	r := reader{src, repo.Repository()}
+	r := reader{src: src, repo: repo.Repository()}
 	layer := chosen.layer
 	if layer == "" {
 		m, err := r.manifest(ctx, chosen.Digest)

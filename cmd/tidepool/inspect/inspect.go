@@ -27,6 +27,8 @@ type Platform struct {
 	Size     int64   `json:"size_bytes"`
 	Layers   []Layer `json:"layers"`
 	Missing  bool    `json:"missing,omitempty"` // its manifest is not there, so the layers are not known
+	// NotStored says that it is missing only because fetching it would cost a pull. What belongs to it is not looked for.
+	NotStored bool `json:"not_stored,omitempty"`
 }
 
 // Layer is a layer of an image.
@@ -40,17 +42,19 @@ type Layer struct {
 type reader struct {
 	src  content.Source
 	repo content.Ref
+	read map[string]content.Manifest // by digest; they need not be requested again
 }
 
 // Read reads an image, but none of its layers.
 func Read(ctx context.Context, src content.Source, ref content.Ref) (i Image, err error) {
-	r := reader{src, ref.Repository()}
+	r := reader{src: src, repo: ref.Repository()}
 	a, top, err := r.document(ctx, ref)
 	if err != nil {
 		return i, err
 	}
 	i = Image{Image: ref.String(), Digest: a.Digest.String(), MediaType: a.MediaType, Platforms: []Platform{}, Attached: []Attached{}}
 	if len(top.Manifests) == 0 {
+		r.read = map[string]content.Manifest{i.Digest: top}
 		top.Manifests = []content.Descriptor{{Digest: a.Digest, DigestText: i.Digest}}
 	}
 	names := map[string]string{} // platforms by the digests of their manifests
@@ -83,6 +87,9 @@ func (r reader) document(ctx context.Context, ref content.Ref) (a content.Answer
 
 // manifest reads the manifest with a digest.
 func (r reader) manifest(ctx context.Context, digest string) (m content.Manifest, err error) {
+	if m, ok := r.read[digest]; ok {
+		return m, nil
+	}
 	d, err := content.ParseDigest(digest)
 	if err == nil {
 		_, m, err = r.document(ctx, r.repo.At(d))
@@ -92,11 +99,12 @@ func (r reader) manifest(ctx context.Context, digest string) (m content.Manifest
 
 func (r reader) platform(ctx context.Context, d content.Descriptor) (p Platform, err error) {
 	m, err := r.manifest(ctx, d.DigestText)
-	missing := errors.Is(err, content.ErrNotFound)
+	notStored := errors.Is(err, content.ErrNotHeld)
+	missing := notStored || errors.Is(err, content.ErrNotFound)
 	if err != nil && !missing {
 		return p, err
 	}
-	p = Platform{Digest: d.DigestText, Size: m.Config.Size, Layers: []Layer{}, Missing: missing}
+	p = Platform{Digest: d.DigestText, Size: m.Config.Size, Layers: []Layer{}, Missing: missing, NotStored: notStored}
 	for _, l := range m.Layers {
 		p.Size += l.Size
 		p.Layers = append(p.Layers, Layer{l.DigestText, l.MediaType, l.Size})

@@ -132,7 +132,7 @@ func rateLimit(t *testing.T) {
 	}
 	fresh := o.PutImage(repo, "new", origintest.Spec{Seed: tags})
 	o.RateLimit(tags, 30*24*time.Hour, "192.0.2.1")
-	w := inBubble(t, o)
+	w := inBubble(t, o, plan{file: "upstreams: {docker.io: {reserve: 0%}}\n"}) // one client may spend the whole limit
 	for range hours * 6 {
 		for i, img := range images {
 			w.get(manifestPath(fmt.Sprintf("v%d", i))).brings(t, img.Top.Content)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/traces"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/vanished"
@@ -29,6 +30,7 @@ var features = []feature.New{
 	buckets.New,
 	logins.New,
 	upstreams.New,
+	shares.New,
 	recalls.New,
 	newimages.New,
 	vanished.New,

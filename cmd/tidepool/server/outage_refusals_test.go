@@ -152,7 +152,7 @@ func TestConfirmationCreatesNoPermission(t *testing.T) {
 	})
 }
 
-// TestOutageInChain has a poller at the central cache move a tag that a site runs.
+// TestOutageInChain has a scanner at the central cache move a tag that a site runs.
 func TestOutageInChain(t *testing.T) {
 	for _, how := range []string{"401", "offline"} {
 		bubble(t, how, func(t *testing.T) {
@@ -164,7 +164,7 @@ func TestOutageInChain(t *testing.T) {
 			site.runs("1", running)
 			o.PutImage(repo, "1", origintest.Spec{Platforms: twoPlatforms, Seed: 1})
 			time.Sleep(time.Hour)
-			central.head(manifestPath("1")).is(t, http.StatusOK)
+			central.get(manifestPath("1")).is(t, http.StatusOK)
 			time.Sleep(time.Hour)
 			if how == "offline" {
 				central.registries().SetOffline("", true)

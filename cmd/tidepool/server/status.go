@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
-// Status is the document GET /api/v1/status. It has no secrets. It names clients only in Vanished.
+// Status is the document GET /api/v1/status. It has no secrets. It names clients only in Vanished and Pulls.
 type Status struct {
 	Schema int `json:"schema"`
 	admin.Build
@@ -24,6 +25,7 @@ type Status struct {
 	Bucket    *BucketStatus      `json:"bucket,omitempty"`
 	Deltas    *metrics.Deltas    `json:"deltas,omitempty"`
 	Upstreams []UpstreamStatus   `json:"upstreams"`
+	Pulls     *shares.Pulls      `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
 	Logins    *LoginStatus       `json:"logins,omitempty"` // what has to be done about them
 	Cluster   *ClusterStatus     `json:"cluster,omitempty"`
 	Waiting   []WaitingImage     `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
@@ -82,6 +84,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Deltas = part
 		case []UpstreamStatus:
 			s.Upstreams = part
+		case *shares.Pulls:
+			s.Pulls = part
 		case *LoginStatus:
 			s.Logins = part
 		case *ClusterStatus:

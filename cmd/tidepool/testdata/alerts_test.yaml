@@ -31,3 +31,12 @@ tests:
       - {eval_time: 40m, expr: 'count(ALERTS{alertname="TidepoolImagesRefused",alertstate="firing"})', exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="TidepoolImagesWait",alertstate="firing"})', exp_samples: [{value: 1}]}
       - {eval_time: 115m, expr: 'count(ALERTS{alertname="TidepoolImagesWait",alertstate="firing"})', exp_samples: []}
+  # Background work stops exactly at the reserve, and tags are held back from then on.
+  - interval: 1m
+    input_series:
+      - {series: 'tidepool_upstream_pulls_remaining{instance="a",upstream="docker.io"}', values: '11x9 10x20'}
+      - {series: 'tidepool_upstream_pull_limit{instance="a",upstream="docker.io"}', values: '100x30'}
+      - {series: 'tidepool_tags_held_back{instance="a"}', values: '0x11 1x18'}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'count(ALERTS{alertname=~"TidepoolPullLimitNear|TidepoolTagsHeldBack",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname=~"TidepoolPullLimitNear|TidepoolTagsHeldBack",alertstate="firing"})', exp_samples: [{value: 2}]}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -78,6 +79,23 @@ func (r *Routes) Describe(yaml string) { r.Descriptions = append(r.Descriptions,
 
 // Observe has do called after each request of a client. It must be quick.
 func (r *Routes) Observe(do func(proxy.Exchange)) { r.Observers = append(r.Observers, do) }
+
+// ObserveUse is Observe without the requests of commands that only look at an image.
+func (r *Routes) ObserveUse(do func(proxy.Exchange)) {
+	guard := r.Proxy.Guard
+	r.Observe(func(x proxy.Exchange) {
+		if !IsInspection(x, guard) {
+			do(x)
+		}
+	})
+}
+
+// IsInspection reports whether a request only looks at an image. Any client can claim that, so it counts only for those who may use the
+// admin API: others must not be able to keep their pulls out of the records.
+func IsInspection(x proxy.Exchange, guard *access.Guard) bool {
+	return len(x.Request.Header[content.InspectHeader]) > 0 &&
+		(!guard.HasRules() || x.Identity != nil && guard.Decide(x.Identity, access.Admin, "", "").Allowed)
+}
 
 // Begin has do called when the configuration is put in force, before its first request.
 func (r *Routes) Begin(do func()) { r.Begins = append(r.Begins, do) }

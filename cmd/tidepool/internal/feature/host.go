@@ -48,6 +48,7 @@ type Host struct {
 	Bucket       *bucket.Bucket // nil: what is pushed here is on the disk
 	Certificates []access.End   // beside that of TLS
 	Metrics      metrics.Sources
+	OnPull       func(ctx context.Context, registry, repo string) // see upstream.Options.Pulled; set by New
 
 	closing chan struct{}
 	running sync.WaitGroup
@@ -75,6 +76,13 @@ func (h *Host) AtClose(do func()) {
 func (h *Host) Close() {
 	close(h.closing)
 	h.running.Wait()
+}
+
+// Pulled calls OnPull. The clients of upstreams are made before the features.
+func (h *Host) Pulled(ctx context.Context, registry, repo string) {
+	if h.OnPull != nil {
+		h.OnPull(ctx, registry, repo)
+	}
 }
 
 // InBucket reports whether the bucket has what is pushed to a registry.

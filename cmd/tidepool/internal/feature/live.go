@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -75,6 +76,18 @@ func (l *Live) Notify(kind, subject string, data map[string]any) {
 func (l *Live) ShowsClients(r *http.Request) bool {
 	return l.Guard.HasRules() || IsFromMember(r.Context()) || l.Guard.AddressOf(r).IsLoopback()
 }
+
+type showsClientsKey struct{}
+
+// WithReader has h serve requests of operators, for which MayShowClients then has the result of ShowsClients.
+func (l *Live) WithReader(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), showsClientsKey{}, l.ShowsClients(r))))
+	})
+}
+
+// MayShowClients is ShowsClients for those who have only the request's context.
+func MayShowClients(ctx context.Context) bool { return ctx.Value(showsClientsKey{}) == true }
 
 // Scheme returns the scheme of the URLs for clients.
 func Scheme(cfg config.Config) string {

@@ -31,7 +31,11 @@ func (a *auditLog) pull(x proxy.Exchange, clients *access.Guard) {
 		}
 	}
 	by, user := whoSent(x, clients)
-	a.events.Info("event", text("action", actionOf(x)), text("result", result), text("reason", reason),
+	action := actionOf(x)
+	if (action == "pull" || action == "resolve") && feature.IsInspection(x, clients) {
+		action = "inspect"
+	}
+	a.events.Info("event", text("action", action), text("result", result), text("reason", reason),
 		text("identified_by", by), text("user", user), text("client", x.Client),
 		text("registry", x.Ref.Registry), text("repository", x.Ref.Repo), text("tag", x.Ref.Tag), text("digest", digest),
 		text("asked", x.Asked), text("path", path), text("user_agent", x.UserAgent), text("request_id", x.ID),

@@ -58,8 +58,8 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Describe(description)
 	r.Members.HandleFunc("GET "+memberImagesPath, s.answerImages)
 	r.Members.Handle("POST "+memberPartsPath, shared.Answer(func(_ context.Context, q partsQuery) (partsAnswer, error) { return s.partsOf(q), nil }))
-	r.Observe(s.markPulled)
-	r.Observe(s.recordPull)
+	r.ObserveUse(s.markPulled)
+	r.ObserveUse(s.recordPull)
 	return nil
 }
 

@@ -47,6 +47,16 @@ func (s *service) Warm(ctx context.Context, o admin.WarmOrder, tell func(event a
 	if err != nil {
 		return err
 	}
+	if o.Cost || o.DryRun {
+		for _, cost := range s.costOf(ctx, order) {
+			tell(cost)
+		}
+	}
+	o.Cost = false // pinAtOwners calls Warm again
+	if o.DryRun {
+		tell(WarmSummary{Schema: feature.Schema, State: StateOver})
+		return nil
+	}
 	if s.Cluster != nil && o.Pin && !o.Here {
 		return s.pinAtOwners(ctx, o, tell)
 	}

@@ -24,7 +24,13 @@ type service struct {
 
 // New makes the feature.
 func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-	return &service{Host: h}, nil
+	s := &service{Host: h}
+	var err error
+	if s.saved, err = metrics.NewSaved(s.ReadState(savedFile), s.Now); err != nil { // before Start, because the cache's own work may spend pulls
+		s.Log.Warn("cannot read the saved counters; counting from 0", zap.String("file", filepath.Join(s.Config.Data, savedFile)), zap.Error(err))
+	}
+	h.OnPull = s.countSpent
+	return s, nil
 }
 
 // The state files, in the data directory.
@@ -33,11 +39,8 @@ const (
 	clientsFile = "clients.json"
 )
 
-// Start reads the counters of the last process.
+// Start reads which clients the last process has seen, and begins to save the counters.
 func (s *service) Start() (err error) {
-	if s.saved, err = metrics.NewSaved(s.ReadState(savedFile), s.Now); err != nil {
-		s.Log.Warn("cannot read the saved counters; counting from 0", zap.String("file", filepath.Join(s.Config.Data, savedFile)), zap.Error(err))
-	}
 	if s.clients, err = newSeenClients(s.ReadState(clientsFile), s.Now); err != nil {
 		s.Log.Warn("cannot read which clients have pulled; beginning anew", zap.String("file", filepath.Join(s.Config.Data, clientsFile)), zap.Error(err))
 	}
@@ -48,9 +51,9 @@ func (s *service) Start() (err error) {
 }
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	r.Observe(func(x proxy.Exchange) { s.count(l.Config.Networks, x) })
-	r.Observe(s.clients.add)
-	r.Observe(func(x proxy.Exchange) { s.failures.add(l.Config.Networks, x) })
+	r.ObserveUse(func(x proxy.Exchange) { s.count(l.Config.Networks, x) })
+	r.ObserveUse(s.clients.add)
+	r.ObserveUse(func(x proxy.Exchange) { s.failures.add(l.Config.Networks, x) })
 	r.Admin.Chart = s.chart
 	r.Handle("GET /api/v1/saved", feature.Merged(s.Host, feature.ThisMember, s.savedTraffic, mergeSaved))
 	r.Handle("GET "+daysPath, feature.Merged(s.Host, feature.ThisMember, s.days, mergeDays))

@@ -3,7 +3,6 @@ package reports
 import (
 	"context"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -20,25 +19,34 @@ func (s *service) count(named config.Networks, x proxy.Exchange) {
 		return
 	}
 	c := metrics.Count{Sent: uint64(max(x.Sent, 0)), User: userOf(x)}
-	pulls := uint64(0)
-	if x.Ref.Kind == content.KindManifest {
-		pulls = 1
-	}
 	if x.Tier == cache.FromUpstream.String() && !s.InBucket(x.Ref.Registry) {
-		c.Spent, c.Fetched = pulls, x.Took
+		c.Fetched = x.Took
 	} else {
-		c.Saved = metrics.Sum{Pulls: pulls, Bytes: c.Sent}
+		c.Saved.Bytes = c.Sent
+		if x.Ref.Kind == content.KindManifest && !content.IsIndex(x.MediaType) { // Docker counts one pull for each platform
+			c.Saved.Pulls = 1
+		}
 	}
 	s.saved.Count(x.Ref.Registry, x.Ref.Repo, countedAs(named, x.Client), c)
 }
 
+// countSpent counts a pull at the member that has made it, whatever has caused it.
+func (s *service) countSpent(ctx context.Context, registry, repo string) {
+	r := content.RequesterOf(ctx)
+	c, client := metrics.Count{Spent: 1, User: content.OneLine(r.User)}, countedAs(s.Live().Config.Networks, r.Address)
+	if r.Who == "" {
+		c.User, client = metrics.OwnWork, metrics.OwnWork
+	}
+	s.saved.Count(registry, repo, client, c)
+}
+
 // userOf returns who the client of a request is, for reports; empty: it has not logged in to this server.
 func userOf(x proxy.Exchange) string {
-	if x.Identity == nil || x.Identity.Anonymous() {
+	if x.Identity == nil {
 		return ""
 	}
-	by, name := x.Identity.Name()
-	return strings.ReplaceAll(strings.Replace(by, "login", "user", 1), "_", " ") + " " + content.OneLine(name)
+	_, user := x.Identity.Principal()
+	return content.OneLine(user)
 }
 
 // SavedStatus is what was saved at upstreams.

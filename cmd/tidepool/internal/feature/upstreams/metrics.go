@@ -28,7 +28,7 @@ func (s *service) counted() []metrics.Upstream {
 
 func counted(name string, s upstream.Stats) metrics.Upstream {
 	return metrics.Upstream{
-		Name: name, Requests: s.Requests, Failures: s.Failures, Bytes: s.Bytes, Fetches: s.Fetches, Offline: s.Offline,
+		Name: name, Requests: s.Requests, Pulls: s.Pulls, Failures: s.Failures, Bytes: s.Bytes, Fetches: s.Fetches, Offline: s.Offline,
 		LimitedPulls: s.LimitedPulls, LimitedRequests: s.LimitedRequests, Unasked: s.Unasked,
 		Endpoints: endpoints(s), RefusedLogins: len(s.Refused),
 	}

@@ -38,16 +38,9 @@ func (s *service) Start() error {
 //go:embed openapi.yaml
 var description string
 
-// showsClients is in the context of requests whose answers may have the addresses of clients.
-type showsClients struct{}
-
-func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
+func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
 	r.Describe(description)
-	r.Observe(s.recordPull)
-	next := r.Operators
-	r.Operators = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		next.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), showsClients{}, l.ShowsClients(req))))
-	})
+	r.ObserveUse(s.recordPull)
 	return nil
 }
 
@@ -96,7 +89,7 @@ func (s *service) Status(ctx context.Context) any {
 	for _, x := range all[:min(len(all), maxImages)] {
 		one := Image{Image: x.Key(), Digest: x.Digest.String(), Since: x.Since, Refused: x.Refused, State: string(x.State), Until: x.Until,
 			Served: x.Served, Pulled: x.Pull.At, Login: content.OneLine(x.Pull.Login), Client: x.Pull.Address}
-		if shows, _ := ctx.Value(showsClients{}).(bool); !shows && one.Client != "" {
+		if !feature.MayShowClients(ctx) && one.Client != "" {
 			one.Client = metrics.Network(one.Client)
 		}
 		doc.Images = append(doc.Images, one)
