@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
@@ -35,7 +36,8 @@ func newScene(t *testing.T, config string) *scene {
 	dir := t.TempDir()
 	s := &scene{registry: open(t, dir, false), closed: open(t, dir, true)}
 	secret := mustWrite(t, filepath.Join(t.TempDir(), "password"), password+"\n")
-	conf := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), fmt.Sprintf(`upstreams:
+	conf := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), fmt.Sprintf(`in_use: {complete: never} # it would add requests whenever a test takes more than ten seconds
+upstreams:
   docker.io: {endpoints: ["http://%s"]}
   %s:
     endpoints: ["http://%s"]
@@ -46,10 +48,13 @@ func newScene(t *testing.T, config string) *scene {
 	return s
 }
 
-// reached is what came to either registry since this was last asked, and was not refused for want of a login.
+// reached is what came to either registry since this was last asked, and was not refused for want of a login. It leaves out the
+// HEAD requests by which tidepool has the images in use confirmed, at a time of its own.
 func (s *scene) reached() []request {
 	all := append(s.registry.reached(), s.closed.reached()...)
-	return slices.DeleteFunc(all, func(r request) bool { return r.status == 401 })
+	return slices.DeleteFunc(all, func(r request) bool {
+		return r.status == 401 || r.method == http.MethodHead && strings.Contains(r.path, "/manifests/sha256:")
+	})
 }
 
 // catalogue is one of each kind of image that clients meet, made for one client, so that nothing of it is known yet.
