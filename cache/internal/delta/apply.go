@@ -2,42 +2,26 @@ package delta
 
 import (
 	"bufio"
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io"
 )
 
-// Apply writes the layer that a delta describes, while the delta is read. old are the layers that it was made from, in the same
-// order. It writes no more than the layer's size, and only bytes that match the delta's checksums. A forged delta can have matching
-// ones, so the caller must verify the digest.
-//
-// The error is ErrDamaged, or that of ctx, w, the delta's reader or an old layer. Memory is bounded by 20 MB, and the time by the
-// sizes of the layers.
-func Apply(ctx context.Context, w io.Writer, delta io.Reader, target Target, old []Layer) error {
-	source := &errorKeeper{Reader: delta}
-	in := bufio.NewReaderSize(source, 32<<10)
-	want := preamble(target)
-	if got, _ := in.Peek(len(want)); !bytes.Equal(got, want) {
-		return cmp.Or(source.err, ErrDamaged)
-	}
-	_, _ = in.Discard(len(want)) // they are in the buffer
+// applyGzip applies a delta of GzipFormat, after its preamble. Memory is bounded by 20 MB.
+func applyGzip(ctx context.Context, w io.Writer, in *bufio.Reader, target Target, old []Layer) error {
 	segments, err := newSegmentReader(in)
 	if err != nil {
 		return err
 	}
 	defer segments.zstd.Close()
-	a := &applier{ctx: ctx, to: w, left: target.Size, old: old, layer: -1, workLimit: workFactor * (target.Size + sumSize)}
+	a := &applier{ctx: ctx, to: checkedOutput{w, target.Size}, old: old, layer: -1, workLimit: workFactor * (target.Size + sumSize)}
 	for _, l := range old {
 		a.workLimit += workFactor * l.Size
 	}
-	for a.left > 0 {
+	for a.to.left > 0 {
 		size, err := segments.next(&a.streams)
 		if err != nil {
-			return cmp.Or(source.err, err)
+			return err
 		}
 		a.from.work += int64(size) + headerWork
 		if err := a.segment(); errors.Is(err, ErrUnfit) { // it has led to a place in an old layer that has no tokens
@@ -52,25 +36,10 @@ func Apply(ctx context.Context, w io.Writer, delta io.Reader, target Target, old
 // workFactor limits the work for each byte of all layers, in tokens. A usual delta needs about one.
 const workFactor = 32
 
-// errorKeeper remembers why a reader has failed, which is not the fault of its bytes.
-type errorKeeper struct {
-	io.Reader
-	err error
-}
-
-func (r *errorKeeper) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if err != nil && err != io.EOF {
-		r.err = err
-	}
-	return n, err
-}
-
-// applier is the state of Apply. format.go explains its words.
+// applier is the state of applyGzip. format.go explains its words.
 type applier struct {
 	ctx       context.Context
-	to        io.Writer
-	left      int64 // bytes that to has yet to get
+	to        checkedOutput
 	out       writer
 	streams   [streams]stream
 	workLimit int64
@@ -159,21 +128,7 @@ func (a *applier) flush() error {
 	if err := a.check(); err != nil {
 		return err
 	}
-	if int64(len(a.out.buf)) > a.left {
-		return ErrDamaged
-	}
-	for a.left > 0 && int64(len(a.out.buf)) >= min(a.left, sumSize) {
-		part, sum := a.out.buf[:min(a.left, sumSize)], a.streams[sSums].bytes(crc32.Size)
-		if sum == nil || binary.LittleEndian.Uint32(sum) != crc32.Checksum(part, castagnoli) {
-			return ErrDamaged
-		}
-		if _, err := a.to.Write(part); err != nil {
-			return err
-		}
-		a.left -= int64(len(part))
-		a.out.buf = append(a.out.buf[:0], a.out.buf[len(part):]...)
-	}
-	return nil
+	return a.to.pass(&a.out.buf, &a.streams[sSums])
 }
 
 // fill gets the next tokens of the layer.

@@ -30,13 +30,13 @@ func targetOf(layer []byte) Target { return Target{content.Sum(layer), int64(len
 
 func makeDelta(layer []byte, old ...[]byte) ([]byte, error) {
 	var delta bytes.Buffer
-	err := Make(context.Background(), &delta, bytes.NewReader(layer), targetOf(layer), layersOf(old...))
+	err := Codec{}.Make(context.Background(), &delta, bytes.NewReader(layer), targetOf(layer), layersOf(old...))
 	return delta.Bytes(), err
 }
 
 func applyDelta(delta []byte, target Target, old ...[]byte) ([]byte, error) {
 	var layer bytes.Buffer
-	err := Apply(context.Background(), &layer, bytes.NewReader(delta), target, layersOf(old...))
+	err := Codec{}.apply(context.Background(), &layer, bytes.NewReader(delta), target, layersOf(old...))
 	return layer.Bytes(), err
 }
 
@@ -245,8 +245,8 @@ func TestDamageGivesNoWrongByte(t *testing.T) {
 
 // forged returns a delta with one segment.
 func forged(target Target, fill func(w *segmentWriter)) []byte {
-	delta := bytes.NewBuffer(preamble(target))
-	w, _ := newSegmentWriter(delta)
+	delta := bytes.NewBuffer(preamble(GzipFormat, target))
+	w, _ := newSegmentWriter(delta, zstd.SpeedFastest)
 	fill(w)
 	_ = w.flush()
 	return delta.Bytes()
@@ -255,7 +255,7 @@ func forged(target Target, fill func(w *segmentWriter)) []byte {
 func TestHostileDeltasEnd(t *testing.T) {
 	old := origintest.LayerVersion(5, 0, 100_000)
 	small := Target{content.Sum(old), 1000}
-	longer := append(preamble(small), roundTrip(t, old, old)[len(preamble(targetOf(old))):]...)
+	longer := append(preamble(GzipFormat, small), roundTrip(t, old, old)[len(preamble(GzipFormat, targetOf(old))):]...)
 	withoutOutput := forged(small, func(w *segmentWriter) { // no block has begun, and each token takes a jump
 		for stream, numbers := range map[int][]int64{sRuns: {0}, sUnchanged: {1 << 50}, sPieces: {0, 1 << 50, 0, 0}, sBlocks: {2 * 80}} {
 			for _, n := range numbers {
@@ -272,7 +272,7 @@ func TestHostileDeltasEnd(t *testing.T) {
 		"longer than the layer": longer,
 		"work without output":   withoutOutput,
 		"too long a stream":     forged(small, func(w *segmentWriter) { w.streams[sLiterals] = make([]byte, 4*maxSegment) }),
-		"a huge size":           append(preamble(small), 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f),
+		"a huge size":           append(preamble(GzipFormat, small), 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f),
 	} {
 		if got, err := applyDelta(delta, small, old); len(got) > 0 || !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %d bytes, %v", name, len(got), err)
@@ -293,12 +293,12 @@ func TestErrorsOfOthersAreReturned(t *testing.T) {
 	cancel()
 	cut := io.MultiReader(bytes.NewReader(delta[:len(delta)/2]), iotest.ErrReader(broken))
 	for i, c := range []struct{ got, want error }{
-		{Apply(ctx, io.Discard, cut, targetOf(layer), layersOf(old)), broken},
-		{Apply(ctx, io.Discard, bytes.NewReader(delta), targetOf(layer), unreadable), broken},
-		{Make(ctx, io.Discard, bytes.NewReader(layer), targetOf(layer), unreadable), broken},
-		{Make(ctx, io.Discard, brokenFile{broken}, targetOf(layer), nil), broken},
-		{Apply(canceled, io.Discard, bytes.NewReader(delta), targetOf(layer), layersOf(old)), context.Canceled},
-		{Make(canceled, io.Discard, bytes.NewReader(layer), targetOf(layer), layersOf(old)), context.Canceled},
+		{Codec{}.Apply(ctx, io.Discard, cut, targetOf(layer), layersOf(old)), broken},
+		{Codec{}.Apply(ctx, io.Discard, bytes.NewReader(delta), targetOf(layer), unreadable), broken},
+		{Codec{}.Make(ctx, io.Discard, bytes.NewReader(layer), targetOf(layer), unreadable), broken},
+		{Codec{}.Make(ctx, io.Discard, brokenFile{broken}, targetOf(layer), nil), broken},
+		{Codec{}.Apply(canceled, io.Discard, bytes.NewReader(delta), targetOf(layer), layersOf(old)), context.Canceled},
+		{Codec{}.Make(canceled, io.Discard, bytes.NewReader(layer), targetOf(layer), layersOf(old)), context.Canceled},
 	} {
 		if !errors.Is(c.got, c.want) {
 			t.Errorf("case %d: %v", i, c.got)

@@ -4,13 +4,12 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
 )
 
-// A delta is its preamble and segments. Exported files have deltas, so every later version must read this format.
+// A delta of GzipFormat is its preamble and segments. Exported files have deltas, so every later version must read this format.
 //
 // A segment has the streams below, each as twice its size and its bytes. 1 is added to that number if the bytes are compressed by
 // zstd. The streams are apart because their statistics differ. Numbers are varints.
@@ -49,19 +48,15 @@ const (
 )
 
 const (
-	// sumSize is how much of the layer Apply holds back, until it has compared the checksum.
-	sumSize = 256 << 10
 	// maxSegment is the limit for the streams of a segment together, whether compressed or not. Make reaches 3.4 MiB at most.
 	maxSegment = 4 << 20
 	// maxSkip is the longest skip. A jump takes less time than a longer one.
 	maxSkip = 2048
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // preamble names the format and the layer, so that the delta of another layer is refused before its first byte.
-func preamble(t Target) []byte {
-	return binary.AppendUvarint(fmt.Appendf(nil, "TPD1%.12s", t.Digest.Hex()), uint64(t.Size))
+func preamble(format int, t Target) []byte {
+	return binary.AppendUvarint(fmt.Appendf(nil, "TPD%d%.12s", format, t.Digest.Hex()), uint64(t.Size))
 }
 
 // recentChanges is how many changes of distances are remembered. After an insertion, all matches across it change by its length.
@@ -167,14 +162,14 @@ func (r *segmentReader) readStream(space []byte) ([]byte, error) {
 
 // segmentWriter collects the streams of a segment.
 type segmentWriter struct {
-	out     io.Writer
-	zstd    *zstd.Encoder
-	streams [streams][]byte
-	buf     []byte
+	out          io.Writer
+	zstd         *zstd.Encoder
+	streams      [streams][]byte
+	buf, segment []byte
 }
 
-func newSegmentWriter(out io.Writer) (*segmentWriter, error) {
-	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedBetterCompression), zstd.WithEncoderConcurrency(1),
+func newSegmentWriter(out io.Writer, level zstd.EncoderLevel) (*segmentWriter, error) {
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(1),
 		zstd.WithWindowSize(2<<20), zstd.WithEncoderCRC(false), zstd.WithAllLitEntropyCompression(true))
 	return &segmentWriter{out: out, zstd: z}, err
 }
@@ -198,7 +193,7 @@ func (w *segmentWriter) size() (n int) {
 
 // flush writes the segment, and begins the next.
 func (w *segmentWriter) flush() error {
-	var segment []byte
+	segment := w.segment[:0]
 	for i, s := range w.streams {
 		data, size := s, 2*len(s)
 		if w.buf = w.zstd.EncodeAll(s, w.buf[:0]); len(w.buf) < len(s) {
@@ -207,6 +202,7 @@ func (w *segmentWriter) flush() error {
 		segment = append(binary.AppendUvarint(segment, uint64(size)), data...)
 		w.streams[i] = s[:0]
 	}
+	w.segment = segment
 	_, err := w.out.Write(segment)
 	return err
 }

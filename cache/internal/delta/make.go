@@ -3,18 +3,15 @@ package delta
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"hash/crc32"
 	"io"
 	"slices"
+
+	"github.com/klauspost/compress/zstd"
 )
 
-// Make writes the delta that gives a layer from old ones. The same layers give the same bytes. Old layers that are not gzip files
-// are of no use, but no error.
-//
-// The error is ErrUnfit, or that of ctx, w or a layer. Memory is bounded by 150 MB.
-func Make(ctx context.Context, w io.Writer, layer io.ReaderAt, target Target, old []Layer) error {
-	m := &maker{next: -1, tokens: make([]token, 0, batchSize)}
+// makeGzip makes a delta of GzipFormat. Old layers that are not gzip files are of no use, but no error. Memory is bounded by 150 MB.
+func makeGzip(ctx context.Context, w io.Writer, layer io.ReaderAt, target Target, old []Layer) error {
+	m := &maker{next: -1, tokens: make([]token, 0, batchSize), sums: summer{layer: Layer{layer, target.Size}}}
 	m.in.open(Layer{layer, target.Size})
 	err := m.readBatch() // first, because it shows whether this is a gzip file
 	if err != nil {
@@ -23,10 +20,10 @@ func Make(ctx context.Context, w io.Writer, layer io.ReaderAt, target Target, ol
 	if m.old, err = newIndex(ctx, old); err != nil {
 		return err
 	}
-	if m.out, err = newSegmentWriter(w); err != nil {
+	if m.out, err = newSegmentWriter(w, zstd.SpeedBetterCompression); err != nil {
 		return err
 	}
-	if _, err := w.Write(preamble(target)); err != nil {
+	if _, err := w.Write(preamble(GzipFormat, target)); err != nil {
 		return err
 	}
 	for {
@@ -58,14 +55,13 @@ type piece struct {
 	dynamic             bool
 }
 
-// maker is the state of Make. format.go explains its words.
+// maker is the state of makeGzip. format.go explains its words.
 type maker struct {
-	in     reader
-	old    *index
-	out    *segmentWriter
-	done   bool  // the batch is the last one
-	summed int64 // bytes of the layer whose checksums are written
-	part   []byte
+	in   reader
+	old  *index
+	out  *segmentWriter
+	done bool // the batch is the last one
+	sums summer
 
 	pieces []piece
 	tokens []token
@@ -168,16 +164,11 @@ func (m *maker) writePieces() {
 
 // writeSums adds the checksums of what Apply has after the batch.
 func (m *maker) writeSums() error {
-	size := m.in.layer.Size
-	for m.done && m.summed < size || m.summed+sumSize <= m.in.pos/8 {
-		m.part = slices.Grow(m.part[:0], sumSize)[:min(sumSize, size-m.summed)]
-		if n, err := m.in.layer.ReadAt(m.part, m.summed); n < len(m.part) {
-			return readError(err)
-		}
-		m.out.streams[sSums] = binary.LittleEndian.AppendUint32(m.out.streams[sSums], crc32.Checksum(m.part, castagnoli))
-		m.summed += int64(len(m.part))
+	pos := m.in.pos / 8
+	if m.done {
+		pos = m.in.layer.Size
 	}
-	return nil
+	return m.sums.appendUpTo(&m.out.streams[sSums], pos)
 }
 
 func (m *maker) writeSteps() {
