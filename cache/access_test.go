@@ -406,7 +406,7 @@ func TestProofAgainstDamagedFile(t *testing.T) {
 	}
 	mustClose(t, c)
 	wrong := make([]byte, len(data))
-	if err := errors.Join(os.Remove(filepath.Join(dir, "store/CLEAN")), os.WriteFile(blobPath(dir, first.Digest), wrong, 0o600)); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(dir, "store/CLEAN")), os.WriteFile(blobPath(dir, first.Digest), wrong, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	c = open(t, h, Options{Dir: dir, ScrubRate: -1})

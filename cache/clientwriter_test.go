@@ -39,7 +39,7 @@ var byteSources = []struct {
 		}
 		time.Sleep(time.Second)
 		closeCache(t, c)
-		if err := os.Remove(filepath.Join(c.disk.Root, "CLEAN")); err != nil {
+		if err := os.RemoveAll(filepath.Join(c.disk.Root, "CLEAN")); err != nil {
 			t.Fatal(err)
 		}
 		return open(t, h, Options{Dir: dir, ScrubRate: -1})
@@ -210,7 +210,7 @@ func (x unreadable) run(t *testing.T, late bool) {
 	time.Sleep(time.Second)
 	closeCache(t, c)
 	if x.unproven {
-		if err := os.Remove(filepath.Join(c.disk.Root, "CLEAN")); err != nil {
+		if err := os.RemoveAll(filepath.Join(c.disk.Root, "CLEAN")); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,7 +27,7 @@ func interruptedDownload(t *testing.T, w *testObjects, data []byte, stop int64, 
 	time.Sleep(settleTime)
 	mustClose(t, c)
 	if killed {
-		if err := os.Remove(filepath.Join(dir, "store", "CLEAN")); err != nil {
+		if err := os.RemoveAll(filepath.Join(dir, "store", "CLEAN")); err != nil {
 			t.Fatal(err)
 		}
 	}

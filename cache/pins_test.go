@@ -216,7 +216,7 @@ func TestPinNeedsCompleteContent(t *testing.T) {
 		time.Sleep(settleTime)
 		mustClose(t, c)
 
-		if err := os.Remove(filepath.Join(dir, "store", "CLEAN")); err != nil { // as after a crash
+		if err := os.RemoveAll(filepath.Join(dir, "store", "CLEAN")); err != nil { // as after a crash
 			t.Fatal(err)
 		}
 		g := w.refs[1].Digest.Hex()

@@ -34,7 +34,7 @@ func storedIn(t *testing.T, dir string, w *testObjects, clean bool) string {
 	time.Sleep(settleTime)
 	mustClose(t, c)
 	if !clean {
-		if err := os.Remove(filepath.Join(dir, "store", "CLEAN")); err != nil {
+		if err := os.RemoveAll(filepath.Join(dir, "store", "CLEAN")); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -71,7 +71,7 @@ func bitFlip(t *testing.T) {
 	}
 	pull()
 	w.close()
-	if err := os.Remove(filepath.Join(w.plan.dir, "store", "CLEAN")); err != nil {
+	if err := os.RemoveAll(filepath.Join(w.plan.dir, "store", "CLEAN")); err != nil {
 		t.Fatal(err)
 	}
 	flip(t, w, all)
