@@ -246,7 +246,7 @@ func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []stri
 	}
 	r.Source, r.Images, r.Have = src, wantedOf(cmd, all), has.blobs
 	if x.wantsDeltas(cmd, has) {
-		r.Deltas, r.Earlier = src, has.images()
+		r.Deltas, r.Earlier, r.UnpackedDeltas = src, has.images(), has.unpacked
 	}
 	return r, nil
 }

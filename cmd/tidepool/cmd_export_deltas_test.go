@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"io"
@@ -16,7 +17,9 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/tidepool-oci/tidepool/cache/content"
+
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
@@ -180,13 +183,7 @@ func TestLayersWithoutDeltas(t *testing.T) {
 		g.registry.Put("library/app", tag, updated(seed, 1))
 	}
 	g.visit("1.tar", "zstd:1", "unrelated:1", "app:1")
-	from := g.through(func(res *http.Response) error {
-		if strings.Contains(res.Request.URL.Path, "/zstd/") {
-			t.Error("a delta of a zstd layer was asked for")
-		}
-		return nil
-	})
-	g.exportNext(1, "2.tar", "zstd:2", "unrelated:2", "app:2", "--from", from)
+	g.exportNext(1, "2.tar", "zstd:2", "unrelated:2", "app:2")
 	g.load(0, "2.tar")
 	g.has(true, "docker.io/library/zstd:2", "docker.io/library/unrelated:2", app+":2")
 
@@ -293,4 +290,37 @@ func TestDeltaThatCannotBeRead(t *testing.T) {
 	}
 	g.load(0, "wrong.tar")
 	pull(t, g.site, "2", next)
+}
+
+func TestDeltasOfNewServicesAndOtherCompressions(t *testing.T) {
+	testenv.Slow(t)
+	g := newAirGap(t)
+	z, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+	version := func(n int) *origintest.Image {
+		packed, err := gzip.NewReader(bytes.NewReader(origintest.LayerVersion(3, n, 100<<10)))
+		g.must(err)
+		tar, err := io.ReadAll(packed)
+		g.must(err)
+		return origintest.ImageOf(origintest.LayerVersion(1, n, 200<<10), z.EncodeAll(origintest.FilesVersion(2, n, 200<<10), nil),
+			tar)
+	}
+	g.registry.Put("library/first", "1", version(1))
+	g.registry.Put("library/app", "1", version(2))
+	g.visit("1.tar", "first:1")
+
+	r, err := site.ReadReceipt(g.read("receipt.txt"), nil)
+	g.must(err)
+	key, err := bundle.ReadPrivateKey(g.signer)
+	g.must(err)
+	r.UnpackedDeltas = false
+	older, err := r.Text(key)
+	g.must(err)
+	g.must(os.WriteFile(g.file("older.txt"), older, 0o600))
+	if l, _ := g.exportOf(0, "older.tar", "app:1", "--have", g.file("older.txt")); len(l.Deltas) != 1 {
+		t.Errorf("a site that reads only format 1 gets %d deltas, want that of the gzip layer", len(l.Deltas))
+	}
+
+	g.exportNext(3, "2.tar", "app:1")
+	g.load(0, "2.tar")
+	pull(t, g.site, "1", version(2))
 }

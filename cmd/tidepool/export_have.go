@@ -20,6 +20,7 @@ type siteHas struct {
 	blobs      bundle.Holdings // nil: no file is named
 	deliveries []delivery
 	useDeltas  bool // all files say that the site can
+	unpacked   bool // there are receipts, and all say that it reads the deltas of zstd and uncompressed layers too
 }
 
 // delivery is what a site got at one time.
@@ -59,7 +60,7 @@ func (x *exporting) holdings(cmd *cobra.Command) (has siteHas, err error) {
 	if err != nil || len(x.have)+len(x.since) == 0 {
 		return has, err
 	}
-	has.useDeltas = len(x.since) == 0
+	has.useDeltas, has.unpacked = len(x.since) == 0, len(x.have) > 0
 	var all []*bundle.Inventory
 	var sites []ed25519.PublicKey
 	for _, name := range x.have {
@@ -69,6 +70,7 @@ func (x *exporting) holdings(cmd *cobra.Command) (has siteHas, err error) {
 		}
 		x.distrustOutdated(cmd, name, r)
 		all, has.useDeltas = append(all, &r.Have), has.useDeltas && r.Deltas
+		has.unpacked = has.unpacked && r.UnpackedDeltas
 		if r.Signer != nil {
 			sites, has.deliveries = append(sites, r.Signer), append(has.deliveries, delivery{r.Received, r.There})
 		}

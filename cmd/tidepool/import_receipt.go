@@ -46,7 +46,7 @@ func (f *receiptFlags) check() (err error) {
 
 // write writes what the site has now: the images of the files, and all that the lists of their signers have there.
 func (f *receiptFlags) write(ctx context.Context, r *imported, lists *airgap.Import, at content.Source, servers []string) error {
-	doc := site.Receipt{Received: currentTime(ctx), Deltas: true, Have: bundle.Inventory{Servers: servers}}
+	doc := site.Receipt{Received: currentTime(ctx), Deltas: true, UnpackedDeltas: true, Have: bundle.Inventory{Servers: servers}}
 	lists.Lists(func(signer, name string, l airgap.List) {
 		doc.Lists = append(doc.Lists, site.ListNumber{Name: name, Number: l.Number, Signer: fingerprintOf(signer)})
 	})

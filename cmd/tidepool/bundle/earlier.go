@@ -14,8 +14,8 @@ import (
 
 const (
 	minDeltaLayer = 16 << 10 // bytes; the entry of a delta in the list takes about one KB
-	maxEarlier    = 8        // images that a new one is compared with
-	maxOffers     = 3        // deltas that are asked for one layer, until there is one
+	maxEarlier    = 8        // images of its own repository that a new one is compared with
+	maxOthers     = 64       // and of others
 )
 
 // offer is a delta to ask for.
@@ -33,43 +33,68 @@ func (p *Plan) offers(ctx context.Context) map[content.Digest][]offer {
 		if err != nil {
 			continue // there is none in a plan
 		}
-		earlier := earlierOf(name, p.request.Earlier)
-		for _, v := range versions.variants(ctx, name.At(i.Digest), "") {
-			wanted := slices.DeleteFunc(slices.Clone(v.layers), func(l content.Desc) bool { return !p.mayBeDelta(l) })
-			for n := 0; n < len(earlier) && len(wanted) > 0; n++ {
-				for _, before := range versions.variants(ctx, name.At(earlier[n].Digest), v.platform) {
-					for _, l := range wanted {
-						all[l.Digest] = p.addOffer(all[l.Digest], name.Blob(l.Digest), v.layers, before.layers)
-					}
+		for _, image := range versions.variants(ctx, name.At(i.Digest), "", p.mayBeDelta) {
+			candidates := p.candidates(ctx, versions, name, image.Platform)
+			for _, l := range image.Layers {
+				if p.mayBeDelta(l) && len(all[l.Digest]) == 0 {
+					all[l.Digest] = p.offersFor(name.Blob(l.Digest), image, candidates)
 				}
-				wanted = slices.DeleteFunc(wanted, func(l content.Desc) bool { return len(all[l.Digest]) == maxOffers })
 			}
 		}
 	}
 	return all
 }
 
-// mayBeDelta reports whether a layer is in the bundle, and of a kind that has deltas.
+// mayBeDelta reports whether a layer is in the bundle, and of a kind whose deltas the receiver reads.
 func (p *Plan) mayBeDelta(l content.Desc) bool {
-	return p.listed[l.Digest] && !p.request.whole[l.Digest] && l.Size >= minDeltaLayer && strings.HasSuffix(l.MediaType, "gzip")
+	isUnpacked := strings.HasSuffix(l.MediaType, "zstd") || strings.HasSuffix(l.MediaType, "tar")
+	return p.listed[l.Digest] && !p.request.whole[l.Digest] && l.Size >= minDeltaLayer &&
+		(strings.HasSuffix(l.MediaType, "gzip") || isUnpacked && p.request.UnpackedDeltas)
 }
 
-// addOffer adds the delta of a layer from an earlier image, if the receiver has the old layers.
-func (p *Plan) addOffer(offers []offer, layer content.Ref, image, earlier []content.Desc) []offer {
-	o := offer{name: content.Delta{Layer: layer, From: cache.OldLayers(layer.Digest, image, earlier)}}
-	isKnown := slices.ContainsFunc(offers, func(other offer) bool { return slices.Equal(other.name.From, o.name.From) })
-	if len(o.name.From) == 0 || isKnown || len(offers) == maxOffers {
-		return offers
-	}
-	for _, d := range o.name.From {
-		repository, ok := p.request.has(d)
-		if !ok {
-			return offers
+// candidates returns the receiver's images that one is compared with: earlier ones of its repository, and the last one of each other.
+func (p *Plan) candidates(ctx context.Context, versions versionReader, name content.Ref, platform string) (all []cache.DeltaImage) {
+	isThere := func(l content.Desc) bool { _, ok := p.request.has(l.Digest); return ok }
+	own := earlierOf(name, p.request.Earlier)
+	images, seen := slices.Clone(own), map[content.Ref]bool{name.Repository(): true}
+	for _, w := range p.request.Earlier {
+		if !seen[w.Name.Repository()] && len(seen) <= maxOthers {
+			images, seen[w.Name.Repository()] = append(images, w), true
 		}
-		size := earlier[slices.IndexFunc(earlier, func(l content.Desc) bool { return l.Digest == d })].Size
-		o.old = append(o.old, Object{Digest: d, Size: size, From: cmp.Or(repository, layer.Registry+"/"+layer.Repo)})
 	}
-	return append(offers, o)
+	for n, w := range images {
+		for _, image := range versions.variants(ctx, w.Name.At(w.Digest), platform, isThere) {
+			if image.IsPredecessor = n < len(own); !image.IsPredecessor {
+				image.Home = w.Name.Registry + "/" + w.Name.Repo
+			}
+			all = append(all, image)
+		}
+	}
+	return all
+}
+
+// offersFor returns the deltas of a layer for which the receiver has the old layers.
+func (p *Plan) offersFor(layer content.Ref, image cache.DeltaImage, candidates []cache.DeltaImage) (offers []offer) {
+	sizes := map[content.Digest]int64{}
+	for _, c := range candidates {
+		for _, l := range c.Layers {
+			sizes[l.Digest] = l.Size
+		}
+	}
+	earlier := cache.OfferOldLayers(layer.Digest, image, candidates)
+	for _, from := range earlier.Offers {
+		o := offer{name: earlier.Delta(layer, from)}
+		for _, d := range from {
+			if repository, ok := p.request.has(d); ok {
+				base := o.name.Base(d)
+				o.old = append(o.old, Object{Digest: d, Size: sizes[d], From: cmp.Or(repository, base.Registry+"/"+base.Repo)})
+			}
+		}
+		if len(o.old) == len(from) {
+			offers = append(offers, o)
+		}
+	}
+	return offers
 }
 
 // earlierOf returns the images of a repository that a new one is compared with. First comes what its tag stood for. Then come tags with
@@ -92,34 +117,41 @@ func earlierOf(name content.Ref, images []Wanted) []Wanted {
 	return images[:min(len(images), maxEarlier)]
 }
 
-// variant is an image for one platform.
-type variant struct {
-	platform string // "": no index says it
-	layers   []content.Desc
-}
-
 // versionReader reads the layers of new and earlier images.
 type versionReader struct {
 	source  content.Source
 	planned map[content.Digest][]byte
-	fetched map[content.Ref][]byte // nil for a manifest that the source does not have any more
+	fetched map[content.Ref][]byte // nil for a manifest or a config that the source does not have any more
 }
 
-// variants returns the images that a manifest stands for: those of a platform, or with "" all. What cannot be read is left out.
-func (r versionReader) variants(ctx context.Context, ref content.Ref, platform string) (all []variant) {
-	m := r.manifest(ctx, ref)
-	if len(m.Layers) > 0 {
-		return []variant{{"", layersOf(m)}}
+// variants returns the images that a manifest stands for: those of a platform, or with "" all. It leaves out those without a wanted layer,
+// and what cannot be read.
+func (r versionReader) variants(ctx context.Context, ref content.Ref, platform string, wants func(content.Desc) bool) (all []cache.DeltaImage) {
+	add := func(m content.Manifest, platform string) {
+		if image := (cache.DeltaImage{Platform: platform, Layers: layersOf(m)}); slices.ContainsFunc(image.Layers, wants) {
+			image.ReadConfig(r.read(ctx, ref.Blob(m.Config.Digest)))
+			all = append(all, image)
+		}
 	}
+	m := r.manifest(ctx, ref)
+	add(m, "")
 	for _, d := range m.Manifests {
-		if d.Platform != nil && d.Platform.Architecture != "unknown" && (platform == "" || platform == d.Platform.String()) {
-			all = append(all, variant{d.Platform.String(), layersOf(r.manifest(ctx, ref.At(d.Digest)))})
+		if d.Platform == nil || d.Platform.Architecture == "unknown" {
+			continue
+		}
+		if its := d.Platform.OS + "/" + d.Platform.Architecture; platform == "" || platform == its {
+			add(r.manifest(ctx, ref.At(d.Digest)), its)
 		}
 	}
 	return all
 }
 
 func (r versionReader) manifest(ctx context.Context, ref content.Ref) content.Manifest {
+	m, _ := content.ReadManifest(r.read(ctx, ref))
+	return m
+}
+
+func (r versionReader) read(ctx context.Context, ref content.Ref) []byte {
 	body, isKnown := r.planned[ref.Digest]
 	if !isKnown {
 		body, isKnown = r.fetched[ref]
@@ -128,8 +160,7 @@ func (r versionReader) manifest(ctx context.Context, ref content.Ref) content.Ma
 		_, body, _ = content.ReadAll(ctx, r.source, ref, content.MaxManifest) // without it the layers stay whole
 		r.fetched[ref] = body
 	}
-	m, _ := content.ReadManifest(body)
-	return m
+	return body
 }
 
 // layersOf returns the layers that come from an image's registry.

@@ -131,7 +131,8 @@ func (im *Importer) rebuild(ctx context.Context, d Delta, a Archive, chain int) 
 	}
 	return writeTemp(ctx, func(w io.Writer) error {
 		sum, target := d.Layer.Digest.Hash(), cache.DeltaTarget{Digest: d.Layer.Digest, Size: d.Layer.Size}
-		err := cache.ApplyDelta(ctx, io.MultiWriter(w, sum), a.Object(d.Delta.Digest), target, old)
+		codec := cache.DeltaCodec{NewTempFile: func() (cache.DeltaTempFile, error) { return newTempFile(ctx) }}
+		err := codec.Apply(ctx, io.MultiWriter(w, sum), a.Object(d.Delta.Digest), target, old)
 		if errors.Is(err, cache.ErrDeltaDamaged) || errors.Is(err, cache.ErrDeltaUnfit) || err == nil && !d.Layer.Digest.Matches(sum) {
 			return &deltaError{fmt.Sprintf("the delta of %s does not give that layer from the old ones at the site", d.Layer.Digest)}
 		}
@@ -188,6 +189,19 @@ func (im *Importer) checkOld(ctx context.Context, d Delta, chain int) error {
 	}
 	return nil
 }
+
+// tempFile is a file into which a delta unpacks its old layers.
+type tempFile struct{ *scratch.File }
+
+func newTempFile(ctx context.Context) (tempFile, error) {
+	f, err := scratch.Create(ctx, "tidepool-unpacked-")
+	if err == nil {
+		f.Unlink()
+	}
+	return tempFile{f}, err
+}
+
+func (f tempFile) Close() error { return f.Discard() }
 
 // writeTemp returns a temporary file with what write has written.
 func writeTemp(ctx context.Context, write func(io.Writer) error) (*scratch.File, error) {

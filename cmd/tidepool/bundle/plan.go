@@ -24,6 +24,9 @@ type Request struct {
 	Deltas  content.DeltaSource // asked for the differences of layers from those of Earlier; nil: layers stay whole
 	Earlier []Wanted            // images that the receiver has, each with its digest, those that it got last first
 
+	// UnpackedDeltas says that the receiver also reads the deltas of zstd and uncompressed layers.
+	UnpackedDeltas bool
+
 	whole map[content.Digest]bool // layers whose deltas could not be read
 }
 

@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 const (
 	planDeltas    = 4 // that are waited for at a time
 	deltaPatience = time.Hour
+	goodPercent   = 40 // of its layer; after a larger delta, the next base is tried too
 )
 
 // waiting has the pauses between the questions for a delta that is being made.
@@ -30,8 +32,11 @@ func (p *Plan) useDeltas(ctx context.Context) {
 	for n, layer := range p.contents {
 		g.Go(func() error {
 			for _, o := range offers[layer.Digest] {
-				if d, err := p.awaitDelta(ctx, o.name); err == nil && d.Size < layer.Size {
+				d, err := p.awaitDelta(ctx, o.name)
+				if err == nil && d.Size < cmp.Or(found[n].Size, layer.Size) {
 					chosen[n], found[n] = o, Object{Digest: d.Digest, Size: d.Size}
+				}
+				if err == nil && d.Size*100 <= layer.Size*goodPercent {
 					break
 				}
 			}

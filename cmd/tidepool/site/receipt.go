@@ -18,14 +18,15 @@ import (
 // Receipt says what an import has left at a site. It is a text file of the form of a bundle.Inventory, with the rest in comments, so
 // tidepool export of every version takes it as what the site has.
 type Receipt struct {
-	Received time.Time
-	Lists    []ListNumber // of the files that were imported
-	There    []string     // images of these files that the site has, with their digests
-	Lacks    []string     // those that it does not have whole
-	Removed  []string     // images that were deleted
-	Deltas   bool         // the program that wrote it can import deltas
-	Have     bundle.Inventory
-	Signer   ed25519.PublicKey // set by ReadReceipt
+	Received       time.Time
+	Lists          []ListNumber // of the files that were imported
+	There          []string     // images of these files that the site has, with their digests
+	Lacks          []string     // those that it does not have whole
+	Removed        []string     // images that were deleted
+	Deltas         bool         // the program that wrote it can import deltas
+	UnpackedDeltas bool         // also those of zstd and uncompressed layers
+	Have           bundle.Inventory
+	Signer         ed25519.PublicKey // set by ReadReceipt
 }
 
 // ListNumber names a list.
@@ -48,8 +49,8 @@ const (
 	signatureKey = "signature"
 )
 
-// deltaFormat names the format of deltas. A receipt may name several, separated by spaces.
-const deltaFormat = "1"
+// The formats of deltas. A receipt names those that its program reads, separated by spaces.
+const gzipDeltas, unpackedDeltas = "1", "2"
 
 // Text returns the receipt, signed by a key.
 func (r *Receipt) Text(key ed25519.PrivateKey) ([]byte, error) {
@@ -57,8 +58,10 @@ func (r *Receipt) Text(key ed25519.PrivateKey) ([]byte, error) {
 	say := func(key, value string) { fmt.Fprintf(&b, "# %s: %s\n", key, value) }
 	say(titleKey, "--have")
 	say(receivedKey, r.Received.UTC().Format(time.RFC3339))
-	if r.Deltas {
-		say(deltasKey, deltaFormat)
+	if r.Deltas && r.UnpackedDeltas {
+		say(deltasKey, gzipDeltas+" "+unpackedDeltas)
+	} else if r.Deltas {
+		say(deltasKey, gzipDeltas)
 	}
 	for _, l := range r.Lists {
 		say(listKey, fmt.Sprintf("%d %s %s", l.Number, l.Signer, l.Name))
@@ -132,7 +135,8 @@ func (r *Receipt) read(key, value string) (err error) {
 	case receivedKey:
 		r.Received, err = time.Parse(time.RFC3339, value)
 	case deltasKey:
-		r.Deltas = slices.Contains(strings.Fields(value), deltaFormat)
+		formats := strings.Fields(value)
+		r.Deltas, r.UnpackedDeltas = slices.Contains(formats, gzipDeltas), slices.Contains(formats, unpackedDeltas)
 	case listKey:
 		words := strings.SplitN(value, " ", 3)
 		if len(words) < 3 {
