@@ -14,6 +14,8 @@ import (
 // childWord is the first argument of a process that makes or applies one delta, so that the kernel counts its time and memory.
 const childWord = "child"
 
+var codec = cache.DeltaCodec{Format: 2}
+
 // child takes the digest and the size of the new layer, and then the arguments of a program of -beside.
 func child(args []string) (err error) {
 	if len(args) != 6 {
@@ -41,7 +43,7 @@ func child(args []string) (err error) {
 		return err
 	}
 	sum := target.Digest.Hash()
-	err = cache.ApplyDelta(context.Background(), sum, delta, target, []cache.DeltaLayer{old})
+	err = codec.Apply(context.Background(), sum, delta, target, []cache.DeltaLayer{old})
 	fmt.Printf("sha256:%x\n", sum.Sum(nil))
 	return err
 }
@@ -55,5 +57,5 @@ func makeDelta(file, layer string, target cache.DeltaTarget, old cache.DeltaLaye
 	if err != nil {
 		return err
 	}
-	return errors.Join(cache.MakeDelta(context.Background(), to, from, target, []cache.DeltaLayer{old}), to.Close())
+	return errors.Join(codec.Make(context.Background(), to, from, target, []cache.DeltaLayer{old}), to.Close())
 }

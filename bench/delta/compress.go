@@ -17,9 +17,12 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-var compressorNames = []string{"go", "pgzip", "zlib", "estargz"}
+var compressorNames = []string{"go", "pgzip", "zlib", "estargz", "zstd-go", "zstd-3", "zstd-19", "zstd-chunked", "none"}
 
-var compressors = map[string]func(to io.Writer, from *os.File) error{"go": goGzip, "pgzip": pgzip, "zlib": zlib, "estargz": estargz}
+var compressors = map[string]func(to io.Writer, from *os.File) error{
+	"go": goGzip, "pgzip": pgzip, "zlib": zlib, "estargz": estargz,
+	"zstd-go": goZstd, "zstd-3": referenceZstd("-3"), "zstd-19": referenceZstd("-19"), "zstd-chunked": zstdChunked, "none": uncompressed,
+}
 
 func (o options) tar(name string, version int) string {
 	return filepath.Join(o.layers, name, fmt.Sprintf("%d.tar", version))
@@ -27,7 +30,7 @@ func (o options) tar(name string, version int) string {
 
 // layer returns the file of a compressed layer. It is made once.
 func (o options) layer(name string, version int, compressor string) (string, error) {
-	file := filepath.Join(o.layers, name, fmt.Sprintf("%d.%s.gz", version, compressor))
+	file := filepath.Join(o.layers, name, fmt.Sprintf("%d.%s", version, compressor))
 	if _, err := os.Stat(file); err == nil {
 		return file, nil
 	}

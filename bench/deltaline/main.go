@@ -2,6 +2,10 @@
 // the update before the first site asks. It needs Linux, ip, tc, unshare and nsenter.
 //
 //	bench/deltaline/layers.sh /tmp/layers && go run ./bench/deltaline -layers /tmp/layers
+//
+// With -month it measures the bytes of a single site's updates in four weeks. Run that in the top directory of the source.
+//
+//	go run ./bench/deltaline -month /tmp/month
 package main
 
 import (
@@ -26,8 +30,8 @@ import (
 
 type options struct {
 	netns.Options
-	layers string
-	mbit   int
+	layers, month, fetch string
+	mbit                 int
 }
 
 const repo = "library/service"
@@ -36,11 +40,18 @@ func main() {
 	var o options
 	o.AddFlags(flag.CommandLine)
 	flag.StringVar(&o.layers, "layers", "", "directory with the layers of two versions, as old/*.tar and new/*.tar, or *.gz (layers.sh makes one)")
+	flag.StringVar(&o.month, "month", "", "directory in which to make and keep the layers of a month, in place of -layers")
+	flag.StringVar(&o.fetch, "fetch", "auto,wait", "values of deltas.fetch with which the month is measured")
 	flag.IntVar(&o.mbit, "mbit", 10, "rate of each site's line in Mbit/s")
 	flag.Parse()
 	b := netns.Bench{Name: "deltaline", Options: &o.Options, Build: true}
-	if o.layers == "" || o.mbit < 1 || flag.NArg() > 0 {
-		b.Misused(errors.New("give -layers DIR, and a rate of 1 or more"))
+	if (o.layers == "") == (o.month == "") || o.mbit < 1 || flag.NArg() > 0 {
+		b.Misused(errors.New("give -layers DIR or -month DIR, and a rate of 1 or more"))
+	}
+	if o.month != "" && !o.Inside { // there is no network inside
+		if err := makeMonth(o.month); err != nil {
+			b.Misused(fmt.Errorf("making the layers: %w", err))
+		}
 	}
 	b.Main(func(ctx context.Context) error { return measure(ctx, o) })
 }
@@ -74,6 +85,9 @@ func measure(ctx context.Context, o options) error {
 	if !o.Inside {
 		return errors.New("it changes the network, so it runs only in one of its own")
 	}
+	if o.month != "" {
+		return measureMonth(ctx, o)
+	}
 	old, err := readImage(filepath.Join(o.layers, "old"))
 	if err != nil {
 		return err
@@ -85,17 +99,11 @@ func measure(ctx context.Context, o options) error {
 	origin := origintest.New()
 	origin.Put(repo, "1.3", old)
 	origin.Put(repo, "1.4", img)
-	registry, err := origintest.Listen(origin, nil)
+	stop, err := startCentre(ctx, o, "centre", origin)
 	if err != nil {
 		return err
 	}
-	defer registry.Close()
-	centre := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(o.Dir, "centre"), Listen: "0.0.0.0:" + port,
-		Flags: []string{"--upstream", "docker.io=" + registry.URL}}
-	if err := centre.Start(ctx); err != nil {
-		return err
-	}
-	defer func() { _ = centre.Stop() }()
+	defer stop()
 
 	var results []result
 	for n, fetch := range []string{"auto", "auto", "never"} {
@@ -116,6 +124,24 @@ func measure(ctx context.Context, o options) error {
 	return nil
 }
 
+// startCentre starts a registry, and a tidepool in front of it.
+func startCentre(ctx context.Context, o options, dir string, origin *origintest.Origin) (stop func(), err error) {
+	registry, err := origintest.Listen(origin, nil)
+	if err != nil {
+		return nil, err
+	}
+	centre := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(o.Dir, dir), Listen: "0.0.0.0:" + port,
+		Flags: []string{"--upstream", "docker.io=" + registry.URL}}
+	if err := centre.Start(ctx); err != nil {
+		registry.Close()
+		return nil, err
+	}
+	return func() {
+		_ = centre.Stop()
+		registry.Close()
+	}, nil
+}
+
 type result struct {
 	bytes int64 // with the headers of packets
 	took  time.Duration
@@ -126,7 +152,7 @@ func update(ctx context.Context, o options, n int, fetch string, old, img *origi
 	s, err := newSite(ctx, o, n, fetch)
 	defer s.close()
 	if err == nil {
-		err = pull(ctx, s.Listen, "1.3", old)
+		err = pull(ctx, s.Listen, repo, "1.3", old)
 	}
 	if err == nil {
 		err = s.slowDown(ctx, o.mbit)
@@ -135,7 +161,7 @@ func update(ctx context.Context, o options, n int, fetch string, old, img *origi
 		return r, err
 	}
 	began := time.Now()
-	if err := pull(ctx, s.Listen, "1.4", img); err != nil {
+	if err := pull(ctx, s.Listen, repo, "1.4", img); err != nil {
 		return r, err
 	}
 	r.took = time.Since(began)
@@ -144,7 +170,7 @@ func update(ctx context.Context, o options, n int, fetch string, old, img *origi
 }
 
 // pull fetches an image as docker does, three blobs at a time, and compares all bytes.
-func pull(ctx context.Context, addr, tag string, img *origintest.Image) error {
+func pull(ctx context.Context, addr, repo, tag string, img *origintest.Image) error {
 	get := func(path string, want origintest.Item) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/v2/"+repo+path, nil)
 		if err != nil {

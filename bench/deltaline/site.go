@@ -74,7 +74,7 @@ func (s *site) start(ctx context.Context) error {
 	return s.Await(ctx, "the site answers", func() bool { return programtest.Answers("http://" + s.Listen + "/v2/") })
 }
 
-// slowDown limits the line in both directions. The tidepool restarts, so that it has to measure the line anew.
+// slowDown limits the line in both directions. The tidepool restarts, and has to find out that its line has become slow.
 func (s *site) slowDown(ctx context.Context, mbit int) error {
 	if err := s.Stop(); err != nil {
 		return err
