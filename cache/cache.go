@@ -153,6 +153,7 @@ type Cache struct {
 	resolver      *resolver.Resolver // decides which digests are served and retained
 	downloads     *download.Downloads
 	invalidations *invalidations
+	recentImages  recentImages
 	thrift        thrift
 	stats         counters
 

@@ -5,20 +5,24 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
+	"slices"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/earlier"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/receiver"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/sender"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
-// A delta describes a gzip layer by its difference from older layers. Package delta explains these types and functions.
+// A delta describes a layer by its difference from older layers. Package delta explains these types and functions.
 type (
-	DeltaLayer  = delta.Layer
-	DeltaTarget = delta.Target
+	DeltaLayer    = delta.Layer
+	DeltaTarget   = delta.Target
+	DeltaCodec    = delta.Codec
+	DeltaTempFile = delta.TempFile
+	DeltaImage    = earlier.Image
 )
 
 // The errors of MakeDelta and ApplyDelta.
@@ -27,19 +31,24 @@ var (
 	ErrDeltaDamaged = delta.ErrDamaged
 )
 
-// MakeDelta writes the delta that gives a layer from old ones.
+// MakeDelta writes the delta that gives a gzip layer from old ones. See DeltaCodec for other layers.
 func MakeDelta(ctx context.Context, w io.Writer, layer io.ReaderAt, target DeltaTarget, old []DeltaLayer) error {
-	return delta.Make(ctx, w, layer, target, old)
+	return delta.Codec{}.Make(ctx, w, layer, target, old)
 }
 
 // ApplyDelta writes the layer that a delta describes. The caller must verify its digest.
 func ApplyDelta(ctx context.Context, w io.Writer, d io.Reader, target DeltaTarget, old []DeltaLayer) error {
-	return delta.Apply(ctx, w, d, target, old)
+	return delta.Codec{}.Apply(ctx, w, d, target, old)
 }
 
 // OldLayers returns the layers of an earlier image from which to make a layer of a new one; nil: none is of use.
 func OldLayers(layer Digest, image, earlierImage []Desc) []Digest {
 	return earlier.OldLayers(layer, image, earlierImage)
+}
+
+// OfferOldLayers ranks the layers of earlier images from which one of a new image can be made.
+func OfferOldLayers(layer Digest, image DeltaImage, candidates []DeltaImage) content.Earlier {
+	return earlier.Offers(layer, image, candidates)
 }
 
 // The two ends of a line that deltas are sent over. Their packages explain them.
@@ -57,6 +66,7 @@ const (
 	DeltasAuto   = receiver.Auto
 	DeltasAlways = receiver.Always
 	DeltasNever  = receiver.Never
+	DeltasWait   = receiver.Wait
 )
 
 // NewDeltaSender returns what makes deltas of this cache's layers, as many at a time as it has processors. Close it before the cache.
@@ -66,41 +76,96 @@ func (c *Cache) NewDeltaSender(processors int) *DeltaSender {
 
 // NewDeltaReceiver returns the source that gets new layers as deltas from those in this cache. Close it before the cache.
 func (c *Cache) NewDeltaReceiver(o DeltaReceiverOptions) *DeltaReceiver {
-	return receiver.New(o, cacheForDeltas{c}.openStored, c.disk, c.log)
+	return receiver.New(o, cacheForDeltas{c}, c.disk, c.log)
 }
 
-// EarlierLayers returns from which layers of earlier images a layer can be made, by the manifests and tags that this cache has.
-func (c *Cache) EarlierLayers(_ context.Context, layer Ref) content.Earlier {
-	repo := earlier.Repository{Seen: map[Digest]time.Time{}, Tags: map[string]Digest{}, Parents: c.ParentsOf}
-	c.metadata.Scan(repoAccessPrefix(layer.Registry, layer.Repo)+string(rune('0'+KindManifest)), func(key string, value []byte) bool {
-		ref, _, isKey := parseAccessKey(key)
-		if access, ok := decodeAccess(value); ok && isKey {
-			repo.Seen[ref.Digest] = access.at
-		}
-		return true
-	})
-	c.catalog.EachTag(layer, func(tag Ref, n tagRecord) { repo.Tags[tag.Tag] = n.Digest })
-	repo.History = func(tag string) (all []Digest) {
-		for _, version := range c.History(Ref{Registry: layer.Registry, Repo: layer.Repo, Kind: KindManifest, Tag: tag}) {
-			all = append(all, version.Digest)
-		}
-		return all
-	}
-	repo.Manifest = func(d Digest) *manifest.Document {
-		if doc, _, _ := c.lookup(layer.Repository(), d, false); doc != nil {
-			return &doc.Document
-		}
-		return nil
-	}
-	return repo.For(layer.Digest)
-}
-
-// cacheForDeltas is what both ends need of a Cache: see sender.Cache.
+// cacheForDeltas is what both ends need of a Cache: see sender.Cache and receiver.Cache.
 type cacheForDeltas struct{ *Cache }
 
 func (c cacheForDeltas) Allows(ctx context.Context, layer Ref) error {
 	_, err := c.Stat(ctx, layer)
 	return err
+}
+
+// AllowsBase returns an error unless the client may read an old layer in its own repository.
+func (c cacheForDeltas) AllowsBase(ctx context.Context, d content.Delta, old Digest) error {
+	req, err := c.baseRequest(ctx, d, old)
+	if err != nil || c.isRetainedBase(ctx, req) {
+		return err
+	}
+	return c.Allows(req.Context(ctx), req.Ref)
+}
+
+// FetchBase is Fetch for an old layer.
+func (c cacheForDeltas) FetchBase(ctx context.Context, d content.Delta, old Digest) (DeltaLayer, io.Closer, error) {
+	req, err := c.baseRequest(ctx, d, old)
+	if err != nil {
+		return DeltaLayer{}, nil, err
+	}
+	if layer, open, ok := c.openRetained(ctx, req); ok {
+		return layer, open, nil
+	}
+	return c.Fetch(req.Context(ctx), req.Ref)
+}
+
+// OpenBase opens an old layer that is stored here, if the client may read it.
+func (c cacheForDeltas) OpenBase(ctx context.Context, d content.Delta, old Digest) (DeltaLayer, io.Closer, error) {
+	req, err := c.baseRequest(ctx, d, old)
+	if err != nil {
+		return DeltaLayer{}, nil, err
+	}
+	if layer, open, ok := c.openRetained(ctx, req); ok {
+		return layer, open, nil
+	}
+	b, err := c.openStored(req.Context(ctx), req)
+	if err != nil {
+		return DeltaLayer{}, nil, err
+	}
+	return c.layerOf(b)
+}
+
+// baseRequest returns the client's request for an old layer. What it was granted for the new layer's repository does not carry over to
+// another one, and its credentials never go to another registry.
+func (c cacheForDeltas) baseRequest(ctx context.Context, d content.Delta, old Digest) (Request, error) {
+	req := content.RequestOf(ctx, d.Base(old))
+	req.Exempt = req.Exempt && req.Ref.Repository() == d.Layer.Repository()
+	if req.Ref.Registry != d.Layer.Registry && (req.Caller != "" || c.byCaller(req.Ref.Registry)) {
+		return req, ErrDenied
+	}
+	return req, req.Ref.Check()
+}
+
+// isRetainedBase reports whether a stored layer was in a repository that the client may still read. Its registry is not asked again,
+// because retention rules there delete old layers first. A refusal and a purge both delete the record that it was there.
+func (c cacheForDeltas) isRetainedBase(ctx context.Context, req Request) bool {
+	ref := req.Ref
+	return c.disk.Holds(ref.Digest) && !c.isHosted(ref.Registry) && !c.inBucket(ref.Registry) && c.wasInRepository(req) &&
+		c.provenBy(ref.Registry, ref.Digest) && c.isCallerAllowed(req) && c.hasValidAccess(req) && c.resolver.Check(ctx, req) == nil
+}
+
+// hasValidAccess reports whether a permission for anything in the repository of req is still valid.
+func (c cacheForDeltas) hasValidAccess(req Request) (has bool) {
+	if c.isInRepository(req) {
+		return true
+	}
+	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, value []byte) bool {
+		_, caller, _ := parseAccessKey(key)
+		access, ok := decodeAccess(value)
+		has = ok && caller == c.accessKey(req).Caller && c.stillValid(req.Ref.Registry, access.at)
+		return !has
+	})
+	return has && !c.resolver.IsOverdue(req.Ref.Registry)
+}
+
+func (c cacheForDeltas) openRetained(ctx context.Context, req Request) (DeltaLayer, io.Closer, bool) {
+	if !c.isRetainedBase(ctx, req) {
+		return DeltaLayer{}, nil, false
+	}
+	file, ok := c.disk.Open(req.Ref.Digest)
+	if !ok {
+		return DeltaLayer{}, nil, false
+	}
+	return DeltaLayer{ReaderAt: file, Size: file.Size}, file, true
 }
 
 func (c cacheForDeltas) Fetch(ctx context.Context, layer Ref) (DeltaLayer, io.Closer, error) {
@@ -110,14 +175,6 @@ func (c cacheForDeltas) Fetch(ctx context.Context, layer Ref) (DeltaLayer, io.Cl
 	}
 	if err := b.Prove(ctx); err != nil {
 		return DeltaLayer{}, nil, errors.Join(err, b.Close())
-	}
-	return c.layerOf(b)
-}
-
-func (c cacheForDeltas) openStored(ctx context.Context, layer Ref) (DeltaLayer, io.Closer, error) {
-	b, err := c.Cache.openStored(ctx, content.RequestOf(ctx, layer))
-	if err != nil {
-		return DeltaLayer{}, nil, err
 	}
 	return c.layerOf(b)
 }
@@ -133,4 +190,31 @@ func (c cacheForDeltas) layerOf(b *Blob) (DeltaLayer, io.Closer, error) {
 		return DeltaLayer{}, nil, ErrNoRoom
 	}
 	return DeltaLayer{ReaderAt: file, Size: file.Size}, file, nil
+}
+
+// deltasHint begins the keys of the hints that list the stored deltas of a layer.
+const deltasHint = "deltas\x00"
+
+// maxDeltasOfLayer is how many of them are listed. Older ones are left to eviction.
+const maxDeltasOfLayer = 32
+
+// RecordDelta records that a delta of a layer is stored, so that a purge finds it.
+func (c cacheForDeltas) RecordDelta(layer, delta Digest) {
+	if all := strings.Fields(c.Hint(deltasHint + layer.Key())); !slices.Contains(all, delta.String()) {
+		c.LeaveHint(deltasHint+layer.Key(), strings.Join(append(all[max(0, len(all)+1-maxDeltasOfLayer):], delta.String()), " "))
+	}
+}
+
+// discardDeltas deletes the deltas of a layer, which have all of its new content.
+func (c *Cache) discardDeltas(layer Digest, registry string) {
+	all := c.Hint(deltasHint + layer.Key())
+	for text := range strings.FieldsSeq(all) {
+		if d, err := content.ParseDigest(text); err == nil {
+			c.disk.Remove(disk.Key{Digest: d})
+			c.disk.Remove(disk.Key{Digest: d, Partial: disk.RegistryMark(registry)})
+		}
+	}
+	if all != "" {
+		c.LeaveHint(deltasHint+layer.Key(), "")
+	}
 }

@@ -369,6 +369,7 @@ func (c *Cache) discard(p *purge, d Digest, dry bool) (bytes int64, stored bool)
 	c.catalog.ForgetParts(d)
 	for _, repo := range p.repos(d) {
 		c.metadata.Put(proofKey(repo.Registry, d), nil)
+		c.discardDeltas(d, repo.Registry)
 		c.disk.Remove(disk.Key{Digest: d, Partial: disk.RegistryMark(repo.Registry)})
 	}
 	c.memory.drop(d)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,9 +15,13 @@ import (
 
 // Another tidepool asks for a layer as its difference from older ones by
 //
-//	GET or HEAD /v2/NAME/blobs/DIGEST/delta?from=DIGEST,DIGEST…[&wait=1]
+//	GET or HEAD /v2/NAME/blobs/DIGEST/delta?from=DIGEST,NAME@DIGEST…[&wait=1][&head=1]
 //
-// The answer is the delta as a blob with a digest of its own, 202 while it is made, or 404 if there will be none.
+// The answer is the delta as a blob with a digest of its own, 202 while it is made, or 404 if there will be none. head=1 marks a HEAD
+// request, because caching proxies turn those into GET requests, which would fetch the delta twice.
+
+// deltaSizeHeader has the size of the delta in the response to such a request, and so tells the other tidepool about the proxy.
+const deltaSizeHeader = "Tidepool-Delta-Size"
 
 var (
 	statusDelta     = []string{"tidepool; hit; detail=delta"}
@@ -49,8 +54,20 @@ func (h *Handler) delta(ctx context.Context, a *response) error {
 	if err != nil {
 		return refuse(paramInvalid, "%v", err)
 	}
+	if !h.resolveHomes(a, d) {
+		if _, err := h.Store.Stat(ctx, d.Layer); err != nil { // as the sender would, so that the two refusals look the same
+			return err
+		}
+		return content.NoDelta(d.Layer)
+	}
 	found, err := h.Deltas.FindDelta(ctx, d, query.Get("wait") == "1")
-	if err == nil {
+	wasHead := query.Get("head") == "1" && a.r.Method == http.MethodGet
+	if wasHead {
+		a.set(deltaSizeHeader, strconv.FormatInt(found.Size, 10))
+	}
+	if err == nil && wasHead {
+		a.describeDelta(http.StatusOK, found, 0)
+	} else if err == nil {
 		err = h.sendDelta(ctx, a, d, found)
 	}
 	if !errors.Is(err, content.ErrPending) {
@@ -59,6 +76,40 @@ func (h *Handler) delta(ctx context.Context, a *response) error {
 	header := a.w.Header()
 	header["Cache-Status"], header["Retry-After"] = statusPending, []string{"1"}
 	return a.send(http.StatusAccepted, nil)
+}
+
+// resolveHomes replaces the names under which a client knows the repositories of old layers. It reports whether the client may read all.
+func (h *Handler) resolveHomes(a *response, d content.Delta) bool {
+	isOpen := h.Guard == nil || !h.Guard.HasRules() && !h.Guard.HasLogins()
+	for old, name := range d.Homes {
+		if a.mapper != nil || !isOpen && fromMember(a.r) { // the mapping, or the other member's check, was for one repository
+			return false
+		}
+		base, ok := h.resolveBase(a, name, old)
+		if !ok || !isOpen && !h.mayPull(a, base) {
+			return false
+		}
+		if d.Homes[old] = repository(base); base.Repository() == d.Layer.Repository() {
+			delete(d.Homes, old)
+		}
+	}
+	return true
+}
+
+// resolveBase returns where a request for a blob under another name would look first.
+func (h *Handler) resolveBase(a *response, name string, d content.Digest) (base content.Ref, ok bool) {
+	at := a.ask.place
+	at.name = name
+	registry, repo, err := h.Names.resolve(at)
+	base = content.Ref{Registry: registry, Repo: repo, Kind: content.KindBlob, Digest: d}
+	if err != nil || base.Check() != nil {
+		return base, false
+	}
+	if h.Candidates == nil {
+		return base, true
+	}
+	candidates, err := h.Candidates(base)
+	return append(candidates, base)[0], err == nil
 }
 
 // sendDelta sends a delta, or one range of it.

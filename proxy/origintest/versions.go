@@ -44,14 +44,15 @@ func LayerVersion(seed uint64, version, size int) []byte {
 	return layer.Bytes()
 }
 
-// ImageOf returns an image for linux/amd64 with these layers. Clients can unpack those that are a tar compressed by gzip.
+// ImageOf returns an image for linux/amd64 with these layers. Clients can unpack those that are a tar compressed by gzip. A zstd file
+// and an uncompressed tar get their own media types.
 func ImageOf(layers ...[]byte) *Image {
 	var s Spec
 	t, v := s.types(), Variant{Platform: "linux/amd64"}
 	cfg := config{Created: created, Platform: *platform(v.Platform), RootFS: rootFS{Type: "layers"}}
 	m := manifestJSON{SchemaVersion: 2, MediaType: t.manifest}
 	for _, data := range layers {
-		layer, sum := s.item(t.layers[TarGzip], Bytes(data)), sha256.New()
+		layer, sum := s.item(t.layers[formOf(data)], Bytes(data)), sha256.New()
 		if files, err := gzip.NewReader(bytes.NewReader(data)); err == nil {
 			_, _ = io.Copy(sum, files)
 		}
@@ -64,4 +65,15 @@ func ImageOf(layers ...[]byte) *Image {
 	img := &Image{Top: v.Manifest}
 	img.add(v)
 	return img
+}
+
+func formOf(layer []byte) Form {
+	const tarMagicAt = 257
+	switch {
+	case bytes.HasPrefix(layer, []byte("\x28\xb5\x2f\xfd")):
+		return TarZstd
+	case bytes.HasPrefix(layer[min(len(layer), tarMagicAt):], []byte("ustar")):
+		return Tar
+	}
+	return TarGzip
 }

@@ -32,7 +32,7 @@ const Refuse IfNone = "refuse"
 // Words returns the allowed values, the usual one first.
 func (Access) Words() []string      { return []string{string(Shared), string(Caller)} }
 func (BucketStyle) Words() []string { return []string{"auto", "path", "host"} }
-func (FetchDeltas) Words() []string { return []string{"auto", "always", "never"} }
+func (FetchDeltas) Words() []string { return []string{"auto", "always", "wait", "never"} }
 func (Fill) Words() []string        { return []string{"auto", "whole", "asked"} }
 func (IfNone) Words() []string      { return []string{"serve", string(Refuse)} }
 func (LogFormat) Words() []string   { return []string{"console", "json"} }

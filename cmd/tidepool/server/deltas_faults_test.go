@@ -293,9 +293,9 @@ func TestDeltasOfPrivateImages(t *testing.T) {
 		}
 		centre := centreWith(t, o, "credentials: [{username: alice, password_file: '"+password+"'}]")
 		centre.get(deltaPath(img, old)+"&wait=1").is(t, http.StatusOK)
-		o.Delete(repo, layerOf(old).Digest)
+		o.When(origintest.Repo(repo)).Status(http.StatusForbidden)
 		centre.get(deltaPath(img, old)).is(t, http.StatusOK)
 		time.Sleep(25 * time.Hour)
-		centre.get(deltaPath(img, old)).is(t, http.StatusNotFound)
+		centre.get(deltaPath(img, old)).is(t, http.StatusForbidden)
 	})
 }

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
@@ -221,8 +219,8 @@ func TestLayerFlowsWhileDeltaIsMade(t *testing.T) {
 		centre.close()
 		centre.plan.dir = t.TempDir()
 		centre.open()
-		o.When(origintest.GET, origintest.Of(old)).Delay(3 * time.Second)
-		between(t, s.takes(o, "1", versions()[1]), 35, 55) // 300 KB in these three seconds
+		o.When(origintest.GET, origintest.Of(old)).Delay(8 * time.Second)
+		between(t, s.takes(o, "1", versions()[1]), 35, 55) // the client waits for five seconds, and 300 KB come in the other three
 		if n := s.deltas(); n.Applied != 1 {
 			t.Errorf("%+v", n)
 		}
@@ -252,10 +250,6 @@ func TestDeltaIsMadeOnceForTenSites(t *testing.T) {
 func TestLayersWithoutDelta(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	packer, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
-	inZstd := func(version int) *origintest.Image {
-		return origintest.ImageOf(packer.EncodeAll(origintest.FilesVersion(1, version, 1<<20), nil))
-	}
 	old := layerOf(versions()[0]).Digest
 	forget := func(w *pool) {
 		w.close()
@@ -264,10 +258,6 @@ func TestLayersWithoutDelta(t *testing.T) {
 	}
 	for name, update := range map[string]func(*origintest.Origin, *pool, site) *origintest.Image{
 		"not related": func(*origintest.Origin, *pool, site) *origintest.Image { return versions()[3] },
-		"zstd": func(o *origintest.Origin, _ *pool, s site) *origintest.Image {
-			s.takes(o, "1", inZstd(0))
-			return inZstd(1)
-		},
 		"the old layer is gone at the centre and its registry": func(o *origintest.Origin, centre *pool, _ site) *origintest.Image {
 			o.Delete(repo, old)
 			forget(centre)

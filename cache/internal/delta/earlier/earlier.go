@@ -22,47 +22,62 @@ type Repository struct {
 	History  func(tag string) []content.Digest       // the newest first
 	Parents  func(content.Digest) []content.Digest   // the manifests that name it, of any repository
 	Manifest func(content.Digest) *manifest.Document // nil: it is not stored
+	// Config returns the config blob of an image; nil: it is not available. isNew says that a client is pulling the image. Optional.
+	Config func(d content.Digest, isNew bool) []byte
+	// Others returns recent images of other repositories. Optional.
+	Others func() []Image
 }
 
 const (
-	// maxOffers is how many earlier images are named. Later ones are for the case that the layers of the first are evicted.
-	maxOffers = 3
+	// maxOwnTags is how many of an image's tags are followed back.
+	maxOwnTags = 3
 	// maxExamined limits the work in a repository with thousands of images.
 	maxExamined = 64
 )
 
-// For returns the offers for a layer. The earlier images are, in this order: those that its tags stood for, those of the nearest
-// earlier version tags, and the most recent others.
-func (r Repository) For(layer content.Digest) (e content.Earlier) {
+// For returns the offers for a layer. Its predecessors are the images that its tags stood for, and then those of the nearest earlier
+// version tags. The repository's other images and those of other repositories compete with them, see Offers.
+func (r Repository) For(layer content.Digest) content.Earlier {
 	parents := r.newestFirst(r.Parents(layer))
 	if len(parents) == 0 {
-		return e
+		return content.Earlier{}
 	}
-	image := parents[0]
-	layers, platform := r.layers(image), r.platform(image)
-	at := slices.IndexFunc(layers, func(l content.Desc) bool { return l.Digest == layer })
-	if at < 0 {
-		return e
-	}
-	e.Size = layers[at].Size
+	image, predecessors := parents[0], r.byTags(parents[0])
 	examined := map[content.Digest]bool{image: true}
-	for _, other := range slices.Concat(r.byTags(image), r.newestFirst(slices.Collect(maps.Keys(r.Seen)))) {
-		if len(e.Offers) == maxOffers || len(examined) > maxExamined {
-			break
-		}
-		if examined[other] {
-			continue
-		}
-		examined[other] = true
-		offer := OldLayers(layer, layers, r.layers(other))
-		if offer == nil || slices.ContainsFunc(e.Offers, func(o []content.Digest) bool { return slices.Equal(o, offer) }) {
-			continue
-		}
-		if its := r.platform(other); its == platform || its == "" || platform == "" {
-			e.Offers = append(e.Offers, offer)
+	var candidates []Image
+	for i, other := range slices.Concat(predecessors, r.newestFirst(slices.Collect(maps.Keys(r.Seen)))) {
+		if !examined[other] && len(examined) <= maxExamined {
+			examined[other] = true
+			candidate := r.Image(other, false)
+			candidate.IsPredecessor = i < len(predecessors)
+			candidates = append(candidates, candidate)
 		}
 	}
-	return e
+	if r.Others != nil {
+		candidates = append(candidates, r.Others()...)
+	}
+	return Offers(layer, r.Image(image, len(candidates) > 1), candidates)
+}
+
+// Image returns what is known of an image. It has no layers if the manifest is not stored, or is an index.
+func (r Repository) Image(d content.Digest, isNew bool) (image Image) {
+	doc := r.Manifest(d)
+	if doc == nil {
+		return image
+	}
+	m, _ := content.ReadManifest(doc.Data) // it was read before it was stored
+	for _, l := range m.Layers {
+		if slices.ContainsFunc(doc.Children, func(c manifest.Child) bool { return c.Digest == l.Digest && c.Layer && !c.Elsewhere }) {
+			image.Layers = append(image.Layers, content.Desc{Digest: l.Digest, Size: l.Size, MediaType: l.MediaType})
+		}
+	}
+	if len(image.Layers) == 0 {
+		return image
+	}
+	if image.Platform = r.platform(d); r.Config != nil {
+		image.ReadConfig(r.Config(m.Config.Digest, isNew))
+	}
+	return image
 }
 
 // newestFirst returns the manifests that are in the repository.
@@ -71,18 +86,6 @@ func (r Repository) newestFirst(all []content.Digest) []content.Digest {
 	content.SortBy(all, func(a, b content.Digest) int {
 		return cmp.Or(r.Seen[b].Compare(r.Seen[a]), strings.Compare(a.Key(), b.Key()))
 	})
-	return all
-}
-
-// layers returns the layers of an image that come from its registry.
-func (r Repository) layers(image content.Digest) (all []content.Desc) {
-	if doc := r.Manifest(image); doc != nil {
-		for _, c := range doc.Children {
-			if c.Layer && !c.Elsewhere {
-				all = append(all, content.Desc{Digest: c.Digest, Size: c.Size})
-			}
-		}
-	}
 	return all
 }
 
@@ -96,7 +99,7 @@ func (r Repository) platform(image content.Digest) string {
 		index, _ := content.ReadManifest(doc.Data) // it was read before it was stored
 		for _, m := range index.Manifests {
 			if m.Digest == image && m.Platform != nil {
-				return m.Platform.OS + m.Platform.Architecture + m.Platform.Variant
+				return m.Platform.OS + "/" + m.Platform.Architecture
 			}
 		}
 	}
@@ -108,7 +111,7 @@ func (r Repository) byTags(image content.Digest) (images []content.Digest) {
 	names := append(r.Parents(image), image)
 	tags := slices.Sorted(maps.Keys(r.Tags))
 	own := slices.DeleteFunc(slices.Clone(tags), func(tag string) bool { return !slices.Contains(names, r.Tags[tag]) })
-	own = own[:min(len(own), maxOffers)]
+	own = own[:min(len(own), maxOwnTags)]
 	var roots []content.Digest
 	for _, tag := range own {
 		roots = append(roots, r.History(tag)...)
@@ -150,49 +153,4 @@ func splitVersion(tag string) (words string, numbers []int) {
 		numbers = append(numbers, n)
 	}
 	return strings.Join(strings.FieldsFunc(tag, func(c rune) bool { return !unicode.IsLetter(c) }), ""), numbers
-}
-
-const (
-	// alike is the ratio of sizes up to which layers in the same position are taken for two versions of one.
-	alike = 1.5
-	// maxOldSize is how many times larger than the new layer the old ones are at most. Each is read to make the delta.
-	maxOldSize = 8
-)
-
-// OldLayers returns the layers of an earlier image from which to make a layer of a new one, in their order; nil: none is of use.
-// These are layers that the new image does not have any more. If the images are built alike, it is the one in the same position.
-func OldLayers(layer content.Digest, image, earlier []content.Desc) (old []content.Digest) {
-	find := func(in []content.Desc, d content.Digest) int {
-		return slices.IndexFunc(in, func(l content.Desc) bool { return l.Digest == d })
-	}
-	at := find(image, layer)
-	if at < 0 {
-		return nil
-	}
-	ratio := func(i int) float64 {
-		a, b := float64(image[at].Size+1), float64(earlier[i].Size+1)
-		return max(a/b, b/a)
-	}
-	var replaced []int
-	for i, l := range earlier {
-		if find(image, l.Digest) < 0 && find(earlier, l.Digest) == i {
-			replaced = append(replaced, i)
-		}
-	}
-	if len(image) == len(earlier) && slices.Contains(replaced, at) && ratio(at) <= alike {
-		return []content.Digest{earlier[at].Digest}
-	}
-	content.SortBy(replaced, func(a, b int) int { return cmp.Or(cmp.Compare(ratio(a), ratio(b)), a-b) })
-	var chosen []int
-	room := maxOldSize * image[at].Size
-	for _, i := range replaced {
-		if len(chosen) < content.MaxDeltaFrom && earlier[i].Size <= room {
-			chosen, room = append(chosen, i), room-earlier[i].Size
-		}
-	}
-	slices.Sort(chosen)
-	for _, i := range chosen {
-		old = append(old, earlier[i].Digest)
-	}
-	return old
 }

@@ -77,6 +77,10 @@ func (p *pulled) add(data string, children ...manifest.Child) content.Digest {
 	return d
 }
 
+func imageOf(layer string) string {
+	return fmt.Sprintf(`{"layers": [{"digest": %q, "size": 100}]}`, digest(layer))
+}
+
 // pull takes "tag=layer", or "tag=layer,layer" for an index of amd64 and arm64. Without a tag it is pulled by digest.
 func (p *pulled) pull(text string) {
 	tag, names, _ := strings.Cut(text, "=")
@@ -84,8 +88,8 @@ func (p *pulled) pull(text string) {
 	var entries []string
 	var images []manifest.Child
 	for i, name := range strings.Split(names, ",") {
-		top = p.add("image of "+name, manifest.Child{Digest: digest(name), Size: 100, Layer: true})
-		entries = append(entries, fmt.Sprintf(`{"digest": %q, "platform": {"architecture": %q}}`, top, []string{"amd64", "arm64"}[i]))
+		top = p.add(imageOf(name), manifest.Child{Digest: digest(name), Size: 100, Layer: true})
+		entries = append(entries, fmt.Sprintf(`{"digest": %q, "platform": {"os": "linux", "architecture": %q}}`, top, []string{"amd64", "arm64"}[i]))
 		images = append(images, manifest.Child{Kind: content.KindManifest, Digest: top})
 	}
 	if len(images) > 1 {
@@ -102,7 +106,7 @@ func TestEarlierImages(t *testing.T) {
 		{"the nearest earlier version", "1.9=a 1.2=b 2.0=c 1.10=new", "a b c"},
 		{"the same variant", "3.11-slim=a 3.12-alpine=b 3.12-slim=new", "a b"},
 		{"versions of different lengths", "v1.3.9=a v1.3=b v1.4=new", "a b"},
-		{"by digest: the most recent", "=a 1=b =c =d =new", "d c b"},
+		{"by digest: the most recent", "=a 1=b =c =d =new", "d c b a"},
 		{"the same platform", "1=a,b 1=c,d 1=new,e", "c a"},
 		{"the same platform, by digest", "=a,b =c,new", "b"},
 		{"the first image", "1=new", ""},
@@ -123,8 +127,43 @@ func TestOtherRepositoriesDoNotCount(t *testing.T) {
 	p := newPulled()
 	p.pull("1=a")
 	p.pull("=new")
-	delete(p.Seen, digest("image of new"))
+	delete(p.Seen, digest(imageOf("new")))
 	if e := p.For(digest("new")); len(e.Offers) > 0 {
 		t.Errorf("%+v", e)
+	}
+}
+
+func TestEvidenceRanksLayers(t *testing.T) {
+	image := func(home, config string, layers ...content.Desc) Image {
+		m := Image{Home: home, Layers: layers}
+		m.ReadConfig([]byte(config))
+		return m
+	}
+	layer := func(name string, size int64) content.Desc { return content.Desc{Digest: digest(name), Size: size} }
+	steps := func(platform, first, second string) string {
+		return fmt.Sprintf(`{"os": "linux", "architecture": %q, "history": [{"created_by": %q}, {"empty_layer": true}, {"created_by": %q}]}`,
+			platform, first, second)
+	}
+	base := layer("base", 5000)
+	next := image("", steps("amd64", "ADD file:1a2b", "RUN npm ci # v1.4"), base, layer("new", 1000))
+	for why, c := range map[string]struct {
+		candidates []Image
+		want       string
+	}{
+		"the nearer size":   {[]Image{image("", "", layer("x", 5000), layer("a", 1400)), image("", "", layer("x", 5000), layer("b", 1010))}, "b"},
+		"the shared layers": {[]Image{image("r/a", "", layer("x", 900_000), layer("a", 1000)), image("r/b", "", base, layer("b", 1000))}, "b"},
+		"the same step": {[]Image{image("r/a", steps("amd64", "ADD", "RUN pip install"), base, layer("a", 1000)),
+			image("r/b", steps("amd64", "ADD", "RUN npm ci # v1.3"), base, layer("b", 1100))}, "b"},
+		"another platform":                   {[]Image{image("r/a", steps("arm64", "ADD", "RUN npm ci # v1.3"), base, layer("a", 1000))}, ""},
+		"another size in another repository": {[]Image{image("r/a", "", base, layer("a", 1400))}, ""},
+		"zstd is no base for gzip":           {[]Image{image("r/a", "", base, content.Desc{Digest: digest("a"), Size: 1000, MediaType: "tar+zstd"})}, ""},
+	} {
+		var got []content.Digest
+		if e := Offers(digest("new"), next, c.candidates); len(e.Offers) > 0 {
+			got = e.Offers[0]
+		}
+		if !slices.Equal(got, digests(c.want)) {
+			t.Errorf("%s: got %v, want %q", why, got, c.want)
+		}
 	}
 }

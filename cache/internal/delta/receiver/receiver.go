@@ -4,9 +4,7 @@ package receiver
 
 import (
 	"context"
-	"errors"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,11 +20,12 @@ import (
 // Mode says when deltas are asked for.
 type Mode uint8
 
-// Auto asks for them if the line is slow.
+// Auto asks for them if the link is slow. Wait is Always for a metered link: clients wait until the delta is made.
 const (
 	Auto Mode = iota
 	Always
 	Never
+	Wait
 )
 
 // Upstream is the client of the registries.
@@ -51,33 +50,47 @@ type Options struct {
 	Saved     func(bytes uint64) // is told what Stats.Saved grows by
 }
 
-// Stored opens a layer on this machine, if the client of ctx may read it.
-type Stored func(ctx context.Context, layer content.Ref) (delta.Layer, io.Closer, error)
+// Cache is what a Receiver needs of the cache.
+type Cache interface {
+	// OpenBase opens an old layer of a delta on this machine, if the client of ctx may read it.
+	OpenBase(ctx context.Context, d content.Delta, old content.Digest) (delta.Layer, io.Closer, error)
+	// RecordDelta records that a delta of a layer is stored.
+	RecordDelta(layer, delta content.Digest)
+	// Hint and LeaveHint keep a text over restarts. It may be lost.
+	Hint(key string) string
+	LeaveHint(key, text string)
+}
 
 // Receiver is the content.Source for the registries. It must be closed.
 type Receiver struct {
-	o      Options
-	stored Stored
-	log    *zap.Logger
+	o     Options
+	cache Cache
+	codec delta.Codec
+	log   *zap.Logger
 
 	deltas, copies *downloads                                // of deltas, and of old layers that are stored elsewhere
 	applying       chan struct{}                             // has a value for each delta that is applied
+	unpacking      chan struct{}                             // the same for those that unpack their old layers
 	whole          *lru.Cache[content.RequestKey, time.Time] // layers that have no delta, and since when
 
 	applied, failed atomic.Uint64
 	rebuilt         atomic.Uint64 // bytes of layers that came from deltas
+	waiting         atomic.Int64  // bytes of the layers that wait for their deltas
+	warning         sync.Once     // about a caching proxy
 
-	mu    sync.Mutex
-	saved uint64
+	mu      sync.Mutex
+	saved   uint64
+	flights map[content.Digest]*flight // the layers that are being fetched
+	started uint64                     // flights
 }
 
 const (
-	// fastLine is the rate in bytes a second from which a layer comes sooner than its delta is made and applied: 200 Mbit/s.
-	fastLine = 25_000_000
 	// minSize is the smallest layer or range for which another request is worthwhile.
-	minSize = 128 << 10
+	minSize = 16 << 10
 	// maxApplying is how many deltas are applied at a time. Clients pull three layers at a time, and three more are fetched ahead.
 	maxApplying = 8
+	// maxUnpacking is the same for zstd and uncompressed layers, which take up to 100 MB of memory each.
+	maxUnpacking = 3
 	// answerTime is how long the download of a layer waits for the choice of old layers, and then for a delta that is made already.
 	answerTime = 3 * time.Second
 	// wholeFor is how long no delta of a layer is asked for after there was none.
@@ -85,9 +98,10 @@ const (
 )
 
 // New returns a Receiver.
-func New(o Options, stored Stored, store *disk.Store, log *zap.Logger) *Receiver {
+func New(o Options, c Cache, store *disk.Store, log *zap.Logger) *Receiver {
 	r := &Receiver{
-		o: o, stored: stored, log: log, applying: make(chan struct{}, maxApplying),
+		o: o, cache: c, log: log, applying: make(chan struct{}, maxApplying), unpacking: make(chan struct{}, maxUnpacking),
+		codec: delta.Codec{NewTempFile: func() (delta.TempFile, error) { return store.NewTempFile() }}, flights: map[content.Digest]*flight{},
 		deltas: newDownloads(store, disk.Kept, log), copies: newDownloads(store, disk.Passing, log),
 	}
 	r.whole, _ = lru.New[content.RequestKey, time.Time](maxWhole) // fails only for a size below 1
@@ -136,25 +150,25 @@ func (r *Receiver) Open(ctx context.Context, ref content.Ref, want content.Want)
 	if !r.mayHaveDelta(content.RequestOf(ctx, ref), want) {
 		return upstream.Open(ctx, ref, want)
 	}
+	b := r.newBody(ctx, ref, want)
 	isTidepool, _ := upstream.Line(ref.Registry)
-	var b *body
-	if isTidepool {
-		if b = r.newBody(ctx, ref, want); b != nil && b.beginsWithDelta() {
-			return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: b.size}, Off: want.Off, Body: b, Delta: true}, nil
-		}
+	if isTidepool && b.lookForDelta() && b.beginsWithoutLayer() {
+		b.hasMore = true
+		return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: b.size}, Off: want.Off, Body: b, Delta: b.application != nil}, nil
 	}
 	a, err := upstream.Open(ctx, ref, want)
-	if isNow, _ := upstream.Line(ref.Registry); isNow && !isTidepool && err == nil { // the first answer since the start
-		b = r.newBody(ctx, ref, want)
-	}
-	switch {
-	case b == nil:
-	case err != nil || a.Size != b.size || a.Off != want.Off || b.search == nil:
+	if isNow, _ := upstream.Line(ref.Registry); !isNow || err != nil || a.Off != want.Off || !b.setSize(a.Size) {
 		_ = b.Close()
-	default: // further connections would each apply the delta
-		b.plain, b.hasMore, a.Body, a.More = a.Body, a.More != nil && a.More.Connections() > 1, b, nil
+		return a, err
 	}
-	return a, err
+	if !isTidepool { // the first answer since the start
+		b.lookForDelta()
+	}
+	b.plain, a.Body = a.Body, b
+	if b.search != nil { // further connections would each apply the delta
+		b.hasMore, a.More = a.More != nil && a.More.Connections() > 1, nil
+	}
+	return a, nil
 }
 
 func (r *Receiver) mayHaveDelta(req content.Request, want content.Want) bool {
@@ -163,77 +177,4 @@ func (r *Receiver) mayHaveDelta(req content.Request, want content.Want) bool {
 	}
 	since, isWhole := r.whole.Get(req.Key())
 	return req.Doubts == 0 && (!isWhole || time.Since(since) > wholeFor) // a delta may be why the last download had another digest
-}
-
-// isSlow reports whether the line to a registry is slow enough for deltas, and whether that is known.
-func (r *Receiver) isSlow(registry string) (slow, known bool) {
-	if r.o.Mode() == Always {
-		return true, true
-	}
-	_, rate := r.o.Upstream().Line(registry)
-	return rate < fastLine, rate > 0
-}
-
-// newBody returns the body for a range of a layer, and begins the search for its delta. It is nil if there will be none.
-func (r *Receiver) newBody(ctx context.Context, layer content.Ref, want content.Want) *body {
-	if slow, _ := r.isSlow(layer.Registry); !slow {
-		return nil
-	}
-	limited, cancel := context.WithTimeout(forOldLayers(ctx), answerTime)
-	defer cancel()
-	earlier := r.o.Earlier(limited, layer)
-	b := &body{r: r, delta: content.Delta{Layer: layer}, size: earlier.Size, pos: want.Off, end: earlier.Size}
-	if want.N >= 0 {
-		b.end = min(b.end, want.Off+want.N)
-	}
-	if b.end-b.pos < minSize {
-		return nil
-	}
-	for _, offer := range earlier.Offers {
-		b.delta.From = slices.DeleteFunc(slices.Clone(offer), func(d content.Digest) bool { return !r.has(limited, layer.Blob(d)) })
-		if len(b.delta.From) > 0 {
-			b.ctx, b.cancel = context.WithCancel(ctx)
-			b.search = r.startSearch(b.ctx, b.delta)
-			return b
-		}
-	}
-	return nil
-}
-
-// forOldLayers returns ctx with the client's login, but without what belongs to the download of the new layer.
-func forOldLayers(ctx context.Context) context.Context {
-	req := content.RequestOf(ctx, content.Ref{})
-	return content.Request{Caller: req.Caller, Login: req.Login, Hops: req.Hops}.Context(ctx)
-}
-
-// has reports whether this site has an old layer that the client may read.
-func (r *Receiver) has(ctx context.Context, layer content.Ref) bool {
-	if _, open, err := r.stored(ctx, layer); err == nil {
-		return open.Close() == nil
-	}
-	a, err := r.openElsewhere(ctx, layer, content.Want{N: 1})
-	return err == nil && a.Body.Close() == nil
-}
-
-func (r *Receiver) openElsewhere(ctx context.Context, layer content.Ref, want content.Want) (content.Answer, error) {
-	all := content.ErrNotHeld
-	for _, place := range r.o.Elsewhere {
-		a, err := place.OpenStored(ctx, layer, want)
-		if err == nil {
-			return a, nil
-		}
-		all = errors.Join(all, err)
-	}
-	return content.Answer{}, all
-}
-
-// openOld opens an old layer. One that is stored elsewhere is copied, because a delta reads it in any order.
-func (r *Receiver) openOld(ctx context.Context, layer content.Ref) (delta.Layer, io.Closer, error) {
-	ctx = forOldLayers(ctx)
-	if old, open, err := r.stored(ctx, layer); err == nil {
-		return old, open, nil
-	}
-	return r.copies.fetchFile(ctx, layer, func(ctx context.Context, want content.Want) (content.Answer, error) {
-		return r.openElsewhere(ctx, layer, want)
-	})
 }

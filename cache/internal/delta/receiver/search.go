@@ -3,8 +3,8 @@ package receiver
 import (
 	"context"
 	"errors"
-	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -12,57 +12,99 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
-// search asks for a delta until it is made, and opens its old layers.
+// search asks for the deltas of a layer until it has a good one, and opens its old layers.
 type search struct {
-	slow chan struct{} // closed when it is clear that the search takes a while
-	done chan struct{} // closed when the fields below are set
+	r    *Receiver
+	fast int64 // the rate of a link on which no delta is wanted
+
+	slow      chan struct{} // closed when it is clear that the search takes a while
+	turnsSlow func()
+	isComing  atomic.Bool   // a delta is being made, or its base is being fetched
+	done      chan struct{} // closed when the fields below are set
 
 	err   error
+	delta content.Delta
 	found content.Desc
 	old   []delta.Layer
 	undo  []func() // what release does
 }
 
+// offer is a delta to ask for.
+type offer struct {
+	content.Delta
+	flights []*flight // of its old layers, to wait for
+}
+
 const (
 	// askEvery is the shortest time between two requests for a delta. An upstream that has begun to make it holds a request longer.
 	askEvery = time.Second
-	// lookEvery is how often the search looks whether the line is measured.
+	// lookEvery is how often the search looks whether the link is measured.
 	lookEvery = 50 * time.Millisecond
+	// goodPercent is the size of a delta, compared with its layer, up to which no further base is tried.
+	goodPercent = 40
 )
 
-var errFastLine = errors.New("the line is fast")
+var errFastLink = errors.New("the link is fast")
 
-func (r *Receiver) startSearch(ctx context.Context, d content.Delta) *search {
-	s := &search{slow: make(chan struct{}), done: make(chan struct{})}
+// startSearch tries the offers for a layer of some size in turn.
+func (r *Receiver) startSearch(ctx context.Context, offers []offer, size, fast int64) *search {
+	s := &search{r: r, fast: fast, slow: make(chan struct{}), done: make(chan struct{})}
+	s.turnsSlow = sync.OnceFunc(func() { close(s.slow) })
 	go func() {
 		defer close(s.done)
-		if s.found, s.err = r.find(ctx, d, sync.OnceFunc(func() { close(s.slow) })); s.err == nil {
-			s.err = r.prepare(ctx, d, s)
+		if s.err = s.findBest(ctx, offers, size); s.err == nil {
+			s.err = s.prepare(ctx)
 		}
 	}()
 	return s
 }
 
-// find returns a delta when it is made. It calls waits before it waits for anything but the first answer.
-func (r *Receiver) find(ctx context.Context, d content.Delta, waits func()) (content.Desc, error) {
+func (s *search) findBest(ctx context.Context, offers []offer, size int64) error {
+	err := content.ErrNotFound
+	for _, o := range offers {
+		if len(o.flights) > 0 {
+			s.isComing.Store(true)
+			s.turnsSlow()
+		}
+		d := s.r.awaitFlights(ctx, o.Delta, o.flights)
+		if len(d.From) == 0 {
+			continue
+		}
+		var found content.Desc
+		if found, err = s.find(ctx, d); err == nil && (s.found.Size == 0 || found.Size < s.found.Size) {
+			s.delta, s.found = d, found
+		}
+		if err == nil && found.Size*100 <= size*goodPercent || err != nil && !errors.Is(err, content.ErrNotFound) {
+			break
+		}
+	}
+	if s.found.Size > 0 {
+		return nil
+	}
+	return err
+}
+
+// find returns a delta when it is made.
+func (s *search) find(ctx context.Context, d content.Delta) (content.Desc, error) {
 	for asked := false; ; {
 		pause := lookEvery
-		slow, known := r.isSlow(d.Layer.Registry)
+		slow, known := s.r.isSlow(d.Layer.Registry, s.fast)
 		if !slow {
-			return content.Desc{}, errFastLine
+			return content.Desc{}, errFastLink
 		}
 		if known {
 			began := time.Now()
-			found, err := r.o.Upstream().FindDelta(ctx, d, asked)
+			found, err := s.r.o.Upstream().FindDelta(ctx, d, asked)
 			if err == nil || content.IsFinal(err) {
 				return found, err
 			}
+			s.isComing.Store(errors.Is(err, content.ErrPending))
 			pause = askEvery - time.Since(began)
 			if !asked {
 				pause, asked = 0, true
 			}
 		}
-		waits()
+		s.turnsSlow()
 		if err := system.Sleep(ctx, max(0, pause)); err != nil {
 			return content.Desc{}, err
 		}
@@ -70,15 +112,20 @@ func (r *Receiver) find(ctx context.Context, d content.Delta, waits func()) (con
 }
 
 // prepare waits until one more delta may be applied, and opens the old layers.
-func (r *Receiver) prepare(ctx context.Context, d content.Delta, s *search) error {
+func (s *search) prepare(ctx context.Context) error {
+	s.isComing.Store(true)
+	running := s.r.applying
+	if s.delta.Unpacked {
+		running = s.r.unpacking
+	}
 	select {
-	case r.applying <- struct{}{}:
-		s.undo = append(s.undo, func() { <-r.applying })
+	case running <- struct{}{}:
+		s.undo = append(s.undo, func() { <-running })
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	for _, digest := range d.From {
-		old, open, err := r.openOld(ctx, d.Layer.Blob(digest))
+	for _, digest := range s.delta.From {
+		old, open, err := s.r.openOld(ctx, s.delta, digest)
 		if err != nil {
 			return err
 		}
@@ -92,59 +139,5 @@ func (s *search) release() {
 	<-s.done
 	for _, undo := range s.undo {
 		undo()
-	}
-}
-
-// application fetches a delta and applies it.
-type application struct {
-	parts  chan []byte // the layer from its first byte on; each is valid until the next is received. Closed when err is set
-	err    error
-	cancel context.CancelFunc
-
-	ctx     context.Context
-	buffers [2][]byte
-}
-
-func (r *Receiver) startApplication(ctx context.Context, d content.Delta, size int64, s *search) *application {
-	a := &application{parts: make(chan []byte)}
-	a.ctx, a.cancel = context.WithCancel(ctx)
-	req := content.RequestOf(ctx, d.Layer)
-	open := func(ctx context.Context, want content.Want) (content.Answer, error) {
-		answer, err := r.o.Upstream().OpenDelta(req.Context(ctx), d, want)
-		if err == nil && answer.Desc != s.found {
-			return content.Answer{}, errors.Join(content.ErrNotFound, answer.Body.Close()) // it was made again, by another version
-		}
-		return answer, err
-	}
-	go func() {
-		defer close(a.parts)
-		defer s.release()
-		in, out := io.Pipe()
-		var fetching sync.WaitGroup
-		fetching.Go(func() { _ = out.CloseWithError(r.deltas.send(a.ctx, out, d.Layer.Blob(s.found.Digest), open)) })
-		if a.err = delta.Apply(a.ctx, a, in, delta.Target{Digest: d.Layer.Digest, Size: size}, s.old); a.err != nil {
-			a.cancel()
-		}
-		_ = in.Close()
-		fetching.Wait()
-	}()
-	return a
-}
-
-// Write passes on a part of the layer. The next one is made while it is read.
-func (a *application) Write(p []byte) (int, error) {
-	a.buffers = [2][]byte{append(a.buffers[1][:0], p...), a.buffers[0]}
-	select {
-	case a.parts <- a.buffers[0]:
-		return len(p), nil
-	case <-a.ctx.Done():
-		return 0, a.ctx.Err()
-	}
-}
-
-// stop ends the application, and waits for that.
-func (a *application) stop() {
-	a.cancel()
-	for range a.parts {
 	}
 }

@@ -17,11 +17,22 @@ import (
 // busyCentre is a registry that is taken for a tidepool whose deltas are never made.
 type busyCentre struct{ *upstream.Registries }
 
-func (busyCentre) Line(string) (isTidepool bool, rate int64) { return true, 1 }
+func (busyCentre) Line(string) (isTidepool bool, rate int64) { return true, fastLink - 1 }
 
 func (busyCentre) FindDelta(context.Context, content.Delta, bool) (content.Desc, error) {
 	return content.Desc{}, content.ErrPending
 }
+
+// fullCache has every old layer.
+type fullCache struct{}
+
+func (fullCache) OpenBase(context.Context, content.Delta, content.Digest) (delta.Layer, io.Closer, error) {
+	return delta.Layer{}, io.NopCloser(nil), nil
+}
+
+func (fullCache) RecordDelta(_, _ content.Digest) {}
+func (fullCache) Hint(string) string              { return "" }
+func (fullCache) LeaveHint(_, _ string)           {}
 
 // TestReceiverIsSource runs the tests of all sources on a Receiver that waits for the delta of each blob. The server's tests apply deltas.
 func TestReceiverIsSource(t *testing.T) {
@@ -38,16 +49,13 @@ func TestReceiverIsSource(t *testing.T) {
 				sizes[b.Digest] = int64(len(b.Data))
 			}
 		}
-		stored := func(context.Context, content.Ref) (delta.Layer, io.Closer, error) {
-			return delta.Layer{}, io.NopCloser(nil), nil
-		}
 		r := New(Options{
 			Upstream: func() Upstream { return busyCentre{registries} },
 			Mode:     func() Mode { return Auto },
 			Earlier: func(_ context.Context, layer content.Ref) content.Earlier {
 				return content.Earlier{Size: sizes[layer.Digest], Offers: [][]content.Digest{{content.Sum(nil)}}}
 			},
-		}, stored, nil, zap.NewNop())
+		}, fullCache{}, nil, zap.NewNop())
 		t.Cleanup(r.Close)
 		return r
 	})

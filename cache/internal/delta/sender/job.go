@@ -17,22 +17,21 @@ import (
 // job makes one delta for all who ask for it.
 type job struct {
 	done     chan struct{}
+	cancel   context.CancelFunc
+	isAhead  bool        // nobody has asked for it yet. Guarded by Sender.mu
 	unwanted *time.Timer // ends the job when nobody has asked for a while; nil once it has a processor. Guarded by Sender.mu
 }
 
 const (
 	// unwantedAfter is how long a job goes on waiting without a request. Those who need the delta ask every few seconds.
 	unwantedAfter = 30 * time.Second
-	// A job that has a processor ends after minTime and a second for each slowestRate bytes of its layers. It needs a twentieth of that.
-	minTime, slowestRate = time.Minute, 1 << 20
-	// maxPercent is the size of the largest delta that is kept, compared with its layer.
-	maxPercent = 90
+	// A job that has a processor ends after minTime and a second for each slowestRate bytes of its layers. It needs a tenth of that.
+	minTime, slowestRate = time.Minute, 512 << 10
 )
 
-var errTooLarge = errors.New("the delta is nearly as large as the layer")
-
 // start begins to make a delta, unless that has begun. It returns a channel that is closed at the end; nil: there are too many jobs.
-func (s *Sender) start(ctx context.Context, d content.Delta) <-chan struct{} {
+// A job that works ahead runs only while there is no other.
+func (s *Sender) start(ctx context.Context, d content.Delta, isAhead bool) <-chan struct{} {
 	name := nameOf(d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,13 +39,19 @@ func (s *Sender) start(ctx context.Context, d content.Delta) <-chan struct{} {
 		if j.unwanted != nil {
 			j.unwanted.Reset(unwantedAfter)
 		}
+		j.isAhead = j.isAhead && isAhead
 		return j.done
 	}
-	if len(s.jobs) == maxJobs || s.closing.Err() != nil {
+	if len(s.jobs) == maxJobs || isAhead && len(s.jobs) > 0 || s.closing.Err() != nil {
 		return nil
 	}
+	for _, j := range s.jobs {
+		if j.isAhead {
+			j.cancel()
+		}
+	}
 	ctx, cancel := context.WithCancel(content.RequestOf(ctx, d.Layer).Context(s.closing))
-	j := &job{make(chan struct{}), time.AfterFunc(unwantedAfter, cancel)}
+	j := &job{make(chan struct{}), cancel, isAhead, time.AfterFunc(unwantedAfter, cancel)}
 	s.jobs[name] = j
 	s.running.Go(func() {
 		defer close(j.done)
@@ -59,7 +64,7 @@ func (s *Sender) start(ctx context.Context, d content.Delta) <-chan struct{} {
 // finish records how a job has ended.
 func (s *Sender) finish(ctx context.Context, d content.Delta, j *job, err error) {
 	name := nameOf(d)
-	isFinal := errors.Is(err, delta.ErrUnfit) || errors.Is(err, errTooLarge)
+	isFinal := errors.Is(err, delta.ErrUnfit) || errors.Is(err, delta.ErrTooLarge)
 	if isFinal {
 		s.cache.LeaveHint(hintKey(name), noDelta)
 	}
@@ -85,18 +90,23 @@ func (s *Sender) run(ctx context.Context, d content.Delta, j *job) error {
 	if file, err := s.stored(ctx, d); err == nil { // another job has ended since the request looked
 		return file.Close()
 	}
-	var layers []delta.Layer
-	limit := minTime
-	for _, digest := range append([]content.Digest{d.Layer.Digest}, d.From...) {
-		layer, open, err := s.cache.Fetch(ctx, d.Layer.Blob(digest))
+	layer, open, err := s.cache.Fetch(ctx, d.Layer)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = open.Close() }()
+	if !d.Unpacked && !delta.IsGzip(layer) {
+		return delta.ErrUnfit
+	}
+	var old []delta.Layer
+	size := layer.Size
+	for _, digest := range d.From {
+		base, open, err := s.cache.FetchBase(ctx, d, digest)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = open.Close() }()
-		if len(layers) == 0 && !delta.IsGzip(layer) {
-			return delta.ErrUnfit
-		}
-		layers, limit = append(layers, layer), limit+time.Duration(layer.Size/slowestRate)*time.Second
+		old, size = append(old, base), size+base.Size
 	}
 	select {
 	case s.processors <- struct{}{}:
@@ -107,9 +117,9 @@ func (s *Sender) run(ctx context.Context, d content.Delta, j *job) error {
 	s.mu.Lock()
 	j.stopTimer()
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, minTime+time.Duration(size/slowestRate)*time.Second)
 	defer cancel()
-	return s.store(ctx, d, layers[0], layers[1:])
+	return s.store(ctx, d, layer, old)
 }
 
 // store makes a delta, and stores it under its digest.
@@ -120,9 +130,13 @@ func (s *Sender) store(ctx context.Context, d content.Delta, layer delta.Layer, 
 		return err
 	}
 	file, err := part.OpenToWrite()
-	out, sum := &output{part: part, file: file, limit: layer.Size * maxPercent / 100}, sha256.New()
+	out, sum := &output{part: part, file: file}, sha256.New()
+	codec := delta.Codec{GivesUp: true, NewTempFile: func() (delta.TempFile, error) { return s.disk.NewTempFile() }}
+	if d.Unpacked {
+		codec.Format = delta.UnpackedFormat
+	}
 	if err == nil {
-		err = delta.Make(ctx, io.MultiWriter(out, sum), layer, delta.Target{Digest: d.Layer.Digest, Size: layer.Size}, old)
+		err = codec.Make(ctx, io.MultiWriter(out, sum), layer, delta.Target{Digest: d.Layer.Digest, Size: layer.Size}, old)
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
@@ -132,6 +146,7 @@ func (s *Sender) store(ctx context.Context, d content.Delta, layer delta.Layer, 
 	digest := content.SHA256([sha256.Size]byte(sum.Sum(nil)))
 	part.CommitAs(digest, out.size)
 	s.cache.LeaveHint(hintKey(name), digest.String())
+	s.cache.RecordDelta(d.Layer.Digest, digest)
 	s.made.Add(1)
 	s.log.Info("made a delta", zap.Stringer("ref", d.Layer), zap.Int64("layer_bytes", layer.Size), zap.Int64("bytes", out.size),
 		zap.Duration("took", time.Since(began)))
@@ -140,16 +155,13 @@ func (s *Sender) store(ctx context.Context, d content.Delta, layer delta.Layer, 
 
 // output writes a delta within the disk budget.
 type output struct {
-	part        *disk.Partial
-	file        disk.File
-	size, limit int64
+	part *disk.Partial
+	file disk.File
+	size int64
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	switch {
-	case o.size+int64(len(p)) > o.limit:
-		return 0, errTooLarge
-	case !o.part.EnsureReserved(int64(len(p))):
+	if !o.part.EnsureReserved(int64(len(p))) {
 		return 0, content.ErrNoRoom
 	}
 	n, err := o.file.WriteAt(p, o.size)

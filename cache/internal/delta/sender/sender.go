@@ -4,7 +4,6 @@ package sender
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -24,6 +23,11 @@ type Cache interface {
 	Allows(ctx context.Context, layer content.Ref) error
 	// Fetch opens a layer for the client of ctx. If it is not stored, it waits for its download.
 	Fetch(ctx context.Context, layer content.Ref) (delta.Layer, io.Closer, error)
+	// AllowsBase and FetchBase are the same for an old layer of a delta.
+	AllowsBase(ctx context.Context, d content.Delta, old content.Digest) error
+	FetchBase(ctx context.Context, d content.Delta, old content.Digest) (delta.Layer, io.Closer, error)
+	// RecordDelta records that a delta of a layer is stored.
+	RecordDelta(layer, delta content.Digest)
 	// Hint and LeaveHint keep a text over restarts. It may be lost.
 	Hint(key string) string
 	LeaveHint(key, text string)
@@ -49,7 +53,7 @@ type Sender struct {
 const (
 	// maxWait is how long a request waits at most. Tidepools take an upstream for down that is silent for 15 seconds.
 	maxWait = 5 * time.Second
-	// maxJobs is how many deltas are made or wait for that. Each has up to nine open files.
+	// maxJobs is how many deltas are made or wait for that. Each has up to twelve open files.
 	maxJobs = 32
 	// failedFor is how long a delta is not tried again after a failure that may pass.
 	failedFor = time.Minute
@@ -91,11 +95,6 @@ func nameOf(d content.Delta) content.Digest {
 
 func hintKey(name content.Digest) string { return "delta\x00" + name.Key() }
 
-// none is the one error for all reasons, so that it tells nothing about layers that the client may not read.
-func none(d content.Delta) error {
-	return fmt.Errorf("%s: there is no delta from these layers, so request the layer itself: %w", d.Layer, content.ErrNotFound)
-}
-
 // FindDelta implements content.DeltaSource.
 func (s *Sender) FindDelta(ctx context.Context, d content.Delta, wait bool) (content.Desc, error) {
 	file, err := s.find(ctx, d, wait)
@@ -116,6 +115,7 @@ func (s *Sender) OpenDelta(ctx context.Context, d content.Delta, want content.Wa
 	}
 	if want.Off == 0 {
 		s.disk.Request(file.Digest, false)
+		s.recordSent(d.Layer)
 	}
 	body := countedBody{io.NewSectionReader(file, want.Off, want.N), file, &s.sent}
 	return content.Answer{Desc: content.Desc{Digest: file.Digest, Size: file.Size}, Off: want.Off, Body: body}, nil
@@ -148,7 +148,7 @@ func (s *Sender) find(ctx context.Context, d content.Delta, wait bool) (*disk.St
 	if !errors.Is(err, content.ErrPending) {
 		return file, err
 	}
-	done := s.start(ctx, d)
+	done := s.start(ctx, d, false)
 	if !wait || done == nil {
 		return nil, content.ErrPending
 	}
@@ -163,14 +163,14 @@ func (s *Sender) find(ctx context.Context, d content.Delta, wait bool) (*disk.St
 // authorize returns an error unless the client may read all layers of a delta.
 func (s *Sender) authorize(ctx context.Context, d content.Delta) error {
 	if cap(s.processors) == 0 {
-		return none(d)
+		return content.NoDelta(d.Layer)
 	}
 	if err := s.cache.Allows(ctx, d.Layer); err != nil {
 		return err
 	}
 	for _, old := range d.From {
-		if s.cache.Allows(ctx, d.Layer.Blob(old)) != nil {
-			return none(d)
+		if s.cache.AllowsBase(ctx, d, old) != nil {
+			return content.NoDelta(d.Layer)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func (s *Sender) stored(ctx context.Context, d content.Delta) (*disk.StoredFile,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at, failed := s.failed.Peek(name); hint == noDelta || failed && time.Since(at) < failedFor {
-		return nil, none(d)
+		return nil, content.NoDelta(d.Layer)
 	}
 	return nil, content.ErrPending
 }

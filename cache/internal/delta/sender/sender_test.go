@@ -48,6 +48,13 @@ func (l *layers) Fetch(_ context.Context, ref content.Ref) (delta.Layer, io.Clos
 	return delta.Layer{ReaderAt: readerFunc(read), Size: int64(len(l.old))}, l, nil
 }
 
+func (l *layers) AllowsBase(context.Context, content.Delta, content.Digest) error { return nil }
+func (l *layers) RecordDelta(_, _ content.Digest)                                 {}
+
+func (l *layers) FetchBase(ctx context.Context, d content.Delta, old content.Digest) (delta.Layer, io.Closer, error) {
+	return l.Fetch(ctx, d.Base(old))
+}
+
 func (l *layers) change(do func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -47,7 +47,14 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 		})
 		h.AtClose(s.cached.Close)
 		w.Copies = append(w.Copies, s.cached)
-		others, w.Cache.Landed = s.cached, func(ref content.Ref, _ content.Desc, _ cache.Keeping) { s.cached.Upload(ref) }
+		others = s.cached
+		landed := w.Cache.Landed
+		w.Cache.Landed = func(ref content.Ref, d content.Desc, k cache.Keeping) {
+			s.cached.Upload(ref)
+			if landed != nil {
+				landed(ref, d, k)
+			}
+		}
 	}
 	w.Source = feature.SourceOf(func(registry string) content.Source {
 		if h.InBucket(registry) {

@@ -25,6 +25,7 @@ type service struct {
 	sender   *cache.DeltaSender
 	served   content.DeltaSource                 // the sender, or in a cluster that of a layer's owner
 	receiver atomic.Pointer[cache.DeltaReceiver] // nil before Start
+	stored   atomic.Pointer[func(content.Ref)]   // tells the sender of a new blob; nil before Start
 }
 
 // New makes the feature. It must come before features that look for content elsewhere before they ask a registry.
@@ -37,11 +38,22 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 		}
 		return registries
 	})
+	landed := w.Cache.Landed
+	w.Cache.Landed = func(ref content.Ref, d content.Desc, k cache.Keeping) {
+		if stored := s.stored.Load(); stored != nil && ref.Kind == content.KindBlob && (s.Cluster == nil || s.Cluster.Router.Owns(ref)) {
+			(*stored)(ref)
+		}
+		if landed != nil {
+			landed(ref, d, k)
+		}
+	}
 	h.Metrics.Deltas = s.counted
 	return s, nil
 }
 
-var modes = map[config.FetchDeltas]cache.DeltaMode{"auto": cache.DeltasAuto, "always": cache.DeltasAlways, "never": cache.DeltasNever}
+var modes = map[config.FetchDeltas]cache.DeltaMode{
+	"auto": cache.DeltasAuto, "always": cache.DeltasAlways, "wait": cache.DeltasWait, "never": cache.DeltasNever,
+}
 
 func (s *service) Start() error {
 	s.sender = s.Store.NewDeltaSender(s.Config.Deltas.Processors)
@@ -57,6 +69,7 @@ func (s *service) Start() error {
 		s.served, s.Cluster.Peer.Deltas = members, members
 		o.Earlier, o.Elsewhere = members.EarlierLayers, append([]cache.DeltaPlace{members}, o.Elsewhere...)
 	}
+	s.stored.Store(new(s.sender.WorkAhead(o.Earlier)))
 	receiver := s.Store.NewDeltaReceiver(o)
 	s.receiver.Store(receiver)
 	s.AtClose(s.sender.Close)
