@@ -60,7 +60,7 @@ func BenchmarkImagesInUse(b *testing.B) {
 			b.ReportMetric(cpuOf(func() { c.InUse().Report(ctx, 0) }), "CPU-s/report")
 			began := time.Now()
 			c.InUse().Report(ctx, 0)
-			b.ReportMetric(time.Since(began).Seconds(), "s/status")
+			b.ReportMetric(time.Since(began).Seconds(), "s/repeated-report")
 		})
 	}
 }

@@ -5,15 +5,20 @@ package replay
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 )
 
 // Disk is a disk tier whose files have a size and no bytes.
-type Disk struct{ store *disk.Store }
+type Disk struct {
+	store   *disk.Store
+	ranking ranking
+}
 
 // registry is what all content comes from.
 const registry = "trace.test"
@@ -25,7 +30,7 @@ func New(ctx context.Context, dir string, budget int64) (*Disk, error) {
 		return nil, err
 	}
 	d.Scan(ctx)
-	return &Disk{d}, nil
+	return &Disk{d, ranking{now: time.Unix(0, 0), records: map[content.Digest]*inuse.Record{}, stored: map[content.Digest]bool{}}}, nil
 }
 
 // Close releases the directory.
@@ -34,6 +39,7 @@ func (d *Disk) Close() error { return d.store.Close() }
 // Request does what the cache does for a client that pulls a blob: it reads the stored file, or downloads it and stores it if
 // the disk tier takes it. It reports whether the blob was stored.
 func (d *Disk) Request(g content.Digest, size int64) (hit bool, err error) {
+	defer d.recordUse(g)
 	d.store.Request(g, false)
 	if f, ok := d.store.Open(g); ok {
 		return true, f.Close()

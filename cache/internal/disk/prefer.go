@@ -10,7 +10,7 @@ import (
 
 // preferredShare is the percentage of the budget, less the pins, that images in use may take. The rest is where new content proves
 // its worth.
-const preferredShare = 90
+const preferredShare = 80
 
 // preference has the images that are evicted last. b.mu guards it.
 type preference struct {

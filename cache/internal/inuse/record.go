@@ -27,6 +27,7 @@ type Record struct {
 	First time.Time `json:"first,omitzero"` // use
 	Used  time.Time `json:"used,omitzero"`  // last, see IsDue
 	Ended time.Time `json:"ended,omitzero"` // by a purge or a deletion upstream; nothing earlier counts
+	Uses  uint32    `json:"uses,omitempty"` // that were recorded after the first
 
 	Versions  []Version  `json:"versions,omitempty"`  // that nodes may run, the newest first, back to the newest complete one
 	Platforms []Platform `json:"platforms,omitempty"` // that runtimes have fetched, by name
@@ -122,7 +123,7 @@ func (r *Record) Merge(other *Record) *Record {
 			m.Confirmed = x.Confirmed
 		}
 		m.Used, m.Versions, m.Platforms = later(m.Used, x.Used), append(m.Versions, x.Versions...), append(m.Platforms, x.Platforms...)
-		m.Listings = append(m.Listings, x.Listings...)
+		m.Listings, m.Uses = append(m.Listings, x.Listings...), max(m.Uses, x.Uses)
 	}
 	m.Versions, m.Platforms, m.Listings = mergeVersions(m.Versions, m.Stored), mergePlatforms(m.Platforms), mergeListings(m.Listings)
 	return m
@@ -188,16 +189,21 @@ func (r *Record) IsDue(last, now time.Time) bool {
 // IsRegular reports whether the image was used on several days. Half a day apart counts, so that midnight does not.
 func (r *Record) IsRegular() bool { return r.Used.Sub(r.First) >= 12*time.Hour }
 
-// Worth orders images, the most important last: those used on one day, regular ones, and regular ones that a list still has. Among the
-// first, repeated use counts beside the last one.
+// Each recorded use, up to maxUses, counts as if the last one were useBonus later. With recency alone, a small disk serves up to a tenth
+// fewer bytes in bench/policy.
+const useBonus, maxUses = 3 * time.Hour, 30
+
+// Worth orders images, the most important last: those used on one day, regular ones, and regular ones that a list still has. Within each
+// group, repeated use counts beside the last one.
 func (r *Record) Worth() int64 {
+	worth := r.Used.Add(useBonus * time.Duration(min(r.Uses, maxUses))).UnixMilli()
 	switch {
 	case r.IsRegular() && r.isOnList():
-		return r.Used.UnixMilli() + 1<<51
+		return worth + 1<<51
 	case r.IsRegular():
-		return r.Used.UnixMilli() + 1<<50
+		return worth + 1<<50
 	}
-	return r.Used.Add(4 * r.Used.Sub(r.First)).UnixMilli()
+	return worth
 }
 
 func later(a, b time.Time) time.Time {

@@ -213,6 +213,9 @@ func (u *InUse) recordUse(name Ref, a Answer, client, guess string) {
 	if was != nil {
 		next.Used = later(now, was.Ended.Add(1))
 	}
+	if was.IsLive(now) {
+		next.Uses = was.Uses + 1
+	}
 	if !was.IsLive(now) || was.Guess == "" {
 		seen, _ := u.platforms.Peek(client)
 		next.Guess = cmp.Or(guess, seen)

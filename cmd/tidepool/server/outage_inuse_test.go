@@ -154,8 +154,8 @@ func TestImagesInUseAreEvictedLast(t *testing.T) {
 		if n := o.Count(origintest.Blob); n > 0 {
 			t.Errorf("%d evicted blobs were fetched again, although there is no room", n)
 		}
-		if got := w.survival(); !strings.HasPrefix(got, "10 of 25, no room") {
-			t.Errorf("%s images would survive, want the ten that fit, and no room for the others", got)
+		if got := w.survival(); !strings.HasPrefix(got, "9 of 25, no room") {
+			t.Errorf("%s images would survive, want the nine that fit, and no room for the others", got)
 		}
 		o.When().Status(http.StatusServiceUnavailable)
 		for _, tag := range append(regular, "job19") {
