@@ -58,8 +58,8 @@ func (c Codec) Make(ctx context.Context, w io.Writer, layer io.ReaderAt, target 
 // order. It writes no more than the layer's size, and only bytes that match the delta's checksums. A forged delta can have matching
 // ones, so the caller must verify the digest.
 //
-// The error is ErrDamaged, or that of ctx, w, the delta's reader, an old layer or a temporary file. Memory is bounded by 100 MB, and the
-// time by the sizes of the layers.
+// The error is ErrDamaged, or that of ctx, w, the delta's reader, an old layer or a temporary file. Memory in use stays below 100 MB, and the
+// time is bounded by the sizes of the layers.
 func (c Codec) Apply(ctx context.Context, w io.Writer, delta io.Reader, target Target, old []Layer) (err error) {
 	defer failOnPanic(&err, ErrDamaged)
 	return c.apply(ctx, w, delta, target, old)
