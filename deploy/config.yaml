@@ -366,9 +366,10 @@ fill: auto
 
 # Between two tidepools, a new layer can be sent as its difference from older ones (docs/slow-line.md).
 deltas:
-  # When an upstream that is a tidepool is asked for deltas: "auto" if its line is slower than 200 Mbit/s, "always" or "never".
+  # When an upstream that is a tidepool is asked for deltas: "auto" if its link is slow, "always" or "never". "wait" is "always" for a
+  # metered link: clients wait until the delta is made.
   fetch: auto
-  # How many deltas are made for other tidepools at a time. Each takes a processor and up to 150 MB; 0: none is made.
+  # How many deltas are made for other tidepools at a time. Each takes a CPU and up to 300 MB; 0: none is made.
   processors: 1
 
 # How fast stored files are read to find damaged ones, or off.

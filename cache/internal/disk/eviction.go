@@ -13,7 +13,7 @@ import (
 //
 // where the clock counts the bytes of new content. This is GreedyDual-Size-Frequency with the fourth root of the size. With the
 // square root, more bytes come from the registry; without the size, a fifth more requests go there. The other constants are
-// round numbers. Half or twice of each changes the bytes from the registry little: see docs/benchmarks.md.
+// round numbers. Half or twice of each changes the bytes from the registry by less than 2% in bench/policy.
 const (
 	// maxUses is how many requests count. So content that was popular once goes after maxUses/requestsPerDisk times the
 	// budget of new content.

@@ -66,7 +66,7 @@ type Config struct {
 
 // Deltas configures how new layers are sent between tidepools as their differences from older ones.
 type Deltas struct {
-	Fetch      FetchDeltas `yaml:"fetch" doc:"when an upstream tidepool is asked for deltas: over a slow line (auto), always, never"`
+	Fetch      FetchDeltas `yaml:"fetch" doc:"when an upstream tidepool is asked for deltas: over a slow line (auto), always, always with clients waiting for them (wait), never"`
 	Processors int         `yaml:"processors" doc:"how many deltas are made for other tidepools at a time; 0: none"`
 }
 
