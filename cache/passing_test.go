@@ -19,7 +19,8 @@ func TestPassingIsNotSynced(t *testing.T) {
 				h, files := newFakeRegistry(), &faulty{}
 				var done []string
 				files.seen = func(a operation) {
-					if a.verb == "sync" || a.verb == "syncfs" || a.verb == "rename" && strings.Contains(a.name, "/blobs/") {
+					isContent := strings.Contains(a.name, "/blobs/") || strings.Contains(a.name, "/partial/")
+					if a.verb == "syncfs" || a.verb == "sync" && isContent || a.verb == "rename" && strings.Contains(a.name, "/blobs/") {
 						done = append(done, a.verb)
 					}
 				}

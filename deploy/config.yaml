@@ -347,11 +347,11 @@ keep_vanished: 30d
 # So that images in use survive an outage of their registries (docs/outage.md), their missing layers are fetched in the background.
 # - complete: always, never, or auto: unless uplink.price, fill: asked or keep_vanished: 0s is set
 # - prefetch: also fetch the new image when a tag in use moves
-# - lists: lets a job replace one list of tidepool warm --list at the clients' listener, and nothing else, with the secret in a file:
-#     lists: {prod: {token_file: /run/secrets/list-token}}
+# - lists: lets a job replace one list of tidepool warm --list at the clients' listener, and nothing else, with the secret in a file
 in_use:
   complete: auto
   prefetch: false
+#  lists: {prod: {token_file: /run/secrets/list-token}}
 
 # How long a request waits for a rate limit to end before it is refused; 20s at most.
 hold: 10s

@@ -53,7 +53,8 @@ func TestManualHasEveryKey(t *testing.T) {
 	text = regexp.MustCompile(`/(run/secrets|etc/ssl|etc/tidepool)/`).ReplaceAllString(text, dir+"/")
 	certificate, key := pair(t)
 	for name, content := range map[string]string{"registry": "secret\n", "registry2": "secret\n", "config.json": "{}", "cluster": strings.Repeat("secret", 6) + "\n",
-		"azure": "secret\n", "azure.pem": certificate + key, "corp.pem": certificate, "tidepool.pem": certificate, "tidepool.key": key, "distroless.pub": publicKey(t, certificate),
+		"list-token": strings.Repeat("secret", 6) + "\n",
+		"azure":      "secret\n", "azure.pem": certificate + key, "corp.pem": certificate, "tidepool.pem": certificate, "tidepool.key": key, "distroless.pub": publicKey(t, certificate),
 		"trusted_root.json": trustedRoot(certificate)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)

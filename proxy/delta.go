@@ -89,7 +89,8 @@ func (h *Handler) resolveHomes(a *response, d content.Delta) bool {
 		if !ok || !isOpen && !h.mayPull(a, base) {
 			return false
 		}
-		if d.Homes[old] = repository(base); base.Repository() == d.Layer.Repository() {
+		d.Homes[old] = repository(base)
+		if base.Repository() == d.Layer.Repository() {
 			delete(d.Homes, old)
 		}
 	}

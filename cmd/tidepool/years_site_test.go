@@ -205,7 +205,7 @@ func (s *simSite) pins() string {
 	return all.String()
 }
 
-// awaitCleanUp lets an hour pass, and returns when the site has deleted what has expired: then a blob that nothing uses is gone too.
+// awaitCleanUp lets some days pass, and returns when the site has deleted what has expired: then a blob that nothing uses is gone too.
 func (s *simSite) awaitCleanUp(c *calendar) {
 	s.t.Helper()
 	orphan := []byte(rand.Text())
@@ -214,6 +214,11 @@ func (s *simSite) awaitCleanUp(c *calendar) {
 	if status, answer := s.request(http.MethodPost, url, orphan); status != http.StatusCreated {
 		s.t.Fatalf("the upload of a blob: %d %s", status, answer)
 	}
-	c.skip(time.Hour)
+	for range 2 { // to a server, the calendar's skips are jumps of its clock, which it trusts only after three days
+		for _, m := range s.members {
+			s.request(http.MethodGet, fmt.Sprintf("http://%s/healthz", m.AdminAddr), nil) // it reads the clock
+		}
+		c.skip(37 * time.Hour)
+	}
 	s.await("the clean-up", func() bool { return !strings.Contains(s.files(), d.Hex()[8:]) })
 }

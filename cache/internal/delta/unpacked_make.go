@@ -197,7 +197,8 @@ func (c *comparer) Write(p []byte) (int, error) {
 	if n, err := c.layer.ReadAt(want, c.pos); n < len(want) {
 		return 0, readError(err)
 	}
-	if c.pos += int64(len(p)); !bytes.Equal(p, want) {
+	c.pos += int64(len(p))
+	if !bytes.Equal(p, want) {
 		return 0, ErrDamaged
 	}
 	return len(p), nil

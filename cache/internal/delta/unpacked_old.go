@@ -181,7 +181,8 @@ func (j joined) ReadAt(p []byte, off int64) (n int, err error) {
 	for _, part := range j {
 		if want := int(max(0, min(int64(len(p)-n), part.Size-off))); want > 0 {
 			got, err := part.ReadAt(p[n:n+want], off)
-			if n += got; got < want {
+			n += got
+			if got < want {
 				return n, err
 			}
 		}

@@ -196,7 +196,8 @@ func (c *Claims) followMembers(ctx context.Context) {
 			c.activate()
 			announced = true
 		}
-		if older := c.HasOlder(); c.Active() && c.Unfit() == nil {
+		older := c.HasOlder()
+		if c.Active() && c.Unfit() == nil {
 			if older {
 				c.lowerCopies(1) // without claims, nobody knows how many there are
 			}

@@ -250,7 +250,8 @@ func TestLinkIsMeasuredAsItIsNow(t *testing.T) {
 		s.close()
 		s.open()
 		s.line.Rate.Store(10e6) // too fast to be measured by this layer
-		if s.takes(o, "1", versions()[1]); centre.deltas().Made > 0 {
+		s.takes(o, "1", versions()[1])
+		if centre.deltas().Made > 0 {
 			t.Error("a delta was made for a link that was fast")
 		}
 	})

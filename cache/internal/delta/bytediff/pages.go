@@ -46,7 +46,8 @@ func (p *Pages) load(slot *page, number int64) bool {
 	}
 	slot.number, slot.data = number, slot.data[:min(pageSize, p.size-number*pageSize)]
 	if n, err := p.file.ReadAt(slot.data, number*pageSize); n < len(slot.data) {
-		if p.size, p.Err = 0, err; err == io.EOF {
+		p.size, p.Err = 0, err
+		if err == io.EOF {
 			p.Err = io.ErrUnexpectedEOF
 		}
 	}
@@ -66,7 +67,8 @@ func (p *Pages) common(pos int64, b []byte) (n int) {
 	for {
 		old := p.From(pos + int64(n))
 		equal := CommonPrefix(b[n:], old)
-		if n += equal; equal < len(old) || equal == 0 {
+		n += equal
+		if equal < len(old) || equal == 0 {
 			return n
 		}
 	}

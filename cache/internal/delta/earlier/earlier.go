@@ -74,7 +74,8 @@ func (r Repository) Image(d content.Digest, isNew bool) (image Image) {
 	if len(image.Layers) == 0 {
 		return image
 	}
-	if image.Platform = r.platform(d); r.Config != nil {
+	image.Platform = r.platform(d)
+	if r.Config != nil {
 		image.ReadConfig(r.Config(m.Config.Digest, isNew))
 	}
 	return image

@@ -88,7 +88,8 @@ func Offers(layer content.Digest, image Image, candidates []Image) (e content.Ea
 		return e
 	}
 	target := image.Layers[at]
-	if e.Size = target.Size; compressionOf(target) != "gzip" {
+	e.Size = target.Size
+	if compressionOf(target) != "gzip" {
 		e.MediaType = target.MediaType
 	}
 	var matches []match

@@ -27,7 +27,8 @@ func (m *Model) advance(pos int64) {
 		for at := max(c.Start, m.mapped); at < end && c.End-c.Start >= minMappedCopy; at += shiftGranule {
 			*m.shiftOf(at + c.Shift) = uint32(c.Shift)
 		}
-		if m.mapped = max(m.mapped, end); end < c.End {
+		m.mapped = max(m.mapped, end)
+		if end < c.End {
 			break
 		}
 		m.unmapped = m.unmapped[1:]

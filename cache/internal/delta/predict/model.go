@@ -183,7 +183,8 @@ func (m *Model) unguessed(s *zblock.Sequence, g guess, at, end int64) {
 		s.Offset = m.number(&m.offsets[class], s.Offset)
 		return
 	}
-	if rank = m.number(&m.ranks[class], rank); m.isDecoding {
+	rank = m.number(&m.ranks[class], rank)
+	if m.isDecoding {
 		m.eachOffset(at, s.Length, func(offset uint32) bool {
 			s.Offset, rank = offset, rank-1
 			return rank != ^uint32(0)

@@ -84,7 +84,8 @@ func (b *body) lookForDelta() bool {
 	limited, cancel := context.WithTimeout(forOldLayers(b.ctx), answerTime)
 	defer cancel()
 	earlier := b.r.o.Earlier(limited, b.layer)
-	if b.fast = fastLinkFor(earlier.MediaType); !b.setSize(earlier.Size) || b.end-b.pos < minSize || b.watchIfFast() {
+	b.fast = fastLinkFor(earlier.MediaType)
+	if !b.setSize(earlier.Size) || b.end-b.pos < minSize || b.watchIfFast() {
 		return false
 	}
 	var offers []offer

@@ -115,7 +115,8 @@ func (t *table) read(b []byte, a *alphabet) (n int, err error) {
 		}
 		width := highBit(uint32(left+1)) + 1
 		value, lowBits, short := int(bitsAt(b, pos, width)), 1<<(width-1)-1, 1<<width-2-left
-		if pos += int(width); value&lowBits < short { // small values take one bit less
+		pos += int(width)
+		if value&lowBits < short { // small values take one bit less
 			value, pos = value&lowBits, pos-1
 		} else if value > lowBits {
 			value -= short

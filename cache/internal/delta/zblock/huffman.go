@@ -79,7 +79,8 @@ func (h *huffman) encode(w *bitWriter, literals []byte, streams int) {
 		for i := len(part) - 1; i >= 0; i-- {
 			w.write(uint32(h[part[i]].code), h[part[i]].bits)
 		}
-		if w.endStream(); s < streams-1 {
+		w.endStream()
+		if s < streams-1 {
 			binary.LittleEndian.PutUint16(w.out[lengths+2*s:], uint16(len(w.out)-start))
 		}
 	}

@@ -134,7 +134,8 @@ func (f *frame) open(b []byte) (n int, err error) {
 	n = 5
 	if isSingleSegment {
 		sizeBytes = max(sizeBytes, 1)
-		if window = littleEndian(header[n+dictionaryBytes:], sizeBytes); sizeBytes == 2 {
+		window = littleEndian(header[n+dictionaryBytes:], sizeBytes)
+		if sizeBytes == 2 {
 			window += 256
 		}
 	} else {
@@ -188,7 +189,8 @@ func readLiteralsHeader(b []byte) (h literalsHeader, err error) {
 	if h.kind < compressed {
 		h.header = [...]int{1, 2, 1, 3}[format]
 		h.count = int(littleEndian(b, h.header) >> (3 + format&1))
-		if h.data = h.count; h.kind == repeated {
+		h.data = h.count
+		if h.kind == repeated {
 			h.data = 1
 		}
 	} else {
