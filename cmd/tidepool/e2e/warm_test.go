@@ -33,7 +33,7 @@ func TestWarmThenGone(t *testing.T) {
 	must(t, os.Remove(filepath.Join(pool.data, "store", "facts.db")))
 	fetched := map[string]int{}
 	for _, r := range registry.reached() {
-		if r.method == "GET" && r.status == 200 {
+		if r.status == 200 && (r.blob() || r.manifest()) { // the tags are listed once more, for the cost
 			fetched[r.path]++
 		}
 	}
