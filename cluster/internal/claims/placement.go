@@ -92,12 +92,16 @@ func (c *Claims) guard(ctx context.Context, x *claim, h *holding) error {
 		})
 	}()
 	recorded := map[roster.ID]bool{}
+	var stragglers *time.Timer
 	for id := range recorders {
 		recorded[id] = true
 		if !h.guarded.Load() && c.roster.HasMajority(recorded) {
 			h.guarded.Store(true)
-			defer time.AfterFunc(stragglerTime, cancel).Stop()
+			stragglers = time.AfterFunc(stragglerTime, cancel)
 		}
+	}
+	if stragglers != nil {
+		stragglers.Stop()
 	}
 	if !h.guarded.Load() && !c.roster.HasMajority(recorded) {
 		return errOutbid

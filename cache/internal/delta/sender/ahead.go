@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -19,16 +20,21 @@ const (
 	aheadPause = time.Second
 )
 
-// sentKey is the key of the hint that a delta was sent for a layer, or for any layer of a repository.
+// sentKey is the key of the hint that a delta was sent for a layer, for any layer of a repository, or with the zero Ref for any at all.
 func sentKey(ref content.Ref) string { return "delta sent\x00" + ref.String() }
 
 func (s *Sender) recordSent(layer content.Ref) {
 	s.cache.LeaveHint(sentKey(layer), "yes")
 	s.cache.LeaveHint(sentKey(layer.Repository()), "yes")
+	s.cache.LeaveHint(sentKey(content.Ref{}), "yes")
+	if begin := s.beginAhead.Load(); begin != nil {
+		(*begin)()
+	}
 }
 
-// WorkAhead returns the function to call for each newly stored blob. It returns at once. earlier is as in receiver.Options.
-func (s *Sender) WorkAhead(earlier func(context.Context, content.Ref) content.Earlier) (stored func(content.Ref)) {
+// WorkAhead makes deltas ahead of time. As soon as any site has used a delta, subscribe gets the function to call for each newly stored
+// blob, which returns at once. earlier is as in receiver.Options.
+func (s *Sender) WorkAhead(earlier func(context.Context, content.Ref) content.Earlier, subscribe func(stored func(content.Ref))) {
 	layers := make(chan content.Ref, maxAhead)
 	s.running.Go(func() {
 		for {
@@ -42,11 +48,17 @@ func (s *Sender) WorkAhead(earlier func(context.Context, content.Ref) content.Ea
 			}
 		}
 	})
-	return func(layer content.Ref) {
-		select {
-		case layers <- layer:
-		default:
-		}
+	begin := sync.OnceFunc(func() {
+		subscribe(func(layer content.Ref) {
+			select {
+			case layers <- layer:
+			default:
+			}
+		})
+	})
+	s.beginAhead.Store(&begin)
+	if s.cache.Hint(sentKey(content.Ref{})) != "" {
+		begin()
 	}
 }
 

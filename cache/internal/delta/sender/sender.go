@@ -40,6 +40,7 @@ type Sender struct {
 	log        *zap.Logger
 	processors chan struct{} // has a value for each delta that is being made
 	made, sent atomic.Uint64
+	beginAhead atomic.Pointer[func()] // see WorkAhead
 
 	closing context.Context
 	close   context.CancelFunc

@@ -25,7 +25,7 @@ type service struct {
 	sender   *cache.DeltaSender
 	served   content.DeltaSource                 // the sender, or in a cluster that of a layer's owner
 	receiver atomic.Pointer[cache.DeltaReceiver] // nil before Start
-	stored   atomic.Pointer[func(content.Ref)]   // tells the sender of a new blob; nil before Start
+	stored   atomic.Pointer[func(content.Ref)]   // tells the sender of a new blob; nil until a site has used a delta
 }
 
 // New makes the feature. It must come before features that look for content elsewhere before they ask a registry.
@@ -69,7 +69,7 @@ func (s *service) Start() error {
 		s.served, s.Cluster.Peer.Deltas = members, members
 		o.Earlier, o.Elsewhere = members.EarlierLayers, append([]cache.DeltaPlace{members}, o.Elsewhere...)
 	}
-	s.stored.Store(new(s.sender.WorkAhead(o.Earlier)))
+	s.sender.WorkAhead(o.Earlier, func(stored func(content.Ref)) { s.stored.Store(&stored) })
 	receiver := s.Store.NewDeltaReceiver(o)
 	s.receiver.Store(receiver)
 	s.AtClose(s.sender.Close)
