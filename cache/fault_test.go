@@ -198,6 +198,9 @@ func TestFaultOnce(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), pinsUnread) {
 			err = nil
 		}
+		if err != nil && strings.Contains(r.fs.at(n), " read ") && strings.Contains(err.Error(), "the rest cannot be verified") {
+			err = r.c.Close() // the file failed in the middle of a response, so the client has to ask again
+		}
 		if err := errors.Join(err, r.verify()); err != nil {
 			t.Errorf("%s at %v: %v", name, r.fs.at(n), err)
 		}
