@@ -3,6 +3,7 @@ package upstream
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -15,6 +16,8 @@ import (
 //
 // All that decides about this is the state of the gate. It is saved, told to other members, and shown.
 type gate struct {
+	pullsAnswered atomic.Uint64 // tells whether a pull has overtaken another request
+
 	client *registryClient
 	at     *endpoint
 
@@ -58,10 +61,11 @@ const (
 // visit is an entry that has passed.
 type visit struct {
 	entry
-	gate    *gate
-	since   time.Time
-	trial   chan struct{} // of a fetch that finds out whether the endpoint answers again
-	brought bool          // the fetch has brought content
+	gate          *gate
+	since         time.Time
+	trial         chan struct{} // of a fetch that finds out whether the endpoint answers again
+	brought       bool          // the fetch has brought content
+	pullsAnswered uint64        // gate.pullsAnswered when it began
 
 	// These are for a pull.
 	number     uint64 // 0: it is none
@@ -73,7 +77,7 @@ type visit struct {
 
 // enter lets in pass, after a wait if that is short, or returns why not. The caller calls leave.
 func (g *gate) enter(ctx context.Context, in entry) (p *visit, err error) {
-	p = &visit{entry: in, gate: g, since: time.Now()}
+	p = &visit{entry: in, gate: g, since: time.Now(), pullsAnswered: g.pullsAnswered.Load()}
 	switch in.kind {
 	case wholeFetch:
 		p.trial, err = g.awaitHealth(ctx)

@@ -202,6 +202,9 @@ func (b *pulls) isLimited(now time.Time) bool {
 	return false
 }
 
+// overtaken stands in place of a pull's number for another request, such as a HEAD, during which a pull was answered.
+const overtaken = ^uint64(0)
+
 // note reads Docker Hub's headers: "ratelimit-limit: 100;w=21600", "ratelimit-remaining: 76", "docker-ratelimit-source:
 // 192.0.2.7". number is the pull that was answered; 0: none. granted: it was successful. It reports whether the headers are there.
 func (b *pulls) note(account string, number uint64, header http.Header, granted bool) (isLimited bool) {
@@ -223,7 +226,7 @@ func (b *pulls) note(account string, number uint64, header http.Header, granted 
 	delete(l.flying, number)
 	// Answers overtake each other. One to a pull that was sent before the last report came may be older than that report:
 	// then the lower number is right.
-	old := number > 0 && number <= l.heard || number == 0 && len(l.flying) > 0
+	old := number > 0 && number <= l.heard || number == 0 && len(l.flying) > 0 || number == overtaken
 	if l.counts(now) && limit == l.Limit && old && remaining >= l.Remaining {
 		remaining = l.Remaining
 	} else {

@@ -43,7 +43,13 @@ func (p *visit) note(q query, r *response) {
 	g, account := p.gate, p.login.account()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.pulls.note(account, p.number, r.Header, q.counted() && r.StatusCode < 400) {
+	number := p.number
+	if number > 0 {
+		g.pullsAnswered.Add(1)
+	} else if p.pullsAnswered != g.pullsAnswered.Load() {
+		number = overtaken
+	}
+	if !g.pulls.note(account, number, r.Header, q.counted() && r.StatusCode < 400) {
 		return
 	}
 	p.isCounted = r.isPull()

@@ -209,9 +209,8 @@ func TestHeldBackTags(t *testing.T) {
 		wantTexts(t, o.warm("", `{"images":["base:*"],"dry_run":true}`), cost)
 		first, _, _ := strings.Cut(o.warm("?cost=true", `{"images":["base:*"]}`), "\n")
 		wantTexts(t, first, cost)
-		// Responses can overtake each other, and an outdated count of the remaining pulls then costs one more.
-		if n := o.counted(); n != 18 && n != 19 || logs.FilterMessageSnippet("down to its reserve").Len() != 1 {
-			t.Errorf("%d pulls were counted, want 18 or 19, and one warning; %v", o.counted(), logs.All())
+		if o.counted() != 18 || logs.FilterMessageSnippet("down to its reserve").Len() != 1 {
+			t.Errorf("%d pulls were counted, want 18 and one warning; %v", o.counted(), logs.All())
 		}
 
 		time.Sleep(10 * time.Minute)
