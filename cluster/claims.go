@@ -115,7 +115,7 @@ func (c *Claims) StoreBlob(ctx context.Context, blob content.Ref) error {
 // Refresh asks all members whether they are there.
 func (c *Claims) Refresh(ctx context.Context) { c.protocol.Refresh(ctx) }
 
-// Lose goes on without a missing member, as ClaimStatus has described it. It does nothing if that member was back since.
+// Lose continues without a missing member, as ClaimStatus has described it. It does nothing if that member was back since.
 func (c *Claims) Lose(name, disk string, version uint64) {
 	c.protocol.Lose(roster.ID{Name: name, Disk: disk}, version)
 }

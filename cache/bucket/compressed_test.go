@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestETagStaysStrong reads an object from a storage that, like Cloudflare R2, weakens the ETag for clients that accept gzip.
+// TestETagStaysStrong reads an object from an object store that, like Cloudflare R2, weakens the ETag for clients that accept gzip.
 func TestETagStaysStrong(t *testing.T) {
 	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		etag := `"0123"`

@@ -61,7 +61,7 @@ type corrected struct {
 func (c corrected) RoundTrip(r *http.Request) (*http.Response, error) {
 	unquoted := r.Context().Value(unquotedKey{}) != nil
 	r = r.Clone(r.Context())
-	// A storage or a proxy that compresses a response makes its ETag weak, and a weak ETag never matches in a conditional write. The
+	// An object store or a proxy that compresses a response makes its ETag weak, and a weak ETag never matches in a conditional write. The
 	// header is not signed, because proxies rewrite it.
 	r.Header.Set("Accept-Encoding", "identity")
 	if r.URL.Host == c.host && !unquoted {

@@ -32,7 +32,7 @@ type estimate struct {
 	counted  map[content.Ref]bool
 }
 
-// concerns reports whether the images that a text stands for may cost pulls.
+// concerns reports whether the images that a text represents may cost pulls.
 func (e *estimate) concerns(text string) bool {
 	item, err := Parse(text)
 	if err != nil {

@@ -111,7 +111,7 @@ func (c *Claims) serveLayers(ctx context.Context, x *claim, _ claimRequest, from
 	return struct{}{}, c.fetchLayers(ctx, x.repo, from)
 }
 
-// fetchLayers fetches what the entries of a repository lack here. After an error it goes on with the other layers.
+// fetchLayers fetches what the entries of a repository lack here. After an error it continues with the other layers.
 func (c *Claims) fetchLayers(ctx context.Context, repo content.Ref, sender string) (first error) {
 	for pins := range slices.Chunk(c.replica.Pins(repo), entriesAtOnce) {
 		release, err := c.replica.Receive(ctx, cache.Entries{Pins: pins}, c.fetcher(ctx, sender, false))

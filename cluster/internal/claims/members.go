@@ -273,7 +273,7 @@ func (f *follower) gainVote(ctx context.Context) {
 	}
 }
 
-// loseOverdue goes on without the members that are missing for too long.
+// loseOverdue continues without the members that are missing for too long.
 func (c *Claims) loseOverdue() {
 	for _, m := range c.roster.Missing() {
 		if time.Since(m.Since) >= roster.Patience {
@@ -283,7 +283,7 @@ func (c *Claims) loseOverdue() {
 	c.roster.ForgetGone()
 }
 
-// Lose goes on without a missing member, unless it was back since a version of its record.
+// Lose continues without a missing member, unless it was back since a version of its record.
 func (c *Claims) Lose(id roster.ID, version uint64) {
 	if c.Roster().Lose(id, version) {
 		c.log.Warn("a member is lost: pushed images that only it has are not found until it is back", zap.String("member", id.Name))

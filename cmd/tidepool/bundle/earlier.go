@@ -124,7 +124,7 @@ type versionReader struct {
 	fetched map[content.Ref][]byte // nil for a manifest or a config that the source does not have any more
 }
 
-// variants returns the images that a manifest stands for: those of a platform, or with "" all. It leaves out those without a wanted layer,
+// variants returns the images that a manifest represents: those of a platform, or with "" all. It leaves out those without a wanted layer,
 // and what cannot be read.
 func (r versionReader) variants(ctx context.Context, ref content.Ref, platform string, wants func(content.Desc) bool) (all []cache.DeltaImage) {
 	add := func(m content.Manifest, platform string) {

@@ -34,7 +34,7 @@ const (
 	minScore = 32
 	// longCopy is the length from which a copy is probably no coincidence, and goodCopy that from which no better one is looked for.
 	longCopy, goodCopy = 1024, 4096
-	// A copy goes on across up to maxChanged changed bytes, while it has credit: equal bytes earn it, and changed ones cost it.
+	// A copy continues across up to maxChanged changed bytes, while it has credit: equal bytes earn it, and changed ones cost it.
 	maxChanged, maxCredit = 24, 96
 )
 

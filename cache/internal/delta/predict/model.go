@@ -192,7 +192,7 @@ func (m *Model) unguessed(s *zblock.Sequence, g guess, at, end int64) {
 	}
 }
 
-// repeatCode codes which repeat code stands for the offset, because an encoder need not use one where it could.
+// repeatCode codes which repeat code represents the offset, because an encoder need not use one where it could.
 func (m *Model) repeatCode(s *zblock.Sequence, noLiterals bool, guessContext uint32, isEarly bool) {
 	used := s.Repeat
 	s.Repeat = 0

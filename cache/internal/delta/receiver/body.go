@@ -15,7 +15,7 @@ import (
 )
 
 // body is a range of a layer. It waits a while for the delta, has the upstream's bytes of the layer until that is made, and from then on
-// those that the delta gives. If the delta fails, it goes on with the upstream's bytes. They are the same, so the reader notices
+// those that the delta gives. If the delta fails, it continues with the upstream's bytes. They are the same, so the reader notices
 // none of this.
 type body struct {
 	r         *Receiver
@@ -246,7 +246,7 @@ func (b *body) readFiller(p []byte) int {
 	return n
 }
 
-// fail goes on with the upstream's bytes. Unless the delta is wrong, it is asked for again meanwhile.
+// fail continues with the upstream's bytes. Unless the delta is wrong, it is asked for again meanwhile.
 func (b *body) fail(err error) {
 	b.endApplication()
 	b.failures++

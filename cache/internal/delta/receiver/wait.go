@@ -44,7 +44,7 @@ func (b *body) endWait() {
 	b.wait = waiting{}
 }
 
-// isWaiting reports whether the wait goes on, and ends it if not.
+// isWaiting reports whether the wait continues, and ends it if not.
 func (b *body) isWaiting() bool {
 	if b.wait.bytes == 0 {
 		return false

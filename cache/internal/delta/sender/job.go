@@ -23,7 +23,7 @@ type job struct {
 }
 
 const (
-	// unwantedAfter is how long a job goes on waiting without a request. Those who need the delta ask every few seconds.
+	// unwantedAfter is how long a job continues waiting without a request. Those who need the delta ask every few seconds.
 	unwantedAfter = 30 * time.Second
 	// A job that has a processor ends after minTime and a second for each slowestRate bytes of its layers. It needs a tenth of that.
 	minTime, slowestRate = time.Minute, 512 << 10

@@ -29,7 +29,7 @@ var alphabets = [3]alphabet{
 
 func times(n int, count int16) []int16 { return slices.Repeat([]int16{count}, n) }
 
-// lengthCodes maps between lengths and their symbols. A symbol stands for a base, to which some extra bits are added.
+// lengthCodes maps between lengths and their symbols. A symbol represents a base, to which some extra bits are added.
 type lengthCodes struct {
 	extra []uint8
 	base  []uint32
@@ -72,7 +72,7 @@ type table struct {
 	first  [maxSymbols + 1]uint16
 }
 
-// cell says which symbol a state stands for, and how the next state is found: by adding so many bits to a base.
+// cell says which symbol a state represents, and how the next state is found: by adding so many bits to a base.
 type cell struct {
 	base         uint16
 	symbol, bits uint8
@@ -135,7 +135,7 @@ func (t *table) read(b []byte, a *alphabet) (n int, err error) {
 	return n, nil
 }
 
-// build sets the table from the counts of its symbols, which add up to 1<<log. A count of -1 stands for a very rare symbol.
+// build sets the table from the counts of its symbols, which add up to 1<<log. A count of -1 represents a very rare symbol.
 func (t *table) build(log uint8, counts []int16) {
 	size := 1 << log
 	t.isSet, t.log = true, log

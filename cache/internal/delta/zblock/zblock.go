@@ -42,7 +42,7 @@ type Sequence struct {
 	Start  uint32 // from the start of the block
 	Length uint32
 	Offset uint32
-	Repeat uint8 // the repeat code that stands for the offset, 1 to 3; 0: the offset is written out
+	Repeat uint8 // the repeat code that represents the offset, 1 to 3; 0: the offset is written out
 }
 
 // Block is a step through a file. A frame header and a piece of a skippable frame are blocks without content.
@@ -68,7 +68,7 @@ type Repeats [3]uint32
 // InitialRepeats are those at the start of a frame.
 var InitialRepeats = Repeats{1, 4, 8}
 
-// Offset returns what a repeat code stands for. The codes shift by one if no literal precedes the match.
+// Offset returns what a repeat code represents. The codes shift by one if no literal precedes the match.
 func (r *Repeats) Offset(code uint8, noLiterals bool) uint32 {
 	if noLiterals {
 		code++
