@@ -54,10 +54,12 @@ type Members struct {
 	left       bool
 	others     map[string]nodeState
 	lost       map[string]lost
-	contested  time.Time // when another address last used this member's name
-	namesake   nodeState // that address
-	lastReturn time.Time // when a lost member last returned
-	unlabelled time.Time // when a member without a label was last seen, if this one has a label
+	unanswered []netip.AddrPort // seeds and lost members that have not answered since the last round began
+	firstMet   time.Time        // when another member was first seen
+	contested  time.Time        // when another address last used this member's name
+	namesake   nodeState        // that address
+	lastReturn time.Time        // when a lost member last returned
+	unlabelled time.Time        // when a member without a label was last seen, if this one has a label
 	changed    chan struct{}
 
 	news     chan struct{} // full if a field below mu has changed

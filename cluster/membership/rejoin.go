@@ -34,6 +34,8 @@ const (
 	// conflictPeriod is how long a member calls others after another address used its name. It is longer than a round,
 	// because each member that still believes the other address repeats it.
 	conflictPeriod = 10 * time.Second
+	// discoveryPeriod is how long it takes at most until a member that runs has called a seed that was down: see rejoinInterval.
+	discoveryPeriod = 10 * time.Second
 	// lostTTL is how long a lost member is called. After a day, another host probably has its address.
 	lostTTL = 24 * time.Hour
 	// maxLost limits the number of lost members that are remembered.
@@ -98,7 +100,8 @@ func (m *Members) callsInRound() bool {
 func (m *Members) rejoin(ctx context.Context, answered map[netip.AddrPort]time.Time) {
 	missing := m.missing(ctx, answered)
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
-	missing = missing[:min(len(missing), rejoinAtOnce)]
+	m.noteUnanswered(missing)
+	missing, postponed := missing[:min(len(missing), rejoinAtOnce)], missing[min(len(missing), rejoinAtOnce):]
 	failed := make([]error, len(missing))
 	var calls sync.WaitGroup
 	for i, to := range missing {
@@ -116,6 +119,13 @@ func (m *Members) rejoin(ctx context.Context, answered map[netip.AddrPort]time.T
 			answered[to] = time.Now()
 		}
 	}
+	m.noteUnanswered(slices.DeleteFunc(slices.Concat(missing, postponed), func(to netip.AddrPort) bool { return !answered[to].IsZero() }))
+}
+
+func (m *Members) noteUnanswered(addresses []netip.AddrPort) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unanswered = slices.Clone(addresses)
 }
 
 // whyAlone returns the problem that all of these addresses failed. That others are yet to start solves itself, a wrong label does
@@ -130,10 +140,26 @@ func whyAlone(missing []netip.AddrPort, failed []error) problem {
 	return problem{err: errAlone, grace: problemPeriod}
 }
 
-// Seeking reports whether this member is alone, although it knows addresses of others. It cannot tell whether they are yet to start,
-// or run and cannot be reached.
+// Seeking reports whether this member may not have found the cluster: it is alone, although it knows addresses of others, and cannot tell
+// whether they are yet to start, or run and cannot be reached. If some of those addresses do not answer, that lasts for ten seconds after
+// it has met its first member, because that one may be just as new, and the rest of the cluster needs that long to find them both.
 func (m *Members) Seeking() bool {
-	return len(m.o.Join) > 0 && len(m.View().Members) == 1 && !(m.nobodyToJoin.Load() && m.alone())
+	if len(m.o.Join) == 0 {
+		return false
+	}
+	if len(m.View().Members) == 1 {
+		return !m.nobodyToJoin.Load() || !m.alone()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.firstMet) >= discoveryPeriod {
+		return false
+	}
+	unanswered := slices.Clone(m.unanswered)
+	for _, h := range m.others { // they may have called this member since the last round
+		unanswered = slices.DeleteFunc(unanswered, func(to netip.AddrPort) bool { return to == h.from })
+	}
+	return len(unanswered) > 0
 }
 
 // alone reports whether no other member is known.

@@ -24,14 +24,18 @@ type script struct {
 
 // scripted runs a test with some members that have met.
 func scripted(t *testing.T, members, copies int, test func(s script)) {
+	scriptedWith(t, Options{Seed: 1, Members: members}, copies, test)
+}
+
+func scriptedWith(t *testing.T, o Options, copies int, test func(s script)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sim, err := newSim(t.Context(), Options{Seed: 1, Members: members})
+		sim, err := newSim(t.Context(), o)
 		s := script{sim, t}
 		s.must(err)
 		s.replicas, s.pushCopies = 1, copies
 		defer func() { s.must(errors.Join(s.end(), os.RemoveAll(s.dir))) }()
-		s.must(s.join(members))
+		s.must(s.join(o.Members))
 		time.Sleep(time.Minute)
 		test(s)
 	})

@@ -22,14 +22,23 @@ func (e *missingError) Unwrap() error { return content.ErrMembersMissing }
 // seekingPatience is how long requests wait for a new member to find the others.
 const seekingPatience = 3 * time.Second
 
-// seeking returns an error if this member has never met another one, and cannot reach those that it is to join.
+// seeking returns an error if this member has never been in a cluster with others, and may not have found the one that it is to join.
+// New members that have only met each other must not take themselves for a new registry.
 func (c *Claims) seeking() error {
 	left := roster.Patience - time.Since(c.began)
-	if c.o.Seeking == nil || left <= 0 || !c.o.Seeking() || len(c.roster.Records()) > 1 {
+	if c.o.Seeking == nil || left <= 0 || !c.o.Seeking() {
 		return nil
 	}
-	return &missingError{fmt.Sprintf("no member under --join has responded yet, and they may have pushed images: start one of them, "+
-		"or start this one without --join; otherwise it continues alone in %v", left.Round(time.Second)), time.Since(c.began) < seekingPatience}
+	records := c.roster.Records()
+	switch {
+	case len(records) == 1 && len(c.o.View().Members) == 1:
+		return &missingError{fmt.Sprintf("no member under --join has responded yet, and they may have pushed images: start one of them, "+
+			"or start this one without --join; otherwise it continues alone in %v", left.Round(time.Second)), time.Since(c.began) < seekingPatience}
+	case !slices.ContainsFunc(records, func(r roster.Record) bool { return r.Votes }):
+		return &missingError{"only new members have responded so far, and the others under --join may have pushed images: " +
+			"try again in ten seconds", true}
+	}
+	return nil
 }
 
 // maxNamed is how many missing members an error names.

@@ -268,7 +268,13 @@ func (f *follower) gainVote(ctx context.Context) {
 	}
 	hasMetAll := !slices.ContainsFunc(f.Reachable(), func(m member) bool { return f.greeted[m.Name].member.Name == "" })
 	if _, present := f.roster.Others(); hasMetAll && mayVote(present) && mayVote(f.callAll(ctx, f.meet).present) {
-		f.roster.Update(func(own *roster.Record) { own.Votes = true })
+		gaveUp := len(f.roster.Records()) == 1 && f.o.Seeking != nil && f.o.Seeking() // the others may be taking pushes without it
+		f.roster.Update(func(own *roster.Record) {
+			own.Votes = true
+			if gaveUp {
+				own.Apart = roster.Span{To: time.Now()}
+			}
+		})
 		f.signal()
 	}
 }
