@@ -190,7 +190,8 @@ func (r *Replica) Path(name string) string { return r.s.disk.In(name) }
 // IsImmutable reports whether a rule forbids to move a tag.
 func (r *Replica) IsImmutable(tag content.Ref) bool { return r.s.IsImmutable(tag) }
 
-// Forget removes entries that other members keep. That is not recorded, so they may come back.
+// Forget removes entries that other members keep. That is not recorded, so they may come back. It can be called for one part of Versions
+// after another.
 func (r *Replica) Forget(repo content.Ref, versions []Version) {
 	for _, v := range versions {
 		if !v.Removed {
@@ -198,7 +199,9 @@ func (r *Replica) Forget(repo content.Ref, versions []Version) {
 		}
 	}
 	// Removals are the last: if the pins come back after a power failure, the file of removals still has them.
-	r.s.removals.forget(repo)
+	if slices.ContainsFunc(versions, func(v Version) bool { return v.Removed }) {
+		r.s.removals.forget(repo)
+	}
 }
 
 // membersFile has the identity of this store, and what its member knows of the others. It lies beside the pins, so it is lost with them.

@@ -18,10 +18,11 @@ import (
 type diskFaults struct {
 	full atomic.Bool
 	// byQuota hides that the disk is full from statfs. The store then does not delete replaced images to make room, which the model forbids.
-	byQuota atomic.Bool
-	frozen  atomic.Pointer[chan struct{}] // closed by the thaw; nil: writes complete
-	freezes atomic.Int64                  // how often it was frozen or thawed
-	perFile atomic.Int64                  // how many nanoseconds it takes to write a file
+	byQuota    atomic.Bool
+	frozen     atomic.Pointer[chan struct{}] // closed by the thaw; nil: writes complete
+	freezes    atomic.Int64                  // how often it was frozen or thawed
+	perFile    atomic.Int64                  // how many nanoseconds it takes to write a file
+	perRemoval atomic.Int64                  // and to remove a pin
 }
 
 func (f *diskFaults) freeze() {
@@ -60,6 +61,14 @@ func (d faultyDisk) OpenFile(name string, flag int, perm fs.FileMode) (cache.Fil
 		time.Sleep(time.Duration(d.faults.perFile.Load()))
 	}
 	return d.disk.OpenFile(name, flag, perm)
+}
+
+// Remove implements cache.FS.
+func (d faultyDisk) Remove(name string) error {
+	if filepath.Base(filepath.Dir(name)) == "pins" {
+		time.Sleep(time.Duration(d.faults.perRemoval.Load()))
+	}
+	return d.disk.Remove(name)
 }
 
 // Space implements cache.FS.

@@ -198,15 +198,8 @@ func (s *Sim) withManyTags(happen func(holder *member) error) error {
 	if status := s.clients.send(at, question{action: pushLayer, repo: repo, image: maxImages}); status != http.StatusCreated {
 		return fmt.Errorf("the layer of the many tags: %d", status)
 	}
-	for first := 0; first < manyTags; first += 100 {
-		req := question{action: pushTag, repo: repo, image: maxImages}.request(s.ctx)
-		req.URL.Path = "/v2/" + HostedRegistry + "/" + repo.name + "/manifests/" + content.Sum(repo.manifest(maxImages)).String()
-		for i := range 100 {
-			req.URL.RawQuery += fmt.Sprintf("&tag=v%d", first+i)
-		}
-		if w := httptest.NewRecorder(); !at.Answer(w, req) || w.Code != http.StatusCreated {
-			return fmt.Errorf("the many tags: %d %s", w.Code, w.Body)
-		}
+	if err := s.pushTags(at, repo, maxImages, manyTags); err != nil {
+		return err
 	}
 	s.perFile = fileTime
 	for _, m := range s.members {
@@ -218,4 +211,19 @@ func (s *Sim) withManyTags(happen func(holder *member) error) error {
 	s.rest(outage / 4)
 	time.Sleep(outage) // the ring has settled, and the repository moves
 	return err
+}
+
+// pushTags pushes n tags, a hundred at a time, for an image whose layer was pushed.
+func (s *Sim) pushTags(at *running, repo *repository, image, n int) error {
+	for first := 0; first < n; first += 100 {
+		req := question{action: pushTag, repo: repo, image: image}.request(s.ctx)
+		req.URL.Path = "/v2/" + HostedRegistry + "/" + repo.name + "/manifests/" + content.Sum(repo.manifest(image)).String()
+		for i := range 100 {
+			req.URL.RawQuery += fmt.Sprintf("&tag=v%d", first+i)
+		}
+		if w := httptest.NewRecorder(); !at.Answer(w, req) || w.Code != http.StatusCreated {
+			return fmt.Errorf("the many tags: %d %s", w.Code, w.Body)
+		}
+	}
+	return nil
 }

@@ -53,24 +53,35 @@ func (c *Claims) keepersIn(r repaired) []roster.Keeper {
 	return keepers
 }
 
-// forget removes the entries of a repository here, because other members keep it under the claim with a number.
+// forget removes the entries of a repository here, because other members keep it under the claim with a number. Every claim waits for this
+// member's grant, which must not wait for thousands of files. So it removes them in batches, and stops once it has granted another claim.
 func (c *Claims) forget(ctx context.Context, x *claim, number uint64) error {
-	if err := x.storing.acquire(ctx); err != nil {
-		return err
+	rest := c.replica.Versions(x.repo)
+	sum := sumOf(rest)
+	forgetBatch := func() (more bool) {
+		x.mu.Lock()
+		granted := x.granted
+		x.mu.Unlock()
+		// After a later claim, this member may be a replica again. A blob or a sealed copy may also have arrived since.
+		if granted != number || sum != x.grantedSum || len(c.replica.Sealed(x.repo)) > 0 {
+			c.census.request(x.repo)
+			return false
+		}
+		batch := rest[:min(len(rest), entriesAtOnce)]
+		c.replica.Forget(x.repo, batch)
+		if rest = rest[len(batch):]; len(rest) == 0 {
+			c.census.remove(x.repo)
+			x.hasEntries.Store(false)
+		}
+		return len(rest) > 0
 	}
-	defer x.storing.release()
-	x.mu.Lock()
-	granted := x.granted
-	x.mu.Unlock()
-	// After a later claim, this member may be a replica again. A blob or a sealed copy may also have arrived since.
-	versions := c.replica.Versions(x.repo)
-	if granted != number || sumOf(versions) != x.grantedSum || len(c.replica.Sealed(x.repo)) > 0 {
-		c.census.request(x.repo)
-		return nil
+	for more := true; more; {
+		if err := x.storing.acquire(ctx); err != nil {
+			return err
+		}
+		more = forgetBatch()
+		x.storing.release()
 	}
-	c.replica.Forget(x.repo, versions)
-	c.census.remove(x.repo)
-	x.hasEntries.Store(false)
 	return nil
 }
 
