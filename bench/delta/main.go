@@ -1,4 +1,4 @@
-// Delta measures the deltas of layers as updates make them: their size, and the processor time and memory to make and to apply them.
+// Delta measures the deltas of layers as updates make them: their size, and the CPU time and memory to make and to apply them.
 // With -visit it measures the files of three monthly visits to an air-gapped site. Run it in the top directory of the source.
 // It needs Linux, zstd, python3, what layers.sh needs, and 5 GB for the layers.
 //

@@ -13,7 +13,7 @@ const (
 	clients = 8
 	// round is how long one measurement of a rate takes.
 	round = time.Second
-	// settle is how long a server must use little processor time until its housekeeping counts as finished.
+	// settle is how long a server must use little CPU time until its housekeeping counts as finished.
 	settle = 4 * time.Second
 	// late is how long a request may wait for housekeeping. A timer of this process may be late too, if the machine is busy.
 	late  = 20 * time.Millisecond
@@ -78,7 +78,7 @@ func housekeeping(ctx context.Context, sites []*site, _ int) error {
 	return nil
 }
 
-// busy reports whether a server still reads its directory or its metadata: it has used much processor time since settle
+// busy reports whether a server still reads its directory or its metadata: it has used much CPU time since settle
 // ago, when that was before. It also returns that time now.
 func (s *site) busy(before time.Duration) (busy bool, now time.Duration, err error) {
 	now, err = s.ProcessorTime()
@@ -86,7 +86,7 @@ func (s *site) busy(before time.Duration) (busy bool, now time.Duration, err err
 	return !scanned || now-before > settle/4, now, errors.Join(err, err2)
 }
 
-// requests measures the processor time for a stored blob. The servers take turns.
+// requests measures the CPU time for a stored blob. The servers take turns.
 func requests(ctx context.Context, sites []*site, rounds int) error {
 	for _, s := range sites {
 		s.Stored, s.AfterLoad = nil, 0
@@ -141,7 +141,7 @@ func pulls(ctx context.Context, sites []*site, rounds int) error {
 	return nil
 }
 
-// load makes requests for a round. It returns the server's processor time for each, in microseconds, and how many there were.
+// load makes requests for a round. It returns the server's CPU time for each, in microseconds, and how many there were.
 func load(ctx context.Context, s *site, path func(i int) string) (cost, n float64, err error) {
 	before, err := s.ProcessorTime()
 	if err != nil {

@@ -64,9 +64,9 @@ type figures struct {
 	Longest     float64   `json:"longest_ms"`
 	Idle        float64   `json:"idle_mib"`       // resident memory after that, without the pages of files
 	IdleFiles   float64   `json:"idle_files_mib"` // pages of files, which the kernel can drop
-	Stored      []float64 `json:"stored_us"`      // processor time for a request for a stored blob
+	Stored      []float64 `json:"stored_us"`      // CPU time for a request for a stored blob
 	AfterLoad   float64   `json:"after_load_mib"` // resident memory after these requests
-	New         []float64 `json:"new_us"`         // processor time for a new blob, with the memory limit of a container of 256 MiB
+	New         []float64 `json:"new_us"`         // CPU time for a new blob, with the memory limit of a container of 256 MiB
 	PerSecond   []float64 `json:"new_per_second"`
 }
 
@@ -135,8 +135,8 @@ func (r report) table(w io.Writer) {
 		{"memory, idle, MiB", "%.0f", func(f figures) float64 { return f.Idle }, perBlob},
 		{"memory after many requests, MiB", "%.0f", func(f figures) float64 { return f.AfterLoad }, perBlob},
 		{"pages of files, idle, MiB", "%.0f", func(f figures) float64 { return f.IdleFiles }, perBlob},
-		{"processor time for a stored blob, µs", "%.0f", func(f figures) float64 { return netns.Median(f.Stored) }, times},
-		{"processor time for a new blob in a container of 256 MiB, µs", "%.0f", func(f figures) float64 { return netns.Median(f.New) }, times},
+		{"CPU time for a stored blob, µs", "%.0f", func(f figures) float64 { return netns.Median(f.Stored) }, times},
+		{"CPU time for a new blob in a container of 256 MiB, µs", "%.0f", func(f figures) float64 { return netns.Median(f.New) }, times},
 		{"new blobs a second there", "%.0f", func(f figures) float64 { return netns.Median(f.PerSecond) }, times},
 	} {
 		few, many := x.value(r.Few), x.value(r.Many)

@@ -15,7 +15,7 @@ import (
 
 // Enclose runs this program again, with args, in a network of its own: nobody else's traffic is there, and connections
 // are sent as fast as they are taken. On a machine whose default is BBR, loopback would show that algorithm's guesses
-// and timers instead of the servers (twice the processor time for a gigabyte, and half the rate). entered is false
+// and timers instead of the servers (twice the CPU time for a gigabyte, and half the rate). entered is false
 // where the system does not allow it.
 func Enclose(ctx context.Context, args []string) (entered bool, err error) {
 	self, err := os.Executable()

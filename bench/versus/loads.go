@@ -59,7 +59,7 @@ func hotBlob(conns int) load {
 		metrics: []metric{
 			{name: "throughput", unit: "GB/s", digits: 2,
 				atLeast: map[string]float64{"docker-registry": 1.5, "nginx": 1.2, "bare-sendfile": 0.95, "bare-memory": 0.95}},
-			{name: "server's processor time", unit: "s/GB", digits: 2},
+			{name: "server's CPU time", unit: "s/GB", digits: 2},
 		},
 		run: func(_ context.Context, b *bench, s *server) ([]float64, error) {
 			var pulls atomic.Int64
@@ -86,7 +86,7 @@ func hotManifest(by string, path func(*bench) string) load {
 		key: "manifest", name: "hot 1 KiB manifest by " + by + ", 64 connections", needs: "wrk",
 		metrics: []metric{
 			{name: "rate", unit: "requests/s", atLeast: map[string]float64{"docker-registry": 20, "bare-go": 0.95}},
-			{name: "server's processor time", unit: "µs/request", digits: 1},
+			{name: "server's CPU time", unit: "µs/request", digits: 1},
 		},
 		run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 			used := cpuTime(s.pid())
@@ -122,7 +122,7 @@ var cold = load{
 	key: "cold", name: "one cold SIZE blob",
 	metrics: []metric{
 		{name: "throughput", unit: "MB/s", atLeast: map[string]float64{"nginx": 0.91, "bare-verified": 0.95}},
-		{name: "server's processor time", unit: "s/GB", digits: 2},
+		{name: "server's CPU time", unit: "s/GB", digits: 2},
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		if !b.untouched {

@@ -30,7 +30,7 @@ const paceStep = 256 << 10
 
 // origin is the upstream of all contestants: the pull side of the distribution API over files in memory, sent by
 // sendfile so that it costs the machine as little as it can. It counts what it is asked for and what it sent.
-// It is not an origintest.Origin, which copies each byte: that would take processor time from the contestants.
+// It is not an origintest.Origin, which copies each byte: that would take CPU time from the contestants.
 type origin struct {
 	addr  string
 	dir   string

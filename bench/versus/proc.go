@@ -14,7 +14,7 @@ import (
 
 // What the kernel tells of processes and of itself.
 
-// jiffy is the unit of /proc's processor times on every Linux that Go runs on.
+// jiffy is the unit of /proc's CPU times on every Linux that Go runs on.
 const jiffy = 10 * time.Millisecond
 
 // anonymous is what pid and all processes under it hold in memory that no file backs, in bytes.

@@ -112,7 +112,7 @@ var hotOverTLS = load{
 	key: "tls", name: "hot SIZE blob over TLS, 1 connection", tls: true,
 	metrics: []metric{
 		{name: "throughput", unit: "GB/s", digits: 2},
-		{name: "server's processor time", unit: "s/GB", digits: 2},
+		{name: "server's CPU time", unit: "s/GB", digits: 2},
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		got := int64(0)

@@ -29,7 +29,7 @@ func limitMemory(root fs.FS, own string) (limit int64, ok bool) {
 const besideCache = 192 << 20
 
 // warnMemory warns if the memory cache does not fit into the cgroup. When it is full, the garbage collector would take
-// most of the processor time, or the kernel would kill the process.
+// most of the CPU time, or the kernel would kill the process.
 func warnMemory(root fs.FS, cache config.Size, log *zap.Logger) {
 	if cgroup, ok := cgroupMemory(root); ok && cgroup < int64(cache)+besideCache {
 		log.Warn("the memory limit of this container or service is too low for the memory cache: raise it to the value of least, or lower the memory "+
