@@ -265,6 +265,7 @@ type listed struct {
 }
 
 func TestImports(t *testing.T) {
+	t.Parallel()
 	packages, plain := list(t, "-tags", "sigstore"), list(t)
 	for name, p := range packages {
 		name = strings.TrimPrefix(name, module)
@@ -310,7 +311,7 @@ func list(t *testing.T, flags ...string) map[string]listed {
 		t.Skip("there is no go command")
 	}
 	cmd := exec.Command("go", append(append([]string{"list", "-json=ImportPath,Imports,Deps"}, flags...), "./...")...)
-	cmd.Dir = "../.."
+	cmd.Dir, cmd.Env = "../..", hostEnv
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)

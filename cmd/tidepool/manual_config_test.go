@@ -77,6 +77,7 @@ func TestManualConfigurations(t *testing.T) {
 		}
 		found++
 		t.Run(e.page, func(t *testing.T) {
+			t.Parallel()
 			dir := t.TempDir()
 			text := files.in(t, dir, e.text)
 			file := write(t, filepath.Join(dir, "config.yaml"), text)

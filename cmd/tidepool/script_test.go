@@ -20,13 +20,9 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// The scripts run this test's own binary as tidepool.
-func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"tidepool": main})
-}
-
 func TestScripts(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Setup: func(e *testscript.Env) error {

@@ -38,6 +38,7 @@ var withoutSuite = map[string]string{
 // TestEachSourceRunsTheSuite fails for a new content.Source until cache/sourcetest runs on it.
 func TestEachSourceRunsTheSuite(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	var found []string
 	for name := range list(t) {
 		name = strings.TrimPrefix(name, module)

@@ -18,6 +18,7 @@ import (
 // In "if a.x = b; c {" a reader takes the assignment for a part of the condition, or overlooks it.
 func TestNoStatementIsHiddenInAnIf(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	eachFile(t, func(_ string, files *token.FileSet, file *ast.File) {
 		for n := range ast.Preorder(file) {
 			if s, ok := n.(*ast.IfStmt); ok && hidesStatement(s) {
@@ -65,6 +66,7 @@ var waits = map[string]string{
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.
 func TestRetriesAreInOnePlace(t *testing.T) {
+	t.Parallel()
 	eachFile(t, func(path string, _ *token.FileSet, file *ast.File) {
 		if regexp.MustCompile(`_test\.go$|test/|^bench/|^cache/retry/`).MatchString(path) {
 			return

@@ -10,7 +10,7 @@ import (
 // These stories need several rare events at once, so only a few seeds of TestSiteOverYears come upon them.
 
 func TestReplacedImageKeepsAllItsPlatforms(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "one came after the tag had moved", "1GiB", func(s *story) {
 		old := s.upstream.publish(simApp, bothPlatforms, "1", "1.4.1")
 		s.carry(0, simApp+":1", simApp+":1.4.1", "--platform", amd64)
@@ -23,7 +23,7 @@ func TestReplacedImageKeepsAllItsPlatforms(t *testing.T) {
 }
 
 func TestListsAfterAWrongClock(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	// misdated imports a list from the future, and keeps its receipt.
 	misdated := func(s *story, code int, images ...string) (receipt string) {
 		s.command(code, "import "+s.export(s.calendar.offBy(365*simDay), append(images, "--list", "plant")...).file, "which is in the future")
@@ -81,7 +81,7 @@ func TestListsAfterAWrongClock(t *testing.T) {
 }
 
 func TestWantBringsSignaturesThatWereAddedSince(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "signature", "1GiB", func(s *story) {
 		r := s.upstream.publish(simApp, bothPlatforms, "1")
 		s.command(failed, "import "+s.write(simApp+":1", "--since", s.write(simApp+":1")))
@@ -94,7 +94,7 @@ func TestWantBringsSignaturesThatWereAddedSince(t *testing.T) {
 }
 
 func TestRecalledTagLeavesWithItsList(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "tag", "1GiB", func(s *story) {
 		bad := s.upstream.publish(simApp, bothPlatforms, "1")
 		s.upstream.publish(simApp, bothPlatforms, "2")
@@ -107,7 +107,7 @@ func TestRecalledTagLeavesWithItsList(t *testing.T) {
 }
 
 func TestImportCountsTheDisksOfAllMembers(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "three members", "512KiB", func(s *story) {
 		s.site = s.years.newSite(3, "512KiB", 0)
 		var names []string

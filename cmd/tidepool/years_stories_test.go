@@ -112,7 +112,7 @@ func (s *story) size(file string) int64 {
 }
 
 func TestImportNeverMakesASiteWorse(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "a tag stays if the new image has lost a platform", "1GiB", func(s *story) {
 		good := s.upstream.publish(simTool, bothPlatforms, "1")
 		s.carry(0, simTool+":1")
@@ -163,7 +163,7 @@ func TestImportNeverMakesASiteWorse(t *testing.T) {
 }
 
 func TestOrderOfBundlesDoesNotMatter(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "signatures of all bundles", "1GiB", func(s *story) {
 		r := s.upstream.publish(simApp, bothPlatforms, "1")
 		unsigned := s.write(simApp + ":1")
@@ -221,7 +221,7 @@ func TestOrderOfBundlesDoesNotMatter(t *testing.T) {
 }
 
 func TestDiskUseFollowsTheLists(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	const tight = "256KiB" // for ten layers
 	three := func(s *story, tag string) (names []string, releases []*release) {
 		for _, repo := range []string{simApp, simApp + "s", simTool} {
@@ -284,7 +284,7 @@ func TestDiskUseFollowsTheLists(t *testing.T) {
 }
 
 func TestReceiptsCoverTheSite(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "after a bundle of --want", "1GiB", func(s *story) {
 		s.upstream.publish(simApp, bothPlatforms, "1")
 		s.upstream.serial += 8 // for another base layer
@@ -312,7 +312,7 @@ func TestReceiptsCoverTheSite(t *testing.T) {
 }
 
 func TestWhatClientsCanPullIsCarried(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "a wrong size and an embedded config", "1GiB", func(s *story) {
 		r := &release{repo: simApp, blobs: map[content.Digest][]byte{}}
 		layer := s.upstream.putBlob(r, "application/octet-stream", []byte("a layer"))
@@ -354,7 +354,7 @@ func TestWhatClientsCanPullIsCarried(t *testing.T) {
 
 // TestClusterImportsImagesThatShareALayer imports into repositories that different members own.
 func TestClusterImportsImagesThatShareALayer(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "unconfigured registry", "1GiB", func(s *story) {
 		s.site = s.years.newSite(3, "1GiB", 0)
 		var names []string
@@ -369,7 +369,7 @@ func TestClusterImportsImagesThatShareALayer(t *testing.T) {
 
 // TestOfflineClusterListsAllTags checks what --remove relies on before it deletes an image by its digest: that it knows all its tags.
 func TestOfflineClusterListsAllTags(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "configured registry", "1GiB", func(s *story) {
 		s.site = s.years.newSite(3, "1GiB", 0)
 		s.upstream.publish(simApp, bothPlatforms, "1", "2")
@@ -385,7 +385,7 @@ func TestOfflineClusterListsAllTags(t *testing.T) {
 
 // TestUpgradedSiteKeepsWhatItKept imports over a record that an earlier release wrote, which has no versions.
 func TestUpgradedSiteKeepsWhatItKept(t *testing.T) {
-	ownCache(t)
+	t.Parallel()
 	playStory(t, "record", "1GiB", func(s *story) {
 		s.upstream.publish(simApp, bothPlatforms, "1")
 		late := s.write(simApp + ":1")

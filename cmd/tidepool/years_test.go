@@ -27,7 +27,7 @@ import (
 // SITE_SEEDS=1-200 chooses the seeds.
 func TestSiteOverYears(t *testing.T) {
 	testenv.Slow(t)
-	ownCache(t)
+	t.Parallel()
 	first, last := 1, 2
 	if testenv.Long {
 		last = 16
@@ -43,12 +43,6 @@ func TestSiteOverYears(t *testing.T) {
 			newYears(t, seed).run()
 		})
 	}
-}
-
-// ownCache gives a test its own directory for what export and import remember.
-func ownCache(t *testing.T) {
-	t.Setenv("HOME", t.TempDir())
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 }
 
 // simDisk is a bundle on its way to the site.

@@ -14,6 +14,7 @@ import (
 // The container image has no files of time zones, so the program that its Dockerfile builds must have them in it.
 func TestImageHasTimeZones(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	dockerfile, err := os.ReadFile("../../Dockerfile")
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +23,9 @@ func TestImageHasTimeZones(t *testing.T) {
 	if tags := regexp.MustCompile(`go build .*-tags (\S+)`).FindSubmatch(dockerfile); tags != nil {
 		list = append(list, "-tags", string(tags[1]))
 	}
-	packages, err := exec.CommandContext(t.Context(), "go", append(list, ".")...).Output()
+	cmd := exec.CommandContext(t.Context(), "go", append(list, ".")...)
+	cmd.Env = hostEnv
+	packages, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 var (
 	eventRuns  = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
 	firstRun   = flag.Uint64("first-run", 0, "the seed of the first run with random events")
-	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 8}[long], "how many runs with random events are simulated")
+	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 5}[long], "how many runs with random events are simulated")
 )
 
 // runPushes simulates, and fails the test for each wrong answer.

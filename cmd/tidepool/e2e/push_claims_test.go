@@ -145,7 +145,7 @@ func TestPushedImagesStayRight(t *testing.T) {
 			defer c.members[0].Cmd.Process.Signal(syscall.SIGCONT)
 			c.tryAll()
 		}},
-		{"all stopped and started", 3, false, func(c *checked) {
+		{"all stopped and started", 3, true, func(c *checked) {
 			c.serve()
 			for _, m := range c.members {
 				must(c.t, m.Cmd.Process.Signal(syscall.SIGTERM))

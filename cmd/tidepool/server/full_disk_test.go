@@ -77,6 +77,7 @@ func largeLayer(i int) string { return strings.Repeat(fmt.Sprintf("%4d", i), 512
 // TestDeletesOnDiskThatOthersFill has another program take each byte that a deletion frees.
 func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const app = apps + "/app"
 	start := func(t *testing.T) (*pool, *sharedDisk) {
 		w, d := onSharedDisk(t, origintest.New())
@@ -125,6 +126,7 @@ func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 // TestReplacedImagesMakeRoom pushes one tag until more than the disk was pushed. The oldest images go.
 func TestReplacedImagesMakeRoom(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	bubble(t, "", func(t *testing.T) {
 		w, d := onSharedDisk(t, origintest.New())
 		var images [][]byte

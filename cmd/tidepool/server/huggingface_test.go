@@ -61,6 +61,7 @@ func (h *huggingFace) config() string {
 
 func TestManifestsByUserAgent(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	hub := func() map[string]string {
 		return map[string]string{"docker.io": origintest.Serve(t, origintest.New()).URL}
 	}

@@ -107,6 +107,7 @@ func TestNeverBanned(t *testing.T) {
 // after some minutes.
 func TestBannedSeldom(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	bubble(t, "twenty minutes", func(t *testing.T) {
 		o := origintest.New()
 		w := settle(t, o, 200, "tags: [{match: '**', fresh: 1m}]\n")

@@ -12,6 +12,7 @@ import (
 // TestNamedNetworks has clients pull at two members. Each client counts in its smallest network, and a new name applies to earlier pulls.
 func TestNamedNetworks(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	o := origintest.New()
 	img := o.PutImage(repo, "1", origintest.Spec{})
 	const file = "access: {trusted_proxies: [127.0.0.1]}\nnetworks:\n  berlin: [10.1.0.0/16, '2001:db8:1::/48']\n  ci: 10.1.7.0/26, 10.9.9.9\n"

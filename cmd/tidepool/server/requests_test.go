@@ -159,6 +159,7 @@ func TestExactRequests(t *testing.T) {
 // comes first.
 func TestAcceptSelectsNothing(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	types := []string{origintest.OCIIndex, origintest.OCIManifest, origintest.DockerList, origintest.DockerManifest,
 		"application/vnd.oci.artifact.manifest.v1+json"}
 	for name, spec := range map[string]origintest.Spec{

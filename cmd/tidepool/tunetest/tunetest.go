@@ -18,7 +18,7 @@ import (
 
 const (
 	gcPercent        = 400
-	minParallelTests = 6
+	minParallelTests = 8
 )
 
 func init() {
