@@ -96,6 +96,7 @@ func TestRefusalIsOnDiskAtOnce(t *testing.T) {
 }
 
 func TestRefusalWhilePermissionsAreNotSaved(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		was := s.longer.Swap(0)
@@ -112,6 +113,7 @@ func TestRefusalWhilePermissionsAreNotSaved(t *testing.T) {
 
 // A client must not be able to keep its permission by keeping the hashing busy.
 func TestRefusalOfLoginThatCannotBeHashed(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		s.saved.hashes.Purge()
@@ -125,6 +127,7 @@ func TestRefusalOfLoginThatCannotBeHashed(t *testing.T) {
 }
 
 func TestSavedPermissionsArePruned(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		for _, want := range []int{2, 0} {

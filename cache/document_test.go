@@ -125,6 +125,7 @@ func TestCVE_2021_41190_ManifestTypes(t *testing.T) {
 }
 
 func TestLargeManifests(t *testing.T) {
+	skipInShort(t)
 	image := func(n int) []byte {
 		return fmt.Appendf(nil, `{%s"layers":[],"annotations":{"a":"%s"}}`, v2, strings.Repeat("x", n))
 	}

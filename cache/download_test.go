@@ -204,6 +204,7 @@ func TestFill(t *testing.T) {
 // Sources without range support, without sizes, or without both: range readers and readers of the complete blob at the
 // same time.
 func TestSourcesWithoutRangesOrSizes(t *testing.T) {
+	skipInShort(t)
 	blob := newComputedContent(7, 24<<20)
 	for i := range 4 {
 		h := newFakeRegistry()

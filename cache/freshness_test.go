@@ -92,6 +92,7 @@ func TestGraceInAnOutage(t *testing.T) {
 
 // TestForeverAndNever checks a tag that is always fresh, and one that never is.
 func TestForeverAndNever(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		a := newTagTest(t, Aging{Fresh: Forever})
 		a.changeTag(2)

@@ -62,6 +62,7 @@ func (s *memberCache) inMemory(refs []Ref) (n int) {
 // TestHotCopiesInMemory checks that frequently requested hot copies do not replace this member's own content. They can
 // use a tenth of the memory until they become its own content.
 func TestHotCopiesInMemory(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newMemberCache(t)
 		own := s.fetch(t, disk.Kept, 440, 2) // there is space for 460

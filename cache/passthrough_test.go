@@ -168,6 +168,7 @@ func TestLateComers(t *testing.T) {
 }
 
 func TestRangesWithoutSpace(t *testing.T) {
+	skipInShort(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(5, 16<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -216,6 +217,7 @@ func TestWrongBytesWithoutSpace(t *testing.T) {
 
 // If a source breaks during a passthrough, the rest is requested.
 func TestSourceFaultsWithoutSpace(t *testing.T) {
+	skipInShort(t)
 	for i := range 8 {
 		synctest.Test(t, func(t *testing.T) {
 			h := newFakeRegistry()

@@ -56,6 +56,7 @@ func (w *testObjects) pin(ctx context.Context, c *Cache, tag Ref) (Pin, error) {
 // TestPinnedStays fills a small disk with other objects and deletes all metadata. Then it starts again without a
 // source, some days later. The pinned image must be served by its tag, without any request.
 func TestPinnedStays(t *testing.T) {
+	skipInShort(t)
 	for _, private := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestObjects(10, 300<<10, 2<<20)
@@ -113,6 +114,7 @@ func TestPinnedStays(t *testing.T) {
 
 // TestUnpinned checks that content is evicted like any other after it was unpinned.
 func TestUnpinned(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(10, 300<<10)
 		tag := w.image("latest")

@@ -14,6 +14,7 @@ import (
 
 // TestPrune checks that metadata for content that was deleted long ago is removed, and nothing else.
 func TestPrune(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(70 << 10)
 		held := w.image("held")

@@ -11,6 +11,7 @@ import (
 
 // TestScrubOfSmallFiles checks that scrubbing many small files needs little memory and opens few files per second.
 func TestScrubOfSmallFiles(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const files, rate = 500, 1 << 20
 		w := newTestObjects()

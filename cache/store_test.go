@@ -185,6 +185,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestInodesExhausted checks that content is evicted if the disk reports that it is full although it has free space.
 func TestInodesExhausted(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const most = 64
 		w, files := newTestObjects(), &faulty{dirty: map[string][]disk.Span{}}
@@ -250,6 +251,7 @@ func TestOutOfDescriptors(t *testing.T) {
 
 // TestRestart checks that content is served during the scan, however long the scan takes.
 func TestRestart(t *testing.T) {
+	skipInShort(t)
 	w := newTestObjects()
 	for i := range 300 {
 		b := staticContent()[i : i+i*400]

@@ -39,6 +39,7 @@ func (b breaking) Write(p []byte) (int, error) {
 // TestDoubtedWithoutRegistry checks that a blob for which a member sent corrupt bytes is still available while the
 // registry is down: from other members, and from the same one once it is repaired.
 func TestDoubtedWithoutRegistry(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(6, 3, 300<<10)

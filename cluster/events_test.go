@@ -88,6 +88,7 @@ func TestEventsReachAll(t *testing.T) {
 // TestEventsAreHeardLater checks that lasting events reach a member that was cut off, and one that was not running,
 // exactly once.
 func TestEventsAreHeardLater(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		var e ears
 		f.joinAll(5, e.on)

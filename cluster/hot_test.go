@@ -49,6 +49,7 @@ func TestHotBlob(t *testing.T) {
 // TestHotCopyOutlives checks that a hot copy is offered to the next owner after its owner has died, and to no member
 // before.
 func TestHotCopyOutlives(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		ref := w.blob(1<<20, 1)

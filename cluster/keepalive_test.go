@@ -27,6 +27,7 @@ func TestGoneWhileItAsks(t *testing.T) {
 
 // TestSigns checks that a request waits for the owner if the registry takes much longer to respond than a member may.
 func TestSigns(t *testing.T) {
+	skipInShort(t)
 	for _, slow := range []time.Duration{2 * time.Second, 5 * keepaliveTimeout} {
 		inBubble(t, slow.String(), func(t *testing.T) {
 			w := newWorld()

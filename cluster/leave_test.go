@@ -29,6 +29,7 @@ func (f *field) fresh(n int) *cluster.Members {
 
 // TestLeavingWithMuchToSay checks that a member can leave properly and quickly right after it has joined.
 func TestLeavingWithMuchToSay(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		m, start := f.fresh(40), time.Now()
 		err := m.Leave(t.Context())
@@ -100,6 +101,7 @@ func TestLeavingByStreamsAlone(t *testing.T) {
 
 // TestLeavingWhileItSpeaks checks that a member can leave properly and quickly while it announces that it is ready.
 func TestLeavingWhileItSpeaks(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		m := f.fresh(40)
 		m.SetState(cluster.Ready)

@@ -163,6 +163,7 @@ func TestAPartitionHeals(t *testing.T) {
 
 // TestAPartitionHealsWithoutSeeds checks that the last known members are called if no seed is left.
 func TestAPartitionHealsWithoutSeeds(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		f.kill("m1") // the only seed
@@ -176,6 +177,7 @@ func TestAPartitionHealsWithoutSeeds(t *testing.T) {
 // TestOneWayOnly has a member that receives messages, but whose own are lost. The others reach it through each other or
 // remove it, and its state does not change for ever.
 func TestOneWayOnly(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		f.net.Cut(addrs(1), addrs(2), true)

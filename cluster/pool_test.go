@@ -60,6 +60,7 @@ func TestEachByteOnce(t *testing.T) {
 
 // TestSlowRegistry checks that a slow registry is not taken for a dead member, so that no other member asks it.
 func TestSlowRegistry(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		w.slow, w.pace = 20*time.Second, 10*time.Millisecond
@@ -105,6 +106,7 @@ func TestDeadMembers(t *testing.T) {
 
 // TestJoin checks that a new member gets the content that it owns now from the former owners and not from the registry.
 func TestJoin(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c, refs := newFullTown(t, w, 3)

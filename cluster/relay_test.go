@@ -87,6 +87,7 @@ func TestMembersShareNewBlob(t *testing.T) {
 
 // TestLateMembers checks that members which begin later get what others still have.
 func TestLateMembers(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
@@ -111,6 +112,7 @@ func TestLateMembers(t *testing.T) {
 
 // TestFlippingMember checks that wrong bytes of one member cost no pull, and that nobody else is blamed.
 func TestFlippingMember(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)

@@ -36,6 +36,7 @@ func each(f func(key uint64)) {
 }
 
 func TestARingIsTheSameForAnyOrder(t *testing.T) {
+	skipInShort(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	for n := range 12 {
 		members := ready(n, n%4)

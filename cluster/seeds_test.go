@@ -20,6 +20,7 @@ const service = "tidepool.cache.svc"
 // TestANameThatLeadsNowhere checks that a name to join that does not resolve is reported after a while, then at
 // intervals, until it resolves.
 func TestANameThatLeadsNowhere(t *testing.T) {
+	skipInShort(t)
 	fails := func(err error) lookup {
 		return func(context.Context, string) ([]netip.Addr, error) { return nil, err }
 	}

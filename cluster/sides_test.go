@@ -194,6 +194,7 @@ func TestSoundsNobodyGone(t *testing.T) {
 // TestRousedTogether checks that many requests that wait for an unresponsive member cause only a few probes of the
 // others.
 func TestRousedTogether(t *testing.T) {
+	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 6)

@@ -20,6 +20,7 @@ import (
 // TestStrangersNeverJoin checks that a process without the right key or with another label never joins, however often
 // it tries. Members notice it only in their counters.
 func TestStrangersNeverJoin(t *testing.T) {
+	skipInShort(t)
 	attempts := uint64(1000)
 	if os.Getenv("TIDEPOOL_LONG") != "" {
 		attempts = 10000
@@ -112,6 +113,7 @@ func TestGossipIsEncrypted(t *testing.T) {
 // TestRotationDropsNobody replaces the secret in three steps, half a minute apart, at one member after the other. No
 // view changes.
 func TestRotationDropsNobody(t *testing.T) {
+	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		before := map[string]uint64{}

@@ -11,6 +11,7 @@ import (
 
 // TestRouterIsSource runs the tests of all sources on a Router: at the owner of all content, and at a member that asks the owner.
 func TestRouterIsSource(t *testing.T) {
+	skipInShort(t)
 	for owner, name := range []string{"the owner", "another member"} {
 		t.Run(name, func(t *testing.T) {
 			sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) content.Source {

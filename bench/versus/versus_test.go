@@ -114,6 +114,9 @@ func TestClientChecksLengths(t *testing.T) {
 }
 
 func TestContestantsServeTheRightBytes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	b := testBench(t)
 	for _, c := range contestants {
 		if strings.HasPrefix(c.name, "tidepool") {

@@ -61,6 +61,7 @@ func atAmazon(t *testing.T, endpoint, region, host string) (*Client, amazon) {
 
 // TestAmazon pushes to locked buckets in several regions. Requests and URLs for clients must name the configured host.
 func TestAmazon(t *testing.T) {
+	skipInShort(t)
 	for _, x := range []struct{ endpoint, region, host string }{
 		{"s3.eu-central-1.amazonaws.com", "eu-central-1", "images.s3.eu-central-1.amazonaws.com"},
 		{"s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", "images.s3.dualstack.eu-west-1.amazonaws.com"},

@@ -138,6 +138,7 @@ func newUpstream(t *testing.T) *upstream {
 
 // TestCachedSource runs the tests of all sources on a server whose bucket has the content already.
 func TestCachedSource(t *testing.T) {
+	skipInShort(t)
 	sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) content.Source {
 		from, registry, objects := new(uploads), open(t, newFake()), newFake()
 		first := newSite(t, registry, objects, WithoutLogin)

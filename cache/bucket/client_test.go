@@ -133,6 +133,7 @@ func TestClient(t *testing.T) {
 
 // TestClientBehindProxy checks that no object is taken for missing while a proxy answers in place of the storage.
 func TestClientBehindProxy(t *testing.T) {
+	skipInShort(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/missing") {
 			w.Header().Set("Content-Type", "application/xml")

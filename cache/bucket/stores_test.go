@@ -98,6 +98,7 @@ var scripts = map[string]string{
 }
 
 func TestStores(t *testing.T) {
+	skipInShort(t)
 	for name, script := range scripts {
 		for store := range stores {
 			t.Run(name+"/"+store, func(t *testing.T) {

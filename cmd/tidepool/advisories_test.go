@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // advisory is what went wrong in other registries, proxies and clients, by its numbers; where are the tests that show
@@ -92,6 +94,7 @@ var advisories = []advisory{
 
 // Every advisory is either tested, by tests that exist, or excused; none is there twice.
 func TestAdvisories(t *testing.T) {
+	testenv.Slow(t)
 	exists, seen := testNames(t), map[string]bool{}
 	for _, a := range advisories {
 		for id := range strings.FieldsSeq(a.ids) {

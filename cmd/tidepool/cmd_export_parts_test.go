@@ -87,6 +87,7 @@ func TestSignatureWithoutItsLayer(t *testing.T) {
 
 // TestRangeWithoutMatch exports the other images, and the site keeps what it has of the range.
 func TestRangeWithoutMatch(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	g.versions("library/app", "1.4.0", "2.0.0", "3.0.0")
 	g.export("1.tar", "plant", "app:~1.4", "app:2.0.0")
@@ -184,6 +185,7 @@ func TestImportUnderAnotherRegistry(t *testing.T) {
 }
 
 func TestSetupNamesImportedRegistries(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	g.withDefaults("upstreams: {lab.test: {endpoints: ['" + origintest.Serve(t, g.registry).URL + "']}}\n")
 	g.versions("app", "1")

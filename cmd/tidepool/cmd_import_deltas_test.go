@@ -152,6 +152,7 @@ func TestChainOfDeltas(t *testing.T) {
 }
 
 func TestDeltasNeedATemporaryDirectory(t *testing.T) {
+	testenv.Slow(t)
 	g, _ := visited(t)
 	g.exportNext(2, "2.tar", "app:2")
 	t.Setenv("TMPDIR", g.file("none"))

@@ -180,6 +180,7 @@ func TestListDeletes(t *testing.T) {
 
 // TestListsInWrongOrder brings the second delta first. It is complete when the first has come and it is imported again.
 func TestListsInWrongOrder(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	g.versions("library/app", "1", "2", "3")
 	for n, line := range [][]string{
@@ -220,6 +221,7 @@ func TestListsTogether(t *testing.T) {
 
 // TestTwoLists keeps what another list names, also one of another signer, until none does.
 func TestTwoLists(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	g.versions("library/app", "1", "2", "3")
 	g.export("a1.tar", "a", "app:1", "app:2", "app:3")
@@ -367,6 +369,7 @@ func TestListsAtOnce(t *testing.T) {
 
 // TestListOfRecalled brings a list with an image that was recalled at the site. The rest of the list is done.
 func TestListOfRecalled(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	bad := g.versions("library/app", "1", "2", "3")[1]
 	g.export("1.tar", "plant", "app:1", "app:2")

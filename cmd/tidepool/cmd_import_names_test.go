@@ -5,10 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestListOfDigests has a list from Windows with digests in place of tags, signed by the key that also signs the receipts.
 func TestListOfDigests(t *testing.T) {
+	testenv.Slow(t)
 	g := newAirGap(t)
 	all := g.versions("library/app", "1", "2", "V3")
 	at := func(n int) string { return "app@" + all[n].Top.Digest.String() }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/backup"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -35,6 +36,7 @@ func pushedTo(t *testing.T, s *server.Server) []backup.Manifest {
 }
 
 func TestBackupRestoresEverythingThatWasPushed(t *testing.T) {
+	testenv.Slow(t)
 	const app, conf = "apps.test/team/app", "access: {open: true}\nupstreams: {apps.test: {type: hosted}, docker.io: {push: true}}"
 	o := origintest.New()
 	cached := o.PutImage(repo, "cached", origintest.Spec{Seed: 9})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -20,6 +21,7 @@ type attempt struct {
 }
 
 func TestEverydayTasksWithDockersHabits(t *testing.T) {
+	testenv.Slow(t)
 	o := origintest.New()
 	old := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64"}})
 	other := o.PutImage(repo, "2", origintest.Spec{Seed: 2})
@@ -84,6 +86,7 @@ func useAsLocalServer(t *testing.T, s *server.Server) {
 }
 
 func TestDoctorAttributesThePullThatWasSlow(t *testing.T) {
+	testenv.Slow(t)
 	const delay = 100 * time.Millisecond
 	o := origintest.New()
 	spec := origintest.Spec{Layers: []origintest.Layer{{Size: 100_000, Form: origintest.Raw}}}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 const module = "github.com/tidepool-oci/tidepool/"
@@ -265,6 +267,7 @@ type listed struct {
 }
 
 func TestImports(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	packages, plain := list(t, "-tags", "sigstore"), list(t)
 	for name, p := range packages {

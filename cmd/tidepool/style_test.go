@@ -66,6 +66,7 @@ var waits = map[string]string{
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.
 func TestRetriesAreInOnePlace(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	eachFile(t, func(path string, _ *token.FileSet, file *ast.File) {
 		if regexp.MustCompile(`_test\.go$|test/|^bench/|^cache/retry/`).MatchString(path) {

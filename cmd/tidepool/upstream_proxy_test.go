@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -54,6 +55,7 @@ func companyProxy(t *testing.T, login, to string) (addr string) {
 
 // TestProxyOfAnUpstream has a registry whose endpoint, token server and store can be reached only through a proxy with a login.
 func TestProxyOfAnUpstream(t *testing.T) {
+	testenv.Slow(t)
 	endpoint, realm, store := deadAddress(t), deadAddress(t), deadAddress(t)
 	o := origintest.New()
 	img := o.PutImage(repo, "1", origintest.Spec{})

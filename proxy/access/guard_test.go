@@ -211,6 +211,7 @@ func TestDefaults(t *testing.T) {
 
 // TestSessions checks tokens after a restart, with a changed key, at the end of their time, and with clocks that differ.
 func TestSessions(t *testing.T) {
+	skipInShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := guard(t, nil)
@@ -259,6 +260,7 @@ func TestSessions(t *testing.T) {
 
 // TestNewUser has a user log in right after being added, as a script does.
 func TestNewUser(t *testing.T) {
+	skipInShort(t)
 	t.Parallel()
 	g := guard(t, nil)
 	if _, err := g.Identify(request("GET", "bob", "new"), true); err == nil {

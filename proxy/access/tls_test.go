@@ -296,6 +296,7 @@ func TestAuthorityTakenOut(t *testing.T) {
 // new certificate, and the last one is used in the end. The two files may change in any order and may be invalid in
 // between.
 func TestRenewedUnderLoad(t *testing.T) {
+	skipInShort(t)
 	s := open(t)
 	_, node := s.ca.made(t, of("node-1.corp"))
 	ctx, stop := context.WithCancel(t.Context())

@@ -127,6 +127,7 @@ func TestLinksStayAtTheEndpoint(t *testing.T) {
 
 // Lists end: in pages, in bytes, in circles.
 func TestListsAreBounded(t *testing.T) {
+	skipInShort(t)
 	pages := 0
 	for name, c := range map[string]struct {
 		answer func(w http.ResponseWriter, r *http.Request)

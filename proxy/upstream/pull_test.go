@@ -203,6 +203,7 @@ func TestHEADOfBlobIsNotBelieved(t *testing.T) {
 }
 
 func TestAnswersRefused(t *testing.T) {
+	skipInShort(t)
 	big := bytes.Repeat([]byte(" "), 4<<20+1)
 	for name, c := range map[string]struct {
 		spoil func(r *origintest.Rule)

@@ -29,6 +29,7 @@ func (l *limiting) most(window time.Duration) (most int) {
 
 // Whatever is asked, and by how many, the pace is never exceeded, and is used; tokens count.
 func TestPaceIsKept(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
 		l.RequireToken(origintest.TokenServer{})
@@ -155,6 +156,7 @@ func TestRateIsLearned(t *testing.T) {
 // Where a registry refuses everything for a minute after a hundred requests in one, as Docker Hub does, that happens a few
 // times in an hour, and more than half of what it allows is used.
 func TestBansAreFew(t *testing.T) {
+	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
 		l.Ban(100, time.Minute, time.Minute)

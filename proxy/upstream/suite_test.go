@@ -13,6 +13,7 @@ import (
 
 // A registry is a good source whatever its manners.
 func TestSource(t *testing.T) {
+	skipInShort(t)
 	for name, manner := range map[string]func(t *testing.T, o *origintest.Origin, c *upstream.Config){
 		"as it is": func(*testing.T, *origintest.Origin, *upstream.Config) {},
 		"awkward": func(_ *testing.T, o *origintest.Origin, _ *upstream.Config) {

@@ -99,6 +99,7 @@ func referenceZstd(t *testing.T, data []byte, flags ...string) []byte {
 }
 
 func TestSmallChangeGivesSmallUnpackedDelta(t *testing.T) {
+	skipInShort(t)
 	old, changed := origintest.FilesVersion(1, 0, 1<<20), origintest.FilesVersion(1, 1, 1<<20)
 	for name, encode := range map[string]func(*testing.T, []byte) []byte{
 		"uncompressed": func(_ *testing.T, b []byte) []byte { return b },
@@ -146,6 +147,7 @@ func TestDeltasOfSecondVersion(t *testing.T) {
 
 // Whatever the content, its changes and the compressors are, the layer comes back.
 func TestAnyUnpackedPairComesBack(t *testing.T) {
+	skipInShort(t)
 	seeds := uint64(12)
 	if os.Getenv("TIDEPOOL_LONG") != "" {
 		seeds = 400
@@ -199,6 +201,7 @@ func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
 }
 
 func TestOddZstdFiles(t *testing.T) {
+	skipInShort(t)
 	text := origintest.FilesVersion(3, 0, 100_000)
 	plain := zstdOf(text)
 	withDictionary, hugeWindow := slices.Insert(slices.Clone(plain), 6, 7), slices.Clone(plain)
@@ -233,6 +236,7 @@ func TestOddZstdFiles(t *testing.T) {
 
 // Whatever is damaged, only right bytes are written.
 func TestDamagedUnpackedDeltaGivesNoWrongByte(t *testing.T) {
+	skipInShort(t)
 	old, layer := zstdOf(origintest.FilesVersion(4, 0, 200_000)), zstdOf(origintest.FilesVersion(4, 4, 200_000))
 	delta := roundTripNewest(t, layer, old)
 	random := rand.New(rand.NewPCG(4, 4))

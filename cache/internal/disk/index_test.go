@@ -27,6 +27,9 @@ func scanFiles(b *Index, n int, size int64) {
 
 // TestIndexRandomly does random operations on a disk index and compares it with a simple sum.
 func TestIndexRandomly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	for seed := range uint64(200) {
 		b := &randomIndex{
 			Index: newDiskIndex(1000, func() {}), r: rand.New(rand.NewPCG(seed, 1)), reading: map[*Entry]int{}, waiting: map[*Entry]string{},

@@ -84,6 +84,9 @@ func keysOf(pins []Pin) (names []string) {
 // TestIndex adds and removes pins at random, and compares the answers of the index with those of a model. It starts again in
 // between, with the saved index and without it.
 func TestIndex(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	r, dir := rand.New(rand.NewPCG(1, 2)), t.TempDir()
 	m, now := model{}, time.Now().Truncate(0)
 	s := open(t, dir)

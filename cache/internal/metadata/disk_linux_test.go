@@ -76,6 +76,9 @@ func TestTableFullDisk(t *testing.T) {
 
 // TestPrunedPages checks that the pages of the file do not count as this process's memory after all of it was read.
 func TestPrunedPages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: left out under -short")
+	}
 	path, facts := writtenDB(t, 20_000, 200)
 	tab := Open(path, zap.NewNop())
 	defer tab.Close()

@@ -41,6 +41,7 @@ func TestNewMembersFoundNoSecondRegistry(t *testing.T) {
 
 // TestMemberThatNeverJoinedLosesNothing has a new member give up on finding the cluster, and take a push to a tag that the cluster has too.
 func TestMemberThatNeverJoinedLosesNothing(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 2, 2, func(s script) {
 		app := s.pushMany("app", 1)[0]
 		s.found()

@@ -146,6 +146,7 @@ func TestPairWaitsTenMinutes(t *testing.T) {
 
 // TestBothSidesTakePushes keeps a pair apart for more than ten minutes.
 func TestBothSidesTakePushes(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 2, 2, func(s script) {
 		apps, releases := s.pushMany("app", 4), make([]*repository, 4)
 		s.split(0)
@@ -184,6 +185,7 @@ func TestBothSidesTakePushes(t *testing.T) {
 
 // TestEmptyDiskIsMissing starts a member again under its name, without its disk.
 func TestEmptyDiskIsMissing(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 3, 1, func(s script) {
 		repos := s.pushMany("app", 12)
 		s.must(s.thenStart(s.wipe(s.members[1])))
@@ -211,6 +213,7 @@ func TestEmptyDiskIsMissing(t *testing.T) {
 
 // TestStopOfAllKeepsCopies stops the members one after the other, and loses the disk of the last one.
 func TestStopOfAllKeepsCopies(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 3, 2, func(s script) {
 		repos := s.pushMany("releases/app", 12)
 		for _, m := range s.members {
@@ -231,6 +234,7 @@ func TestStopOfAllKeepsCopies(t *testing.T) {
 
 // TestClaimedRepositoriesGoOn cuts a cluster of four in halves. Each repository goes on where both its copies are, and nowhere else.
 func TestClaimedRepositoriesGoOn(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 4, 2, func(s script) {
 		repos := s.pushMany("app", 24)
 		s.split(0, 1)
@@ -254,6 +258,7 @@ func TestClaimedRepositoriesGoOn(t *testing.T) {
 
 // TestNewMembersMakeNoMajority has the second of a pair meet new members while the first takes pushes alone.
 func TestNewMembersMakeNoMajority(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 2, 2, func(s script) {
 		app := &repository{name: "app"}
 		s.found()
@@ -273,6 +278,7 @@ func TestNewMembersMakeNoMajority(t *testing.T) {
 
 // TestMemberWithOnlyCopyIsWaitedFor kills a single server at the moment when others have joined it.
 func TestMemberWithOnlyCopyIsWaitedFor(t *testing.T) {
+	skipIfShort(t)
 	scripted(t, 1, 2, func(s script) {
 		app := s.pushMany("app", 1)[0]
 		s.must(s.join(2))

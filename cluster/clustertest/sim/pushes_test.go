@@ -93,7 +93,9 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 func TestPushesWithRandomEvents(t *testing.T) {
 	for seed := *firstRun; seed < *firstRun+*randomRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			skipInShort(t, seed)
+			if testing.Short() {
+				t.Skip("-short runs only a single event")
+			}
 			t.Parallel()
 			runPushes(t, sim.PushOptions{Seed: seed, Event: "random", Copies: []int{2, 1, 2, 2, 3}[seed%5], Gossip: seed%12 == 7})
 		})

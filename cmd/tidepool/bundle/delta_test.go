@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -39,6 +40,7 @@ func versions(o *origintest.Origin, repo string, n int) (all []*origintest.Image
 
 // TestAnyOrder brings the third of three updates first, then the first, and never the second.
 func TestAnyOrder(t *testing.T) {
+	testenv.Slow(t)
 	o := origintest.New()
 	const app = "docker.io/library/app"
 	versions(o, app, 3)

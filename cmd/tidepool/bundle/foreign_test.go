@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -62,6 +63,7 @@ func manifestOf(img *origintest.Image, platform int) *origintest.Image {
 
 // TestForeign imports what other tools write.
 func TestForeign(t *testing.T) {
+	testenv.Slow(t)
 	spec := origintest.Spec{Layers: []origintest.Layer{{Size: 10 << 10, Form: origintest.Tar}, {Size: 1 << 10, Form: origintest.Tar}}}
 	img := origintest.Build(spec)
 	spec.Platforms = []string{"linux/amd64", "linux/arm64"}

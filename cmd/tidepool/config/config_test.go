@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // load reads yaml as a file called c.yaml in a directory of its own.
@@ -369,6 +370,7 @@ func TestSecrets(t *testing.T) {
 
 // A tree that aliases make exponential is cut off, not walked.
 func TestAliasBomb(t *testing.T) {
+	testenv.Slow(t)
 	var b strings.Builder
 	item := "{username: a, password_file: c.yaml}"
 	b.WriteString("upstreams:\n  a.a: &u {credentials: [&c " + item + strings.Repeat(", *c", 2000) + "]}\n")

@@ -127,6 +127,7 @@ func checkLists(t *testing.T, w *pool, all []modelTag, random *rand.Rand, rounds
 }
 
 func TestListsMatchAModel(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "one server", func(t *testing.T) {
 		o, random := origintest.New(), rand.New(rand.NewPCG(1, 2))

@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -143,6 +144,7 @@ func TestRecallsInBucket(t *testing.T) {
 
 // TestAdmissionsInBucket checks that tidepools with the same bucket know since when images are known, and a new one too.
 func TestAdmissionsInBucket(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		old := o.PutImage(repo, "1", origintest.Spec{})

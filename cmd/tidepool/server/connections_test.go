@@ -6,11 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestConnectionsPerClient checks that connections_per_client limits the connections of one address, and that 0 is no
 // limit.
 func TestConnectionsPerClient(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		file        string
 		opens, kept int

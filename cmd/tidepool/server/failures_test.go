@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestFailures checks that a failed request can be explained by its ID, and that only the last ones are kept.
 func TestFailures(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "failures", func(t *testing.T) {
 		w := inBubble(t, origintest.New())

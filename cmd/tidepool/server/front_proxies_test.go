@@ -87,6 +87,7 @@ func emptyHub(t *testing.T) map[string]string {
 
 // TestHeadersOfProxies checks that a request is not taken for the proxy's own if any vendor's header names another client.
 func TestHeadersOfProxies(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	w := fill(t, plan{registries: emptyHub(t), file: `access: {rules: [{who: "network:127.0.0.1", may: pull}]}`})
 	w.get(manifestPath("missing"), "X-Request-Id", "1", "X-Zip", "1").is(t, http.StatusNotFound)

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -245,6 +246,7 @@ func part(t *testing.T, c *origintest.Content, span string) (body, header []byte
 // before a response and in the middle of one. Pulls of manifests must succeed, and so must pulls of blobs from a
 // registry that has only HTTP/2.
 func TestHTTP2Breaks(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name   string
 		early  bool

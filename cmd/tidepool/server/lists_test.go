@@ -87,6 +87,7 @@ func TestTagsMoveBetweenPages(t *testing.T) {
 // TestOneListInAWindow checks that the registry is asked for its list of tags once in the time that lists: sets,
 // however many clients request it, by whatever name and page.
 func TestOneListInAWindow(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "window", func(t *testing.T) {
 		o := origintest.New()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -58,6 +59,7 @@ func TestRegistryThatRefusesMissingSignatures(t *testing.T) {
 
 // TestKeptImageOutlivesItsRepository deletes a repository at its registry.
 func TestKeptImageOutlivesItsRepository(t *testing.T) {
+	testenv.Slow(t)
 	const keep, login = "tags: [{match: 'docker.io/**/*:v*', fresh: 5m, on_delete: keep}]\n", "upstreams: {docker.io: {cleartext_login: true, credentials: [{username: a, password_file: FILE}]}}"
 	for name, x := range map[string]struct {
 		file    string

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -152,6 +153,7 @@ func TestOffline(t *testing.T) {
 // TestPinnedOffline checks that stored images can be pinned and warmed offline, whatever their age is. Signatures that
 // are not stored are pinned as soon as their registry can be asked.
 func TestPinnedOffline(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		img := o.PutImage(repo, "latest", origintest.Spec{})

@@ -101,6 +101,7 @@ func (l *tlsLab) proxy(tunnels *atomic.Int32, protocols ...string) string {
 
 // TestProxyHasItsOwnTLSSettings pulls through an https:// proxy.
 func TestProxyHasItsOwnTLSSettings(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	l, o := newTLSLab(t), origintest.New()
 	img := o.PutImage(repo, "1", origintest.Spec{})

@@ -358,6 +358,7 @@ func (w *pool) pullsOf(images string) []MemberPulls {
 
 // TestRecallPulls checks that the list of clients that have pulled a recalled image is complete, with the older files of the audit log.
 func TestRecallPulls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := origintest.New()
 	bad := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})

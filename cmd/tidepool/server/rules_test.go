@@ -100,6 +100,7 @@ func (w *ruled) clients(t *testing.T) [][]string {
 
 // TestRules checks who gets what, for ten clients and all ways to name a repository.
 func TestRules(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "table", func(t *testing.T) {
 		w := newRuled(t)
@@ -182,6 +183,7 @@ func TestRefusalsRevealNothing(t *testing.T) {
 
 // TestChangedAccounts checks that a changed file counts within seconds: a removed user, a new password, a revoked token.
 func TestChangedAccounts(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "changes", func(t *testing.T) {
 		w := newRuled(t)

@@ -184,6 +184,7 @@ func TestWhoCountsAsOneClient(t *testing.T) {
 }
 
 func TestHeldBackTags(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "after warm has reached the reserve", func(t *testing.T) {
 		o := newOffice(t, "tags: [{match: '**/*:main', fresh: never}, {match: '**', fresh: 5m}]\n")

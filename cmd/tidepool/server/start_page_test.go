@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -14,6 +15,7 @@ import (
 // on an empty server without rules and on one with users, private images and other upstreams, whoever asks. So whatever the page shows about
 // a server, it has from the registry API. The browser tests check that part.
 func TestStartPageRevealsNothing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	files, err := os.ReadDir("../../../proxy/admin/page")
 	if err != nil {

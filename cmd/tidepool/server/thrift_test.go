@@ -65,6 +65,7 @@ func TestPollersSpendNothing(t *testing.T) {
 }
 
 func TestMistypedNameIsRemembered(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "forty nodes", func(t *testing.T) {
 		o := newOffice(t, "")
