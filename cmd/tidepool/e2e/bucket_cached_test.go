@@ -25,6 +25,13 @@ func registryWithApp(t *testing.T, seed uint64, layers int) (*registry, *image) 
 	return registry, img
 }
 
+// awaitFirstUpload waits until a server has uploaded what it had stored before it got a bucket. Content that is pulled meanwhile may be
+// uploaded twice.
+func awaitFirstUpload(t *testing.T, p *tidepool) {
+	t.Helper()
+	eventually(t, "what was stored before is in the bucket", func() bool { return exists(filepath.Join(p.data, "bucket-cached")) })
+}
+
 // TestNewServerStartsWarm pulls an image by a server, then by another one that shares only the bucket, and then by a third one while the
 // registry is down.
 func TestNewServerStartsWarm(t *testing.T) {
@@ -38,10 +45,12 @@ func TestNewServerStartsWarm(t *testing.T) {
 	}
 
 	first := serve(t, args...)
+	awaitFirstUpload(t, first)
 	pull(first)
 	eventually(t, "the manifest, the configuration, three layers and the tag are in the bucket", func() bool { return cached(first).Uploaded == 6 })
 	registry.reached()
 	second := serve(t, args...)
+	awaitFirstUpload(t, second)
 	pull(second)
 	for _, r := range registry.reached() {
 		if r.method != http.MethodHead || !strings.HasSuffix(r.path, "/manifests/1") {
@@ -66,7 +75,7 @@ func TestStoredImagesGoIntoTheBucket(t *testing.T) {
 	first.stop(t)
 	first.args = append(first.args, "--config", s.with("cached: true"))
 	first.restart()
-	eventually(t, "the stored image is in the bucket", func() bool { return exists(filepath.Join(first.data, "bucket-cached")) })
+	awaitFirstUpload(t, first)
 	second := serve(t, "--upstream", "docker.io=http://"+registry.addr, "--config", s.with("cached: true"))
 	pushed(t, second.addr+"/docker.io/library/app:1", img.digest)
 }
@@ -78,7 +87,7 @@ func TestClusterUploadsOnce(t *testing.T) {
 	registry, img := registryWithApp(t, 57, 5)
 	c := gather(t, 3, "http://"+registry.addr, "--config", s.with("cached: true"))
 	for _, p := range c.members {
-		eventually(t, "what was stored before is in the bucket", func() bool { return exists(filepath.Join(p.data, "bucket-cached")) })
+		awaitFirstUpload(t, p)
 	}
 	for _, p := range c.members {
 		pushed(t, p.addr+"/docker.io/library/app:1", img.digest)

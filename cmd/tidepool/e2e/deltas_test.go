@@ -179,6 +179,7 @@ func TestOldLayersComeFromTheBucket(t *testing.T) {
 	o.Put("library/app", "2", img)
 	centre := endOfLine(t, 1, origintest.Serve(t, o).URL)
 	site := serve(t, "--upstream", "docker.io=http://"+slowLine(t, line, centre), "--config", newStorage(t).with("cached: true"))
+	awaitFirstUpload(t, site)
 	must(t, pullUpdate(t.Context(), site.addr, "1", old))
 	eventually(t, "the tag, the manifest and its blobs are in the bucket", func() bool {
 		return state[server.Status](t, site, "/api/v1/status").Bucket.Cached.Uploaded == 5
