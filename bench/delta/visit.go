@@ -58,7 +58,7 @@ func visits(ctx context.Context, o options, name string) (cells []string, err er
 		return nil, err
 	}
 	export := func(args ...string) (int64, error) {
-		if err := tidepool(ctx, centre, append([]string{"export", "-o", file, "--list", "site", "--sign-key", key}, args...)...); err != nil {
+		if err := tidepool(ctx, centre, append([]string{"export", "-o", file, "--sign-key", key}, args...)...); err != nil {
 			return 0, err
 		}
 		return sizeOf(file)
@@ -69,21 +69,22 @@ func visits(ctx context.Context, o options, name string) (cells []string, err er
 			return nil, err
 		}
 		origin.Put("library/"+name, fmt.Sprint(version), img)
-		args := []string{fmt.Sprint(name, ":", version)}
+		args, whole := []string{fmt.Sprint(name, ":", version)}, int64(0)
 		if version > 1 {
 			args = append(args, "--have", receipt)
+			// Without --list, or export would assume that the site has imported this bundle and deleted the old layers.
+			if whole, err = export(append(args, "--deltas=false")...); err != nil {
+				return nil, err
+			}
 		}
-		whole, err := export(append(args, "--deltas=false")...)
+		size, err := export(append(args, "--list", "site")...)
 		if err != nil {
 			return nil, err
 		}
-		cells = append(cells, megabytes(whole))
 		if version > 1 {
-			size, err := export(args...)
-			if err != nil {
-				return nil, err
-			}
-			cells = append(cells, share(size, whole))
+			cells = append(cells, megabytes(whole), share(size, whole))
+		} else {
+			cells = append(cells, megabytes(size))
 		}
 		err = tidepool(ctx, site, "import", file, "--verify-key", key, "--remove", "--yes", "--receipt", receipt, "--sign-key", key)
 		if err != nil {
