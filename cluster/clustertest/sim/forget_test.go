@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -34,10 +35,13 @@ func TestClaimDoesNotWaitForFormerReplica(t *testing.T) {
 			}
 		})
 		for range 20 {
-			began := time.Now()
-			s.push(index(order[1]), app, 2)
-			if waited := time.Since(began); waited > 2*time.Second {
-				s.t.Errorf("a push has waited for %v, want 2 s at most", waited)
+			// A push that is forwarded to the holder just as it exits is rejected with 429, and clients retry it.
+			began, status := time.Now(), http.StatusTooManyRequests
+			for status == http.StatusTooManyRequests && time.Since(began) <= 2*time.Second {
+				status = s.do(index(order[1]), question{action: pushTag, repo: app, image: 1}).Code
+			}
+			if waited := time.Since(began); status != http.StatusCreated || waited > 2*time.Second {
+				s.t.Errorf("a push got %d after %v, want 201 within 2 s", status, waited)
 			}
 			time.Sleep(200 * time.Millisecond)
 		}
