@@ -19,7 +19,8 @@ import (
 	"time"
 )
 
-var bucketChanges = flag.Int("bucket-changes", map[bool]int{true: 2000, false: 40}[os.Getenv("TIDEPOOL_LONG") != ""], "how many pushes, tag moves and deletes TestBucketLosesNothing makes, in nine minutes at most")
+var bucketChanges = flag.Int("bucket-changes", map[bool]int{true: 2000, false: 40}[os.Getenv("TIDEPOOL_LONG") != ""],
+	"how many pushes, tag moves and deletes TestBucketLosesNothing makes, in nine minutes at most")
 
 // crowd are clients of some servers that share only a bucket.
 type crowd struct {
