@@ -32,6 +32,8 @@ type Examination struct {
 
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil: the network of this machine
 	Now  func() time.Time                                                  // nil: the clock of this machine
+
+	endpointTimeout time.Duration // replaces patience for an upstream's first response in tests
 }
 
 // patience is how long one request may take.

@@ -319,12 +319,16 @@ func TestFindsTheCause(t *testing.T) {
 			part:   "pull corp.test/team/app:1", cause: "the layer sha256:"},
 		"limit reached": {image: "corp.test/team/app:1", breaks: func(p *patient) {
 			p.config += "hold: 0s\n"
-			p.registry.When(origintest.Manifest).Status(http.StatusTooManyRequests)
+			p.registry.When(origintest.Manifest).Status(http.StatusTooManyRequests).Header("Retry-After", "3600")
 		}, part: "pull corp.test/team/app:1", cause: "(429)"},
-		"registry hangs": {breaks: func(p *patient) { p.registry.When().Hang() },
-			part: "upstream corp.test", cause: "does not respond within"},
-		"port blocked": {breaks: func(p *patient) { p.replace["REGISTRY"] = origintest.Silent(p.t) },
-			part: "upstream corp.test", cause: "does not respond within"},
+		"registry hangs": {breaks: func(p *patient) {
+			p.registry.When().Hang()
+			p.change = doctor.GiveUpOnEndpoints
+		}, part: "upstream corp.test", cause: "does not respond within"},
+		"port blocked": {breaks: func(p *patient) {
+			p.replace["REGISTRY"] = origintest.Silent(p.t)
+			p.change = doctor.GiveUpOnEndpoints
+		}, part: "upstream corp.test", cause: "does not respond within"},
 		"login page of a network": {breaks: func(p *patient) {
 			p.replace["REGISTRY"] = p.page(http.StatusFound, time.Now(), "")
 		}, part: "upstream corp.test", cause: "responds with 302"},
@@ -353,7 +357,7 @@ func TestFindsTheCause(t *testing.T) {
 			part: "pull corp.test/team/app:1", cause: "tidepool is offline"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if c.cause == "does not respond within" || c.cause == "(429)" || c.part == "cluster" || name == "a member" {
+			if c.part == "cluster" || name == "a member" {
 				testenv.Slow(t) // these wait for timeouts
 			}
 			t.Parallel()

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -64,7 +65,7 @@ func (e Examination) upstream(ctx context.Context, conf upstream.Config) (f Find
 
 // endpoint requests the base of the API, as clients do first.
 func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Config, endpoint string) Finding {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(e.endpointTimeout, patience))
 	defer cancel()
 	at, err := url.Parse(endpoint)
 	if err != nil {
