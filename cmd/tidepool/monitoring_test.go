@@ -69,7 +69,8 @@ func TestMonitoring(t *testing.T) {
 	if out, err := exec.Command(promtool, "check", "rules", "--lint=none", "../../deploy/monitoring/alerts.yaml", file).CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
-	if out, err := exec.Command(promtool, "test", "rules", "testdata/alerts_test.yaml").CombinedOutput(); err != nil {
+	cases := exec.Command(promtool, "test", "rules", "testdata/alerts_test.yaml", "testdata/alerts_daily_test.yaml")
+	if out, err := cases.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
 }
