@@ -28,7 +28,7 @@ import (
 func TestSiteOverYears(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	first, last := 1, 2
+	first, last := 1, 1
 	if testenv.Long {
 		last = 16
 	}

@@ -15,7 +15,7 @@ import (
 var (
 	eventRuns  = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
 	firstRun   = flag.Uint64("first-run", 0, "the seed of the first run with random events")
-	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 5}[long], "how many runs with random events are simulated")
+	randomRuns = flag.Uint64("random-runs", map[bool]uint64{true: 200, false: 2}[long], "how many runs with random events are simulated")
 )
 
 // runPushes simulates, and fails the test for each wrong answer.
@@ -57,11 +57,16 @@ func TestPushesByEvent(t *testing.T) {
 	}
 }
 
+// variantEvents run only in the long tests. Each is a variant of an event that always runs, on another number of members or tags.
+var variantEvents = []string{
+	"crash and rollout, new names", "many tags, join", "many tags, leave", "join 2 to 8", "kill of 2 in 8", "restart of a pair",
+}
+
 // copiesFor returns the replica counts with which the i-th event is simulated. Two is the default.
 func copiesFor(event string, i int) []int {
 	switch {
-	case *eventRuns == 1 && slices.Contains([]string{"crash and rollout, new names", "many tags, join", "many tags, leave"}, event):
-		return nil // a similar event runs by default
+	case *eventRuns == 1 && slices.Contains(variantEvents, event):
+		return nil
 	case event == "full disk":
 		return []int{2, 3}
 	case *eventRuns > 1, i%8 == 0 && !strings.HasPrefix(event, "many"):

@@ -14,7 +14,7 @@ import (
 
 var long = os.Getenv("TIDEPOOL_LONG") != ""
 
-var seeds = flag.Uint64("seeds", map[bool]uint64{true: 200, false: 4}[long], "how many seeds are simulated")
+var seeds = flag.Uint64("seeds", map[bool]uint64{true: 200, false: 2}[long], "how many seeds are simulated")
 
 // skipInShort leaves all but the first seed out of the short tests.
 func skipInShort(t *testing.T, seed uint64) {
