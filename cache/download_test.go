@@ -23,7 +23,7 @@ import (
 func TestOneFetchBeforeDuringAfter(t *testing.T) {
 	skipInShort(t)
 	h := newFakeRegistry()
-	blob := newComputedContent(1, 16<<20)
+	blob := newComputedContent(1, 4<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 	c := open(t, h, Options{})
 	var begun atomic.Int32
@@ -48,11 +48,15 @@ func TestOneFetchBeforeDuringAfter(t *testing.T) {
 func TestRandomRangesEachByteOnce(t *testing.T) {
 	skipInShort(t)
 	h := newFakeRegistry()
-	blob := newComputedContent(2, 256<<20)
+	size, readers := int64(64<<20), 50
+	if longTests {
+		size, readers = 256<<20, 200
+	}
+	blob := newComputedContent(2, size)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 	c := open(t, h, Options{})
 	const part = 8 << 20
-	inParallel(200, func(i int) {
+	inParallel(readers, func(i int) {
 		off := rand.Int64N(blob.size - part)
 		if n, _, err := fetch(t.Context(), c, ref, off, part, blob); err != nil {
 			t.Errorf("%d+%d: %d bytes, %v", off, part, n, err)

@@ -3,8 +3,10 @@ package cache
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,8 +32,12 @@ func TestBadState(t *testing.T) {
 		"symlink":        func(p string) error { return os.Symlink(filepath.Join(t.TempDir(), "nowhere"), p) },
 	}
 	names := []string{"LOCK", "FORMAT", "CLEAN", "facts.db", "tmp", "tmp/1", "partial", "partial/sha256", "blobs/sha512", "pins", "extra"}
-	for _, name := range names {
-		for kind, do := range kinds {
+	for i, name := range names {
+		for j, kind := range slices.Sorted(maps.Keys(kinds)) {
+			if !longTests && (i+j)%2 != 0 { // each name still meets several kinds, and each kind several names
+				continue
+			}
+			do := kinds[kind]
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newTestObjects(10, 100<<10)

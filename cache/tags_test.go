@@ -120,6 +120,7 @@ func wrongContent(size int) blobContent { return bytes.NewReader(make([]byte, si
 // TestHostileUpstream has a registry that claims to have private content of another one. That content is stored.
 func TestHostileUpstream(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for _, size := range []int{100, smallBlob, 1 << 20} {
 		h := newFakeRegistry()
 		secret := randomBytes(7, size)

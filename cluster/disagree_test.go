@@ -10,6 +10,7 @@ import (
 // pull ends, and each object is fetched at most twice: by the old and by the new owner.
 func TestHalfHeard(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for _, change := range []string{"one joins", "one is gone"} {
 		for heard := range 1 << 3 { // of the three that stay
 			inBubble(t, fmt.Sprintf("%s, %03b", change, heard), func(t *testing.T) {

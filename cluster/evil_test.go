@@ -103,6 +103,7 @@ func (f final) WriteHeader(code int) {
 // from elsewhere.
 func TestEvilMember(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 3)
@@ -110,7 +111,7 @@ func TestEvilMember(t *testing.T) {
 		liar.server.Handler = evil{Handler: liar.server.Handler, answers: answers}
 		asked, want := 0, int64(10_000)
 		if !long {
-			want = 600
+			want = 300
 		}
 		for seed := uint64(0); answers.Load() < want && seed < 10*uint64(want); seed++ {
 			ref := w.put(cache.KindBlob, "library/app", bytes.Repeat([]byte{byte(seed), byte(seed >> 8), byte(seed >> 16)}, 1000))

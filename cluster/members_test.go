@@ -273,6 +273,7 @@ func TestBackBeforeItWasMissed(t *testing.T) {
 
 func TestThirtyMembers(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(30)
 		f.net.Cut(addrs(1, 2, 3, 4, 5, 6, 7), addrs(8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30), false)

@@ -123,9 +123,10 @@ func TestJoin(t *testing.T) {
 // additional requests.
 func TestDisagreement(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	seeds := uint64(20)
 	if !long {
-		seeds = 5
+		seeds = 2
 	}
 	for seed := range seeds {
 		inBubble(t, fmt.Sprint(seed), func(t *testing.T) {

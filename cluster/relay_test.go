@@ -200,6 +200,7 @@ func TestWrongRegistry(t *testing.T) {
 // TestDyingReceivers checks that members which end in the middle cost the others little.
 func TestDyingReceivers(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for _, x := range []struct {
 		name  string
 		dying func(c *town, ref cache.Ref) []*node

@@ -42,6 +42,7 @@ func (w *world) none(t *testing.T, when string) {
 // neither does the loss of the next one.
 func TestReplicas(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for _, first := range []int{0, 3} {
 		inBubble(t, fmt.Sprintf("without %d", first), func(t *testing.T) {
 			w := newWorld()

@@ -117,6 +117,7 @@ func page(status int, kind, text string) *http.Response {
 // TestOnlyMissingKeysAreMissing has the storage, or a proxy in its place, give one answer to all requests. An error is one short line.
 func TestOnlyMissingKeysAreMissing(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	const html = "<html>\r\n<head><title>Sorry</title></head>\r\n<body>Sorry</body>\r\n</html>\r\n"
 	for name, x := range map[string]struct {
 		answer func() *http.Response

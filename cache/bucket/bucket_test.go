@@ -146,6 +146,7 @@ func whole(ctx context.Context, b *Bucket, tag content.Ref) error {
 // loses answers. Each tag that exists afterwards must have all its parts, and each that was pushed last must exist.
 func TestFaultsLoseNothing(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for seed := range 100 {
 		synctest.Test(t, func(t *testing.T) {
 			storage := newFake()

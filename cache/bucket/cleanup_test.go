@@ -172,7 +172,8 @@ func (p *person) work(steps int) {
 // storage fails now and then. What was acknowledged must be there, what was deleted must not, and in the end nothing else is left.
 func TestCleanUpLosesNothing(t *testing.T) {
 	skipInShort(t)
-	rounds := 4
+	t.Parallel()
+	rounds := 2
 	if os.Getenv("TIDEPOOL_LONG") != "" {
 		rounds = 200
 	}

@@ -157,6 +157,7 @@ func TestClientBehindProxy(t *testing.T) {
 // TestClientPutsLargeObjectsInParts writes an object of several parts.
 func TestClientPutsLargeObjectsInParts(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	c := client(t, serve(t), "images", secret)
 	c.single = partSize
 	data := make([]byte, 2*partSize+17)
@@ -194,6 +195,7 @@ func (s *stuck) ReadAt(p []byte, off int64) (int, error) {
 // TestClientContinuesUploads interrupts the upload of a large object. The next one sends only the rest, and what nobody continues is deleted.
 func TestClientContinuesUploads(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	addr, ctx := serve(t), t.Context()
 	data := make([]byte, 2*partSize+17)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails

@@ -294,6 +294,7 @@ func TestBlobAnswersRefused(t *testing.T) {
 // An error whose text never ends is cut, in bytes and in time.
 func TestEndlessError(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for name, pause := range map[string]time.Duration{"fast": 0, "slow": 10 * time.Millisecond} {
 		s := raw(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "text/plain")

@@ -116,6 +116,7 @@ func (u *uploads) receive(body io.Reader) {
 // TestPushBlob pushes blobs of all sizes over a line that breaks, and has one taken from another repository.
 func TestPushBlob(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	for _, size := range []int64{0, 1, 1 << 20, 16 << 20, 16<<20 + 1, 40 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			u := newUploads(t)
@@ -147,6 +148,7 @@ func TestPushBlob(t *testing.T) {
 // TestPushBlobWhole sends a blob by one request, to registries that take parts of any size, small ones, or none.
 func TestPushBlobWhole(t *testing.T) {
 	skipInShort(t)
+	t.Parallel()
 	const size = 20 << 20
 	blob := origintest.Synthetic(1, size)
 	for name, c := range map[string]struct{ maxPiece, says, most int }{
@@ -154,6 +156,7 @@ func TestPushBlobWhole(t *testing.T) {
 		"parts that do not advance": {0, 1 << 20, 2*size + 4<<20},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel() // each waits before it retries
 			u := newUploads(t)
 			u.maxPiece, u.says = c.maxPiece, c.says
 			h := registries(t, upstream.Options{}, upstream.Config{Endpoints: []string{u.URL}, Push: true})

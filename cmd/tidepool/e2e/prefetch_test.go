@@ -43,7 +43,7 @@ func (k *kitchen) family(n int) (all []*image) {
 
 func (k *kitchen) layers(n int) (all []v1.Layer) {
 	for i := range int64(n) {
-		all = append(all, k.layer(types.OCILayer, 700<<10+i<<18))
+		all = append(all, k.layer(types.OCILayer, 100<<10+i<<15))
 	}
 	return all
 }

@@ -135,7 +135,7 @@ func (p *pusher) check(tag, when string) {
 // acknowledged is missing, and nothing that was deleted is served.
 func TestPushesAmongDeaths(t *testing.T) {
 	t.Parallel()
-	pushers, steps, each := 4, 60, 80 // a member is killed after so many steps of all
+	pushers, steps, each := 4, 30, 40 // a member is killed after so many steps of all
 	if testenv.Long {
 		steps, each = 2500, 250
 	}

@@ -19,21 +19,27 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// TestDrain ends tidepool while 100 clients are in the middle of a blob, half of them one that is still arriving:
+// TestDrain ends tidepool while many clients are in the middle of a blob, half of them one that is still arriving:
 // each of them gets the rest, nobody new comes in, and the exit status is 0.
 func TestDrain(t *testing.T) {
+	t.Parallel()
 	needs(t)
-	const streams, size, delay = 100, 16 << 20, 2 * time.Second
+	const size, delay = 16 << 20, 2 * time.Second
+	streams := 20
+	if testenv.Long {
+		streams = 100
+	}
 	o := origintest.New()
 	held := o.PutBlob("test/drain", origintest.Synthetic(1, size))
 	arriving := o.PutBlob("test/drain", origintest.Synthetic(2, size))
 	stalled := o.When(origintest.GET, origintest.Of(arriving.Digest())).StallAt(size / 2)
 	pool := serve(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL, "--shutdown-delay", delay.String(),
-		"--drain", patience.String()) // a busy machine needs long for 1.6 GiB
+		"--drain", patience.String()) // a busy machine needs long for that many bytes
 	url := func(c *origintest.Content) string {
 		return "http://" + pool.addr + "/v2/test/drain/blobs/" + c.Digest().String()
 	}

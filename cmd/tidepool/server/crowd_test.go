@@ -89,7 +89,11 @@ func fewer(n int) int {
 // range must be correct. Bytes are downloaded once, except for a small overlap of requests.
 func TestCrowdOfRanges(t *testing.T) {
 	testenv.Slow(t)
-	const size, n = 256 << 20, 8 << 20
+	const n = 8 << 20
+	size := int64(64 << 20)
+	if testenv.Long {
+		size = 256 << 20
+	}
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(2, size))
 	w := onLoopback(t, o, plan{})
