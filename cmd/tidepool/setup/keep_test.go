@@ -65,11 +65,12 @@ func TestUnread(t *testing.T) {
 // In a container, the machine's directory may be in two places: where it is, and where it is written to.
 func TestDirectoryInTwoPlaces(t *testing.T) {
 	root := t.TempDir()
-	put(t, root, "var/lib/k3s/containerd/config.toml", strings.Replace(readsOurs, "/etc/", "/var/lib/k3s/", 1))
+	k3s := t.TempDir() // the host's /var/lib/k3s, which this test must not touch even if Write follows the link out of root
+	put(t, root, filepath.Join(k3s, "containerd/config.toml"), strings.Replace(readsOurs, "/etc/", k3s+"/", 1))
 	if err := os.MkdirAll(filepath.Join(root, "etc"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink("/var/lib/k3s/containerd", filepath.Join(root, "etc/containerd")); err != nil {
+	if err := os.Symlink(filepath.Join(k3s, "containerd"), filepath.Join(root, "etc/containerd")); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := Write(root, "containerd", server); err != nil || len(d.Others) > 0 {
