@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -79,6 +80,11 @@ func TestOtherClients(t *testing.T) {
 		repo, tag, _ := strings.Cut(find(t, text, `ollama pull --insecure hf.corp:5000(\S*)`), ":")
 		w.do(http.MethodGet, "/v2"+repo+"/manifests/"+tag, "Host", "hf.corp:5000", "User-Agent", "ollama/0.24.0").brings(t, manifest)
 
+		for _, program := range []string{"curl", "jq"} {
+			if _, err := exec.LookPath(program); err != nil {
+				testenv.Lacks(t, "%v: apt-get install %s", err, program)
+			}
+		}
 		home := t.TempDir()
 		shell(t, home, `curl() { command curl --connect-to ::`+w.Addr.String()+` "$@"; }`+"\n"+find(t, text, "(?s)(repo=http.*?)```"))
 		if got, err := os.ReadFile(filepath.Join(home, "model.gguf")); err != nil || !model.Digest().Names(got) {

@@ -18,6 +18,7 @@ func TestReadOnlyDirectory(t *testing.T) {
 	if err := os.Chmod(dir, 0o555); err != nil {
 		t.Fatal(err)
 	}
+	defer os.Chmod(dir, 0o755) // otherwise only root could remove the temporary directory
 	before := tree(t, root)
 	asNobody(t, func() {
 		if d, err := Write(root, "docker", server); err == nil || !strings.Contains(err.Error(), "run the command as root") {
