@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
@@ -38,6 +39,7 @@ func TestTimingsAttributeEachDelay(t *testing.T) {
 			began := time.Now()
 			w.pulls("1", img)
 			took, total, inPhase := time.Since(began).Seconds(), 0.0, 0.0
+			synctest.Wait() // the last request is recorded after its response
 			requests := docOf[timings.Timings](t, w, timings.Path+"?image=app").Requests
 			for _, r := range requests {
 				total, inPhase = total+r.Total(), inPhase+c.phase(r.Phases)
