@@ -57,7 +57,7 @@ func TestPushesByEvent(t *testing.T) {
 	}
 }
 
-// variantEvents run only in the long tests. Each is a variant of an event that always runs, on another number of members or tags.
+// variantEvents run only in the long tests. Each is a variant of an event that always runs.
 var variantEvents = []string{
 	"crash and rollout, new names", "many tags, join", "many tags, leave", "join 2 to 8", "kill of 2 in 8", "restart of a pair",
 }

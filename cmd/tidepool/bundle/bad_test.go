@@ -140,10 +140,10 @@ func TestBadBundles(t *testing.T) {
 			return all
 		}, say: "type"},
 		"huge first file":   {change: func(all []item) []item { all[0].Size = 1 << 40; return all }, say: "before its contents"},
-		"blob at a path":    {change: last(func(i *item) { i.Name = "../../../etc/cron.d/x" }), say: `"../../../etc/cron.d/x"`},
+		"blob at a path":    {change: last(func(i *item) { i.Name = "../../../nowhere/x" }), say: `"../../../nowhere/x"`},
 		"blob at a root":    {change: last(func(i *item) { i.Name = "/nowhere/file" }), say: `"/nowhere/file"`},
 		"other blob":        {change: last(func(i *item) { i.Name = strings.Replace(blob, "/sha256/", "/sha256/0", 1)[:len(blob)] }), say: "changed after it was written"},
-		"symbolic link":     {change: link(tar.TypeSymlink, blob, "/etc/shadow"), say: "of type '2'"},
+		"symbolic link":     {change: link(tar.TypeSymlink, blob, "/nowhere/file"), say: "of type '2'"},
 		"hard link":         {change: link(tar.TypeLink, blob, "oci-layout"), say: "of type '1'"},
 		"device":            {change: link(tar.TypeBlock, blob, ""), say: "of type '4'"},
 		"character device":  {change: link(tar.TypeChar, blob, ""), say: "of type '3'"},

@@ -39,7 +39,7 @@ func TestDrain(t *testing.T) {
 	arriving := o.PutBlob("test/drain", origintest.Synthetic(2, size))
 	stalled := o.When(origintest.GET, origintest.Of(arriving.Digest())).StallAt(size / 2)
 	pool := serve(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL, "--shutdown-delay", delay.String(),
-		"--drain", patience.String()) // a busy machine needs long for that many bytes
+		"--drain", patience.String()) // sending the rest can take a while on a busy host
 	url := func(c *origintest.Content) string {
 		return "http://" + pool.addr + "/v2/test/drain/blobs/" + c.Digest().String()
 	}
