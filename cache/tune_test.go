@@ -1,3 +1,3 @@
 package cache
 
-import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

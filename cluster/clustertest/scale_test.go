@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
+	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
 )
 
 var size = flag.Int("members", 10, "how many members to simulate; each takes about 10 MB of memory")

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -471,4 +472,8 @@ func (OS) SyncFS(f File) error {
 	return system.SyncFS(d)
 }
 
-func (OS) Space(dir string) (free, total int64, err error) { return system.Space(dir) }
+func (OS) Space(dir string) (free, total int64, err error) {
+	free, total, err = system.Space(dir)
+	free, total = testmode.DiskSpace(free, total)
+	return free, total, err
+}

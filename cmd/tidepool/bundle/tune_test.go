@@ -1,3 +1,3 @@
 package bundle_test
 
-import _ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

@@ -3,8 +3,8 @@ package e2e
 import (
 	"os"
 
+	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
-	_ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
 )
 
 // The long tests run on a real disk, as a server does, and some of their files would not fit into memory.

@@ -23,12 +23,14 @@ func sourceDir(ctx context.Context) (string, error) {
 }
 
 // Build builds tidepool into a file, from the source around the working directory. It is static, as a released one is.
-func Build(ctx context.Context, file string) error {
+func Build(ctx context.Context, file string) error { return build(ctx, file, "") }
+
+func build(ctx context.Context, file, linkerFlags string) error {
 	file, err := filepath.Abs(file)
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-o", file, "./cmd/tidepool")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w "+linkerFlags, "-o", file, "./cmd/tidepool")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if cmd.Dir, err = sourceDir(ctx); err != nil {
 		return err
@@ -38,6 +40,9 @@ func Build(ctx context.Context, file string) error {
 	}
 	return nil
 }
+
+// toleratesFullDisk lets the binary store images on a host whose disk is nearly full.
+const toleratesFullDisk = "-X " + module + "/cache/internal/testmode.SmallDisk=yes"
 
 // Binary returns the tidepool under test: the one that $TIDEPOOL_BINARY names, or one that it builds once. That one is in the
 // directory that git ignores, in a file of each test binary's own, because packages are tested at the same time.
@@ -50,5 +55,5 @@ var Binary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	file := filepath.Join(dir, "dist", "tidepool-under-"+filepath.Base(os.Args[0]))
-	return file, Build(context.Background(), file)
+	return file, build(context.Background(), file, toleratesFullDisk)
 })

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
-	_ "github.com/tidepool-oci/tidepool/cmd/tidepool/tunetest"
 )
 
 // idlePolling replaces the ten seconds between the checks of an idle server. Many tests let weeks pass in virtual time, and would

@@ -1,5 +1,6 @@
-// Package tunetest tunes a test binary for speed. Packages with many tests import it for its side effects:
+// Package tunetest tunes a test binary for its host. Packages whose tests store images import it for its side effects:
 //
+//   - The store works on a nearly full disk, as long as a few gigabytes are available.
 //   - Temporary directories are in memory if the host has room for them. The cache syncs what it stores, and on a disk that
 //     takes longer than the rest of most tests. Set TMPDIR to test on a particular file system.
 //   - The garbage collector runs less often, unless GOGC is set. Tests start thousands of short-lived servers.
@@ -14,6 +15,8 @@ import (
 	"runtime/debug"
 	"strconv"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 )
 
 const (
@@ -25,6 +28,7 @@ func init() {
 	if !testing.Testing() {
 		return
 	}
+	testmode.SmallDisk = "yes"
 	if dir := memoryDir(); dir != "" && os.Getenv("TMPDIR") == "" {
 		_ = os.Setenv("TMPDIR", dir) // fails only for invalid names
 	}

@@ -1,0 +1,3 @@
+package receiver
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

@@ -1,0 +1,3 @@
+package sender
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

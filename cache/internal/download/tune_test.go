@@ -1,0 +1,3 @@
+package download
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

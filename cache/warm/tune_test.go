@@ -1,0 +1,3 @@
+package warm
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

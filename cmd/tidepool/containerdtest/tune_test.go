@@ -1,0 +1,3 @@
+package containerdtest
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

@@ -1,0 +1,3 @@
+package charttest
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"
