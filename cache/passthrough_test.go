@@ -23,7 +23,7 @@ import (
 func fullDisk(n int) *faulty {
 	written := 0
 	return &faulty{fault: func(a operation) error {
-		if !strings.Contains(a.name, "/partial/") && !strings.Contains(a.name, "/tmp/") || !a.writes() {
+		if !strings.Contains(a.name, "/partial/") && !strings.Contains(a.name, "/store/tmp/") || !a.writes() {
 			return nil
 		}
 		if written++; written > n {

@@ -10,9 +10,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
-// bareHost is a copy of this system without tidepool, which is thrown away. The medium is the first argument.
+// bareHost is a copy of this system without tidepool, which is thrown away. The arguments are the medium and an empty directory.
 const bareHost = `set -e
-root=$(mktemp -d)
+root=$2
 mount -t tmpfs tmpfs $root
 mkdir $root/upper $root/work $root/system
 mount -t overlay overlay -o lowerdir=/,upperdir=$root/upper,workdir=$root/work $root/system
@@ -46,7 +46,8 @@ func TestExportSelf(t *testing.T) {
 	push(t, registry.addr, img)
 	online := serve(t, "--upstream", "docker.io=http://"+registry.addr)
 	run(t, []string{"HOME=" + t.TempDir()}, bin, "export", "--from", "http://"+online.addr, "-o", filepath.Join(medium, "site.tar"), img.ref(), "--self", "--sign-key", private)
-	if out, err := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "bash", "-c", bareHost, "bare", medium).CombinedOutput(); err != nil {
+	install := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "bash", "-c", bareHost, "bare", medium, t.TempDir())
+	if out, err := install.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

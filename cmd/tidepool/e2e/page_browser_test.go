@@ -32,9 +32,12 @@ const recordErrors = `window.pageErrors = [];
 // browser starts chromium. It resolves no names, so it reaches only this machine.
 func browser(t *testing.T) context.Context {
 	needs(t, "chromium")
+	tmp, err := os.MkdirTemp("", "c") // for the socket that chromium leaves behind, whose path would be too long under t.TempDir
+	must(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND , EXCLUDE 127.0.0.1"), chromedp.UserDataDir(t.TempDir()),
-		chromedp.WSURLReadTimeout(patience))
+		chromedp.WSURLReadTimeout(patience), chromedp.Env("TMPDIR="+tmp))
 	ctx, cancel := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
@@ -42,7 +45,7 @@ func browser(t *testing.T) context.Context {
 	ctx, cancel = context.WithTimeout(ctx, 15*time.Minute) // only a failing test waits so long
 	t.Cleanup(cancel)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank"), chromedp.EmulateViewport(1280, 700)))
-	_, err := chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: recordErrors})
+	_, err = chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: recordErrors})
 	must(t, err)
 	return ctx
 }
