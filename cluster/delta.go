@@ -75,7 +75,7 @@ func (d *Deltas) makers(ctx context.Context, layer content.Ref) []Member {
 // EarlierLayers asks the member that has the manifests and tags of a layer's repository. If that names no old layers, this one is asked.
 func (d *Deltas) EarlierLayers(ctx context.Context, layer content.Ref) (e content.Earlier) {
 	if v := d.Router.view(); v != nil {
-		ctx, cancel := context.WithTimeout(ctx, earlierTime)
+		ctx, cancel := context.WithTimeout(ctx, d.Router.Remotes.pool().Timeout(earlierTime))
 		defer cancel()
 		owners := before(v, d.Router.order(v, layer.Repository()))
 		if a, err := d.askFirst(ctx, owners, "earlier", peerRequest{ref: layer, want: content.Whole}, nil); err == nil {

@@ -61,7 +61,7 @@ func (r *Remotes) Pinned(ctx context.Context, v *View, scopes []content.Ref) (pi
 
 // pinnedAt asks one member, up to maxScopes at a time.
 func (r *Remotes) pinnedAt(ctx context.Context, m Member, scopes []content.Ref) (pins []PinnedAt, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, pinnedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.pool().Timeout(pinnedTimeout))
 	defer cancel()
 	for from := 0; from < len(scopes); from += maxScopes {
 		var q pinsRequest

@@ -35,6 +35,9 @@ type Remotes struct {
 	Traffic  *Traffic                                                          // optional
 	Heat     *Hotspots                                                         // optional
 	Refused  func(member string)                                               // called when a member's address refuses a connection; optional
+	// MinTimeout is a lower bound for the timeouts after which a member counts as unresponsive, the shortest of which is 250 ms.
+	// It is for tests on the real clock, where a busy host would make members skip each other. Set it before first use.
+	MinTimeout time.Duration
 
 	once      sync.Once
 	clients   transport.Pool
@@ -43,6 +46,7 @@ type Remotes struct {
 
 func (r *Remotes) pool() *transport.Pool {
 	r.once.Do(func() {
+		r.clients.MinTimeout = r.MinTimeout
 		r.clients.TLS = func(member string) *tls.Config { return r.Identity.Client(member) }
 		r.clients.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if r.Dial == nil {
@@ -95,14 +99,15 @@ func (x peerClient) ask(ctx context.Context, q peerRequest) (content.Answer, err
 	}
 	began := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(x.Health.Timeout(), func() { cancel(transport.ErrTimeout) })
+	timer := time.AfterFunc(x.Timeout(x.Health.Timeout()), func() { cancel(transport.ErrTimeout) })
+	wait := func(d time.Duration) bool { return timer.Reset(x.Timeout(d)) }
 	var mu sync.Mutex
 	hasConn := false // the request may get another connection than the one that is made for it
 	ctx = transport.OnConnect(ctx, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if !hasConn && timer.Stop() { // busy is not dead
-			timer.Reset(transport.HandshakeTime)
+			wait(transport.HandshakeTime)
 		}
 	})
 	responded := sync.OnceFunc(func() { x.Health.RecordResponse(time.Since(began)) })
@@ -117,13 +122,13 @@ func (x peerClient) ask(ctx context.Context, q peerRequest) (content.Answer, err
 			}
 			began = time.Now()
 			if c.Reused {
-				timer.Reset(x.Health.Timeout())
+				wait(x.Health.Timeout())
 			} else {
-				timer.Reset(transport.FirstPatience) // it may still be busy with the new connections of others
+				wait(transport.FirstPatience) // it may still be busy with the new connections of others
 			}
 		},
 		Got1xxResponse: func(int, textproto.MIMEHeader) error {
-			if keepalives++; keepalives <= maxKeepalives && timer.Reset(keepaliveTimeout) { // else too late
+			if keepalives++; keepalives <= maxKeepalives && wait(keepaliveTimeout) { // else too late
 				responded()
 			}
 			return nil
@@ -211,7 +216,7 @@ func newBody(ctx context.Context, rc io.ReadCloser, cancel context.CancelCauseFu
 
 // Read reads from the member, with a timeout.
 func (b *body) Read(p []byte) (int, error) {
-	b.timer.Reset(b.timeout)
+	b.timer.Reset(b.member.Timeout(b.timeout))
 	n, err := b.ReadCloser.Read(p)
 	b.member.traffic.Received.Add(uint64(n))
 	b.timer.Stop()

@@ -38,7 +38,7 @@ func (r *Remotes) Doing(ctx context.Context, v *View) map[string]Doing {
 			continue
 		}
 		requests.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+			ctx, cancel := context.WithTimeout(ctx, r.pool().Timeout(statusTimeout))
 			defer cancel()
 			var d Doing
 			if r.clientOf(m).ExchangeJSON(ctx, http.MethodGet, transport.StatusPath, nil, &d, transport.MaxReplySize) == nil {

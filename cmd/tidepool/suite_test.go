@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
 // hostEnv is the environment for the go command, which needs the user's real caches.
@@ -14,14 +18,14 @@ var hostEnv = os.Environ()
 
 // The scripts run this test's own binary as tidepool.
 func TestMain(m *testing.M) {
-	testscript.Main(withOwnHome{m}, map[string]func(){"tidepool": main})
+	testscript.Main(suite{m}, map[string]func(){"tidepool": main})
 }
 
-// withOwnHome runs the tests with a temporary home directory, where export and import keep their history. Setting it once lets their tests
-// run in parallel.
-type withOwnHome struct{ *testing.M }
+// suite prepares the process for the tests, but not for the scripts' commands. It creates a temporary home directory, where export and
+// import keep their history; setting that once lets their tests run in parallel.
+type suite struct{ *testing.M }
 
-func (m withOwnHome) Run() int {
+func (m suite) Run() int {
 	home, err := os.MkdirTemp("", "home")
 	if err == nil {
 		defer os.RemoveAll(home)
@@ -31,5 +35,7 @@ func (m withOwnHome) Run() int {
 		fmt.Fprintln(os.Stderr, "cannot create a home directory for the tests:", err)
 		return 1
 	}
+	// The clusters of these tests run on the real clock, and must not mistake a busy host for a failed member.
+	shared.Timeout, shared.StartTimeout, node.MinTimeout = time.Minute, time.Minute, time.Minute
 	return m.M.Run()
 }

@@ -37,9 +37,9 @@ const (
 // member that reads a body sends nothing, and would not notice otherwise.
 var keepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
-// Dial connects to a member over the network.
+// Dial connects to a member over the network. A Pool passes it a context with a timeout.
 func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: DialTime, KeepAliveConfig: keepAliveConfig}).DialContext(ctx, network, addr)
+	return (&net.Dialer{KeepAliveConfig: keepAliveConfig}).DialContext(ctx, network, addr)
 }
 
 // Pool has the clients for all other members. Its exported fields must be set.
@@ -47,6 +47,8 @@ type Pool struct {
 	TLS     func(member string) *tls.Config
 	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)
 	Refused func(member string) // called when a member's address refuses a connection
+	// MinTimeout is a lower bound for the timeouts after which a member counts as unresponsive. It may be zero.
+	MinTimeout time.Duration
 
 	mu         sync.Mutex
 	all        map[string]*Client           // by name
@@ -57,6 +59,9 @@ type Pool struct {
 	probes  sync.WaitGroup
 	probing singleflight.Group // by member
 }
+
+// Timeout returns how long to wait for a member where the usual timeout is d.
+func (r *Pool) Timeout(d time.Duration) time.Duration { return max(d, r.MinTimeout) }
 
 // Client returns the client for a member at its current address.
 func (r *Pool) Client(m membership.Member) *Client {
@@ -80,7 +85,7 @@ func (r *Pool) newClient(m membership.Member) *Client {
 	x := &Client{Member: m, pool: r, probe: probe{over: r.closed}}
 	x.Transport = &http.Transport{
 		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			began, cancel := context.WithTimeout(ctx, DialTime)
+			began, cancel := context.WithTimeout(ctx, r.Timeout(DialTime))
 			defer cancel()
 			c, err := r.Dial(began, network, addr)
 			if errors.Is(err, syscall.ECONNREFUSED) {
@@ -92,7 +97,7 @@ func (r *Pool) newClient(m membership.Member) *Client {
 			if connected, ok := ctx.Value(connectedKey{}).(func()); ok {
 				connected()
 			}
-			ctx, cancel = context.WithTimeout(ctx, HandshakeTime)
+			ctx, cancel = context.WithTimeout(ctx, r.Timeout(HandshakeTime))
 			defer cancel()
 			tlsConn := tls.Client(c, r.TLS(m.Name))
 			if err := tlsConn.HandshakeContext(ctx); err != nil {
@@ -160,6 +165,9 @@ type Client struct {
 	probe  probe
 	pool   *Pool
 }
+
+// Timeout returns how long to wait for the member where the usual timeout is d.
+func (x *Client) Timeout(d time.Duration) time.Duration { return x.pool.Timeout(d) }
 
 // close is called when the member is gone or has moved.
 func (x *Client) close() {

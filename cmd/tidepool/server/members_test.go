@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -21,7 +22,9 @@ import (
 
 // Members of these tests share a machine that may be busy, and disks that may be slow. Only a member that hangs is waited for so
 // long, and there is none.
-func init() { shared.Timeout, shared.StartTimeout = time.Minute, time.Minute }
+func init() {
+	shared.Timeout, shared.StartTimeout, node.MinTimeout = time.Minute, time.Minute, time.Minute
+}
 
 // membersOf starts n servers on loopback that are members of one cluster. file is their configuration.
 func membersOf(t *testing.T, o *origintest.Origin, n int, file string, more ...feature.New) (all []*pool) {

@@ -74,13 +74,7 @@ func (w *pool) begin(name string) string {
 func (w *pool) blob(name string, data []byte) cache.Digest {
 	w.t.Helper()
 	d := content.Sum(data)
-	upload := func() answered { return w.send("PUT", w.begin(name)+"?digest="+d.String(), data) }
-	a := upload()
-	// On a busy host, members on the real clock can time out on each other. The client is then told to start again.
-	for retries := 0; retries < 5 && strings.Contains(string(a.body), "is not responding; begin a new one"); retries++ {
-		a = upload()
-	}
-	a.is(w.t, 201)
+	w.send("PUT", w.begin(name)+"?digest="+d.String(), data).is(w.t, 201)
 	return d
 }
 

@@ -20,6 +20,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
+// MinTimeout is cluster.Remotes.MinTimeout for all nodes of this process. Only tests set it.
+var MinTimeout time.Duration
+
 // Node is this process as a member of a cluster. A server that is in no cluster has a nil Node: it has no name, knows no other members,
 // and tells nobody.
 type Node struct {
@@ -95,7 +98,7 @@ func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 	n.hotspots = &cluster.Hotspots{View: n.Gossip.View}
 	n.Router = &cluster.Router{
 		View: n.Gossip.View, Remotes: &cluster.Remotes{Identity: n.identity, Traffic: &n.Traffic, Heat: n.hotspots,
-			Refused: n.Gossip.Refresh}, Next: o.Next, Log: log, Alone: cfg.AsksCallers,
+			Refused: n.Gossip.Refresh, MinTimeout: MinTimeout}, Next: o.Next, Log: log, Alone: cfg.AsksCallers,
 		Sharing:  &cluster.Sharing{View: n.Gossip.View, Traffic: &n.Traffic, Log: log},
 		Replicas: cfg.Cluster.Replicas, RepairRate: int64(cfg.Cluster.RepairRate),
 	}
