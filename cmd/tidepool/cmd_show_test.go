@@ -16,8 +16,10 @@ func TestShowCommand(t *testing.T) {
 	o.PutArtifact(repo, img.Variants[1].Manifest.Descriptor, "application/spdx+json", origintest.Bytes([]byte(text)))
 	o.PutArtifact(repo, img.Top.Descriptor, "application/vnd.dev.cosign.artifact.sig.v1+json")
 	plain := o.PutImage(repo, "2", origintest.Spec{Seed: 1})
-	s := running(t, origintest.Serve(t, o).URL, "access: {audit: "+t.TempDir()+"/audit.jsonl}\n")
+	audit := t.TempDir() + "/audit.jsonl"
+	s := running(t, origintest.Serve(t, o).URL, "access: {audit: "+audit+"}\n")
 	pull(t, s, "1", img)
+	awaitAudit(t, audit, "pull")
 	from := "--from=http://" + s.Addr.String()
 
 	code, out, errs := says(t.Context(), "show", from, "app:1")

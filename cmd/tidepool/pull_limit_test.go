@@ -3,7 +3,6 @@ package main
 import (
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -67,13 +66,7 @@ func TestShowSpendsAndRecordsNothing(t *testing.T) {
 		t.Errorf("the records have changed from\n%s\nto\n%s", before, after)
 	}
 	saysAll(t, []string{"status"}, "99 of 100", "PULLS SPENT BY")
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if text, _ := os.ReadFile(audit); strings.Contains(string(text), `"action":"inspect"`) {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("want the inspection in the audit log:\n%s", text)
-		}
-	}
+	awaitAudit(t, audit, "inspect")
 
 	saysAll(t, append(show, "--fetch"), img.Variants[1].Layers[0].Digest.String())
 	saysAll(t, append(show[:2], "app:2"), other.Variants[0].Layers[0].Digest.String())

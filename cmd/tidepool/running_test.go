@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -39,6 +41,28 @@ func running(t *testing.T, registry, file string) *server.Server {
 	})
 	t.Setenv("TIDEPOOL_SERVER", "http://"+s.AdminAddr.String())
 	return s
+}
+
+// eventually waits on the real clock for something that a server does in the background.
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	deadline := time.After(2 * time.Minute)
+	for tick := time.Tick(50 * time.Millisecond); !done(); {
+		select {
+		case <-tick:
+		case <-deadline:
+			t.Fatalf("still waiting for %s", what)
+		}
+	}
+}
+
+// awaitAudit waits until the audit log has an event with this action. Events are written after the response has been sent.
+func awaitAudit(t *testing.T, file, action string) {
+	t.Helper()
+	eventually(t, "the action "+action+" in the audit log", func() bool {
+		text, _ := os.ReadFile(file) // it may not exist yet
+		return strings.Contains(string(text), `"action":"`+action+`"`)
+	})
 }
 
 // bubble runs a test in virtual time.

@@ -128,14 +128,7 @@ func (s *simSite) must(err error) {
 
 func (s *simSite) await(what string, done func() bool) {
 	s.t.Helper()
-	deadline := time.After(2 * time.Minute)
-	for tick := time.Tick(50 * time.Millisecond); !done(); {
-		select {
-		case <-tick:
-		case <-deadline:
-			s.t.Fatalf("still waiting for %s", what)
-		}
-	}
+	eventually(s.t, what, done)
 }
 
 // flags makes a command take a member for this host's tidepool.

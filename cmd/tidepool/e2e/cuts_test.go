@@ -116,7 +116,7 @@ func noUDP(t *testing.T) {
 		if n := sample(t, p, "tidepool_cluster_gossip_tcp_only_total"); n == 0 {
 			t.Error("it is not counted")
 		}
-		p.await(t, "it is logged", func() bool { return strings.Contains(read(t, p.Log), "UDP probes failed") })
+		p.awaitLog(t, "UDP probes failed")
 	}
 }
 

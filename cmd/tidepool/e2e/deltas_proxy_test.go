@@ -2,9 +2,7 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
@@ -37,8 +35,8 @@ func TestDeltasBehindCachingProxy(t *testing.T) {
 			if percent := 100 * line.Bytes.Load() / img.Size(); percent > c.most {
 				t.Errorf("the link carried %d%% of the image, want at most %d%%", percent, c.most)
 			}
-			if log, err := os.ReadFile(site.Log); c.isLate && !strings.Contains(string(log), "there is a caching proxy") {
-				t.Errorf("the site does not warn of the proxy: %v", err)
+			if c.isLate {
+				site.awaitLog(t, "there is a caching proxy")
 			}
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -86,6 +87,12 @@ func (p *process) wait(t *testing.T) int {
 func (p *process) await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	must(t, p.Await(context.Background(), what, ok)) // the test's context has ended in its clean-ups
+}
+
+// awaitLog waits until the program has logged a text. The log is written in the background, so it lags behind responses.
+func (p *process) awaitLog(t *testing.T, text string) {
+	t.Helper()
+	p.await(t, "the log says "+text, func() bool { return strings.Contains(read(t, p.Log), text) })
 }
 
 // eventually polls another process's state, which nothing but polling can tell.

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -29,9 +28,7 @@ func TestFilesOfOthers(t *testing.T) {
 			if _, err := fetch("http://"+p.addr+"/v2/test/files/blobs/"+blob.Digest().String(), blob, 0, size); err != nil {
 				t.Error(err)
 			}
-			if log := programtest.Tail(p.Log); !strings.Contains(log, c.want) {
-				t.Errorf("no word of %q in\n%s", c.want, log)
-			}
+			p.awaitLog(t, c.want)
 		})
 	}
 }

@@ -155,7 +155,12 @@ func TestBrowsingInCluster(t *testing.T) {
 	for _, b := range img.Blobs {
 		members[2].get(blobPath(b.Digest)).is(t, http.StatusOK)
 	}
-	pulls := o.Count()
+	pulls, requests := o.Count(), len(all)+2+len(img.Blobs)
+	for tick, end := time.Tick(10*time.Millisecond), time.Now().Add(time.Minute); time.Now().Before(end); <-tick {
+		if trafficOf(t, members[0], "hour").Requests >= requests { // they are recorded after the response
+			break
+		}
+	}
 	for _, w := range members {
 		doc := docOf[imageDetails](t, w, "/api/v1/image?image=app:whole")
 		if len(doc.Platforms) != 1 || len(doc.Platforms[0].Layers) != 6 || len(doc.Pullers) != 1 || len(doc.History) != 1 {
@@ -169,8 +174,8 @@ func TestBrowsingInCluster(t *testing.T) {
 		if tags := docOf[listPage](t, w, "/api/v1/tags?search=whole").Tags; len(tags) != 1 || !tags[0].Whole || tags[0].Pulled.IsZero() {
 			t.Errorf("%s lists %+v, want one complete tag with its last pull", w.cluster.Name, tags)
 		}
-		if got, want := trafficOf(t, w, "hour").Requests, len(all)+2+len(img.Blobs); got != want {
-			t.Errorf("%s counts %d requests, want %d", w.cluster.Name, got, want)
+		if got := trafficOf(t, w, "hour").Requests; got != requests {
+			t.Errorf("%s counts %d requests, want %d", w.cluster.Name, got, requests)
 		}
 	}
 	if o.Count() != pulls {
