@@ -27,7 +27,7 @@ type ranking struct {
 
 // recordUse records a request, and now and then tells the disk which content to evict last.
 func (d *Disk) recordUse(g content.Digest) {
-	r := &d.ranking
+	r := d.ranking
 	r.now = r.now.Add(requestInterval)
 	if x := r.records[g]; x == nil {
 		r.records[g] = &inuse.Record{First: r.now, Used: r.now}

@@ -17,7 +17,7 @@ import (
 // Disk is a disk tier whose files have a size and no bytes.
 type Disk struct {
 	store   *disk.Store
-	ranking ranking
+	ranking *ranking // a pointer, so that Disk stays comparable
 }
 
 // registry is what all content comes from.
@@ -30,7 +30,7 @@ func New(ctx context.Context, dir string, budget int64) (*Disk, error) {
 		return nil, err
 	}
 	d.Scan(ctx)
-	return &Disk{d, ranking{now: time.Unix(0, 0), records: map[content.Digest]*inuse.Record{}, stored: map[content.Digest]bool{}}}, nil
+	return &Disk{d, &ranking{now: time.Unix(0, 0), records: map[content.Digest]*inuse.Record{}, stored: map[content.Digest]bool{}}}, nil
 }
 
 // Close releases the directory.
