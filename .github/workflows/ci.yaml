@@ -18,5 +18,6 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          fetch-depth: 0 # the API is compared with released commits
       - run: git config --global --add safe.directory "$PWD"
       - run: bash .ci/run
