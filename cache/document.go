@@ -187,6 +187,9 @@ func (c *Cache) identify(ref Ref, a Answer, data []byte) (Digest, error) {
 
 // storeDocument stores a verified document and records what it contains.
 func (c *Cache) storeDocument(req Request, doc *document) {
+	if req.Ref.Kind == KindManifest { // first, because other members ask for a replica as soon as it is on disk
+		c.recordProof(req.At(doc.Digest), doc.Size)
+	}
 	k := c.keeping(req.Ref, req.Keep)
 	c.memory.put(doc, k)
 	if k != disk.Passing { // otherwise it was only passed on: another member stores it
@@ -194,7 +197,6 @@ func (c *Cache) storeDocument(req Request, doc *document) {
 	}
 	c.stats.stored.Add(1)
 	if req.Ref.Kind == KindManifest {
-		c.recordProof(req.At(doc.Digest), doc.Size)
 		c.catalog.RecordParts(&doc.Document)
 	}
 }
