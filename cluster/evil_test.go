@@ -144,20 +144,22 @@ func TestEvilMember(t *testing.T) {
 // forgive resets the statistics about a member.
 func (r *Remotes) forgive(m Member) { r.clientOf(m).Health.Reset() }
 
-// TestLiarsAreLeftAlone checks that a member that sent corrupt bytes three times gets no requests for a minute, and
-// then gets requests again.
+// TestLiarsAreLeftAlone checks that a member stops asking another one that sent it corrupt bytes three times, and asks again after
+// a minute. Each member keeps its own count.
 func TestLiarsAreLeftAlone(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 3)
-		liar, n, answers := c.nodes[0], c.nodes[1], new(atomic.Int64)
+		liar, n, asked := c.nodes[0], c.nodes[1], new(atomic.Int64)
 		honest, mended := liar.server.Handler, new(atomic.Bool)
 		liar.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.TLS.PeerCertificates[0].Subject.CommonName == n.Name {
+				asked.Add(1)
+			}
 			if mended.Load() {
 				honest.ServeHTTP(w, r)
 				return
 			}
-			answers.Add(1)
 			lying{honest}.ServeHTTP(w, r)
 		})
 		pull := func(from, to byte) {
@@ -167,12 +169,13 @@ func TestLiarsAreLeftAlone(t *testing.T) {
 				if n.view.Load().Ring.Owners(KeyOf(ref), 1)[0].Name != liar.Name {
 					continue
 				}
+				// The retry may go through the third member, which has to find out about the liar for itself.
 				err := n.pull(t.Context(), w, ref)
-				if errors.Is(err, cache.ErrCorrupt) {
+				for retries := 0; retries < 2 && errors.Is(err, cache.ErrCorrupt); retries++ {
 					err = n.pull(t.Context(), w, ref)
 				}
 				if err != nil {
-					t.Error(err)
+					t.Errorf("want the blob after at most two retries, got %v", err)
 				}
 			}
 		}
@@ -180,15 +183,14 @@ func TestLiarsAreLeftAlone(t *testing.T) {
 			pull(0, 4) // known already, so it does not count again
 		}
 		pull(0, 100)
-		if got := answers.Load(); got < transport.MaxCorruptResponses || got > transport.MaxCorruptResponses+1 {
-			t.Errorf("%d lies were listened to", got)
+		if got := asked.Swap(0); got != transport.MaxCorruptResponses {
+			t.Errorf("%s asked the liar %d times, want %d", n.Name, got, transport.MaxCorruptResponses)
 		}
 		time.Sleep(2 * transport.CorruptCooldown)
 		mended.Store(true)
-		before := n.router.Stats().Told
 		pull(100, 200)
-		if n.router.Stats().Told == before {
-			t.Error("it was never asked again")
+		if asked.Load() == 0 {
+			t.Errorf("%s never asked it again, want requests after the cooldown", n.Name)
 		}
 	})
 }
