@@ -93,8 +93,9 @@ func TestLeavingInGoodOrder(t *testing.T) {
 	})
 }
 
-// exchanged is the time in which each member has exchanged states with another. memberlist does so every 30 seconds.
-const exchanged = 45 * time.Second
+// exchanged is the time in which each member has exchanged states with another. memberlist does so every 30 seconds, after a
+// random delay of up to 30 seconds at the start.
+const exchanged = 65 * time.Second
 
 func TestLeavingAtOnce(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
