@@ -34,6 +34,8 @@ const (
 	noEntry   = "403 DENIED"
 	tornOnce  = "torn or whole" // where all of it was found wrong before any was shown, it is fetched again
 	either    = "whole or 502"  // whether a part comes depends on whether another request for the whole is under way
+
+	tornOrDown = "torn or 502" // the upstream may fail permanently before the response has begun
 )
 
 // fits reports whether got is one of the outcomes that want allows. If wrong content was noticed before any of it was
@@ -44,6 +46,8 @@ func fits(got, want string) bool {
 		return got == whole || got == down
 	case tornOnce:
 		return got == whole || fits(got, torn)
+	case tornOrDown:
+		return got == torn || got == down
 	case torn:
 		return got == torn || got == wrong
 	}

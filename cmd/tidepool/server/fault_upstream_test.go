@@ -40,7 +40,7 @@ func truncates(t *testing.T) {
 		{func(r *origintest.Rule) { r.Once().NoLength().CutAt(200 << 10) }, whole},
 		{func(r *origintest.Rule) { r.Once().Length(-7) }, torn},
 		{func(r *origintest.Rule) { r.Once().UntilClose().CutAt(200 << 10) }, torn},
-		{func(r *origintest.Rule) { r.Nth(1).CutAt(200 << 10) }, torn}, // and then no more answers, see below
+		{func(r *origintest.Rule) { r.Nth(1).CutAt(200 << 10) }, tornOrDown}, // and then no more answers, see below
 	} {
 		blob := o.PutBlob(repo, origintest.Synthetic(uint64(i), blobSize))
 		f.spoil(o.When(origintest.Of(blob.Digest())))
@@ -66,10 +66,11 @@ func sendsTooMuch(t *testing.T) {
 	huge := o.PutImage(repo, "huge", origintest.Spec{Pad: 5 << 20})
 	blob := o.PutBlob(repo, origintest.Synthetic(1, blobSize))
 	o.When(origintest.Blob).Once().Pad(1000)
-	if a := w.get(blobPath(blob.Digest())); a.err == nil {
-		t.Errorf("%v", a)
+	q := question{method: http.MethodGet, path: blobPath(blob.Digest()), item: blob}
+	if a := w.put(q); !fits(a.outcome(q), torn) {
+		t.Errorf("%v, want %s or %s", a, torn, wrong)
 	}
-	w.get(blobPath(blob.Digest())).brings(t, blob)
+	w.get(q.path).brings(t, blob)
 	o.When(origintest.Manifest, origintest.GET).Once().Pad(10)
 	w.get(manifestPath("latest")).refuses(t, http.StatusBadGateway, "CORRUPT")
 	w.pulls("latest", img)
