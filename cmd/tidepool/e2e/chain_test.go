@@ -76,6 +76,7 @@ func TestChainOfProxies(t *testing.T) {
 			head := chain("http://" + registry.addr)
 
 			must(t, herd(20, head+"/"+img.repo+":1"))
+			registry.awaitLayers(t, img)
 			times := map[string]int{}
 			for _, r := range registry.reached() {
 				if r.status == http.StatusOK && (r.blob() || r.manifest()) {

@@ -149,6 +149,7 @@ func TestCluster(t *testing.T) {
 		all.Wait()
 	}
 	pull()
+	registry.awaitLayers(t, images...)
 	excluded := exclusions(t, c.members...)
 	times := map[string]int{}
 	for _, r := range registry.reached() {

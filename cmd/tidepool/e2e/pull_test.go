@@ -148,6 +148,11 @@ func (it tour) each(t *testing.T, name string, images []*image, do func(*testing
 // a large blob may come by several connections, of which one has asked for the whole.
 func (it tour) cold(t *testing.T, img *image) {
 	it.pull(t, img)
+	from := it.registry
+	if img.host == closed {
+		from = it.closed
+	}
+	from.awaitLayers(t, img)
 	manifests, blobs := 0, map[string]int{}
 	for _, r := range it.reached() {
 		switch {

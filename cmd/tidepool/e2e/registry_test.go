@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -96,8 +97,25 @@ func (r request) manifest() bool {
 // line is what docker-registry logs of a request, in Apache's format.
 var line = regexp.MustCompile(`(?m)^\S+ - \S+ \[[^]]+\] "([A-Z]+) (\S+) HTTP/[0-9.]+" ([0-9]+) ([0-9]+) `)
 
+// awaitLayers waits until the log has a complete download of each layer of the images, among the lines that reached has not returned yet.
+// The registry logs a request after its handler has returned, and a client may have all of a layer before that.
+func (r *registry) awaitLayers(t *testing.T, images ...*image) {
+	t.Helper()
+	for _, img := range images {
+		for _, digest := range img.layers {
+			if digest == nothing {
+				continue
+			}
+			isDownload := func(q request) bool { return q.blob() && q.status == http.StatusOK && filepath.Base(q.path) == digest }
+			eventually(t, "docker-registry logs the download of "+digest, func() bool {
+				return slices.ContainsFunc(requests(read(t, r.Log)[r.seen:]), isDownload)
+			})
+		}
+	}
+}
+
 // reached is what came in since it was last asked, but for the tests' own mark and pings. The mark makes sure that
-// the log has been written so far: lines appear when a request ends, and the requests in question ended before.
+// the log has been written so far: lines appear when a request ends. For downloads that have only just ended, call awaitLayers first.
 func (r *registry) reached() []request {
 	r.t.Helper()
 	var log string
