@@ -123,12 +123,11 @@ func TestSendfile(t *testing.T) {
 	if _, err := fetch(url, blob, 0, size); err != nil {
 		t.Fatal(err)
 	}
+	const first = 512 // bytes that net/http puts behind the header, in one packet with it
+	// The client can have all bytes before strace has seen the last call return, and that call may have moved megabytes.
+	tracer.await(t, "the whole blob has gone out by sendfile", func() bool { return bytesBy(t, calls)["sendfile"] >= size-first })
 	tracer.stop(t)
 	moved := bytesBy(t, calls)
-	const first = 512 // bytes that net/http puts behind the header, in one packet with it
-	if moved["sendfile"] < size-first {
-		t.Errorf("%d bytes of %d went out by sendfile", moved["sendfile"], size)
-	}
 	delete(moved, "sendfile")
 	for call, n := range moved {
 		if n > 64<<10 { // the header, a line of the log, wake-ups
