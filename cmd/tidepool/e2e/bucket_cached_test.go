@@ -101,8 +101,9 @@ func TestClusterUploadsOnce(t *testing.T) {
 	const parts = 8 // the manifest, the configuration, the layers and the tag
 	eventually(t, "all parts are in the bucket", func() bool { return uploaded() >= parts })
 	pushed(t, c.members[0].addr+"/docker.io/library/app:1", img.digest)
-	if n := uploaded(); n != parts {
-		t.Errorf("%d uploads of %d parts", n, parts)
+	// A member that has given up on a slow owner fetches the part itself, and uploads it too.
+	if n, excluded := uploaded(), exclusions(t, c.members...); n > uint64(parts*(1+excluded)) {
+		t.Errorf("%d uploads of %d parts, want one each, and at most one more for each of %d exclusions", n, parts, excluded)
 	}
 }
 
