@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/timings"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -98,6 +99,14 @@ func TestDoctorAttributesThePullThatWasSlow(t *testing.T) {
 	slow := o.When(origintest.Blob).Delay(delay)
 	pull(t, s, "1", img)
 	slow.End()
+	eventually(t, "the timing of the layer's request, which is recorded after its response", func() bool {
+		var doc timings.Timings
+		if err := json.Unmarshal(fetched(t, "http://"+s.AdminAddr.String()+timings.Path+"?image=app:1"), &doc); err != nil {
+			t.Fatal(err)
+		}
+		layer := img.Variants[0].Layers[0].Digest.String()
+		return slices.ContainsFunc(doc.Requests, func(r timings.Request) bool { return r.Digest == layer })
+	})
 	timing := func(image string) (doc struct{ Timing pullTiming }) {
 		_, out, said := typed(t, "doctor", image, "--json") // the exit code also depends on this host's clients
 		if err := json.Unmarshal([]byte(out), &doc); err != nil {
