@@ -1,12 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"os/exec"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -26,24 +29,29 @@ func TestImportKilled(t *testing.T) {
 		pushed(t, g.site, "docker.io/library/own", "1", pushedHere)
 		g.export("2.tar", "plant", "app:3", "--since", g.file("1.tar"))
 
-		var running *exec.Cmd
+		started := make(chan *os.Process, 1)
+		process := sync.OnceValue(func() *os.Process { return <-started })
 		var deletions atomic.Int32
 		to := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: g.site.Addr.String()})
 		door := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodDelete && int(deletions.Add(1)) > deleted {
-				if err := running.Process.Kill(); err != nil {
+				if err := process().Kill(); err != nil {
 					t.Error(err)
 				}
 				return
 			}
 			to.ServeHTTP(w, r)
 		}))
-		running = exec.CommandContext(t.Context(), "tidepool", "import", g.file("2.tar"), "--remove", "--yes", "--to", door.URL,
+		running := exec.CommandContext(t.Context(), "tidepool", "import", g.file("2.tar"), "--remove", "--yes", "--to", door.URL,
 			"--want", g.file("want.txt"))
-		out, err := running.CombinedOutput()
+		var out bytes.Buffer
+		running.Stdout, running.Stderr = &out, &out
+		g.must(running.Start())
+		started <- running.Process // Start sets it only after the process has begun to run
+		err := running.Wait()
 		door.Close()
 		if err == nil || running.ProcessState.ExitCode() != -1 {
-			t.Fatalf("it was not killed: %v %s", err, out)
+			t.Fatalf("it was not killed: %v %s", err, &out)
 		}
 		g.has(false, gone[:deleted]...)
 		g.has(true, append(gone[deleted:len(gone):len(gone)], app+":3", "docker.io/library/own:1")...)
