@@ -93,7 +93,7 @@ func TestGossipIsEncrypted(t *testing.T) {
 		var plain [][]byte
 		f.net.Tap(func(b []byte) {
 			said += len(b)
-			for _, word := range []string{"marsh", "mallow", "5002"} {
+			for _, word := range []string{"marsh", "mallow", ":5002"} { // shorter words turn up in ciphertext by chance
 				if bytes.Contains(b, []byte(word)) {
 					plain = append(plain, bytes.Clone(b))
 				}
