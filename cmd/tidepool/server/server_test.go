@@ -246,9 +246,13 @@ func (w *pool) head(path string, headers ...string) answered {
 	return w.do(http.MethodHead, path, headers...)
 }
 
-// admin makes a GET request to the admin listener.
+// admin makes a GET request to the admin listener. In a bubble it first waits until the server is idle, because refusals and large
+// responses are counted after the client has read them. So only one goroutine of a bubble may call it at a time.
 func (w *pool) admin(path string, headers ...string) answered {
 	w.t.Helper()
+	if w.plan.net != nil {
+		synctest.Wait()
+	}
 	return w.get("http://"+w.AdminAddr.String()+path, headers...)
 }
 
