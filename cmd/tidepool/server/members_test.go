@@ -47,10 +47,17 @@ func membersOf(t *testing.T, o *origintest.Origin, n int, file string, more ...f
 		gossip = append(gossip, at)
 		all = append(all, fill(t, plan{registries: map[string]string{"docker.io": url}, flags: flags, file: file, environment: Environment{more: more}}))
 	}
+	awaitMembers(t, all)
+	return all
+}
+
+// awaitMembers waits until each member has all of them on its ring.
+func awaitMembers(t *testing.T, all []*pool) {
+	t.Helper()
 	for _, w := range all {
 		for {
 			changed := w.cluster.Gossip.Changed()
-			if len(w.cluster.Gossip.View().Ring.All()) == n {
+			if len(w.cluster.Gossip.View().Ring.All()) == len(all) {
 				break
 			}
 			select {
@@ -60,7 +67,6 @@ func membersOf(t *testing.T, o *origintest.Origin, n int, file string, more ...f
 			}
 		}
 	}
-	return all
 }
 
 // docOf returns a document of the admin API.

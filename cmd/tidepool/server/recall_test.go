@@ -311,6 +311,7 @@ func TestRecallInCluster(t *testing.T) {
 	}
 	all[2].open()
 	all[2].isRecalled(t, digestPath(other.Top.Digest), blobPath(other.Blobs[0].Digest))
+	awaitMembers(t, all) // m2 serves as soon as one member has sent its lists, and m0 may not have heard of its return yet
 
 	if err := all[1].cluster.Server.Close(); err != nil { // it still takes part in gossip
 		t.Fatal(err)

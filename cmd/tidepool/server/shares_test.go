@@ -317,13 +317,21 @@ func TestSharesInCluster(t *testing.T) {
 	}
 	drain("10.1.0.1", agentPodman, 1)
 	awaitSpent("10.1.0.1", 1)
-	got, refusal := drain("10.4.0.3", agentSkopeo, hubLimit)
-	t.Logf("the copier got %d pulls", got)
-	wantTexts(t, string(refusal.body), "limits pulls of network:10.4.0.3 until")
-	if got < 30 || got > 40 {
-		t.Errorf("the copier got %d pulls, want 30, and a few more only if members were slow to report", got)
+	// Members report pulls in the background. Without waiting for each report, the copier would get more the busier the host is.
+	var got int
+	var refusal answered
+	for got < hubLimit {
+		var n int
+		if n, refusal = drain("10.4.0.3", agentSkopeo, 1); n == 0 {
+			break
+		}
+		got++
+		awaitSpent("10.4.0.3", got)
 	}
-	awaitSpent("10.4.0.3", got)
+	wantTexts(t, string(refusal.body), "limits pulls of network:10.4.0.3 until")
+	if got != 30 {
+		t.Errorf("the copier got %d pulls, want 30", got)
+	}
 	for range 6 { // at the owner and at other members
 		_, refusal = drain("10.4.0.3", agentSkopeo, 1)
 		wantTexts(t, string(refusal.body), "ask the operator for a share")
