@@ -42,6 +42,13 @@ func (o *objects) set(down bool) {
 	o.down = down
 }
 
+// counts returns the number of objects, and of writes so far.
+func (o *objects) counts() (stored, puts int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.all), o.puts
+}
+
 func (o *objects) find(key string) bucket.Object {
 	data := o.all[key]
 	return bucket.Object{Key: key, ETag: content.Sum(data).Hex(), Size: int64(len(data)), Body: io.NopCloser(bytes.NewReader(data))}
@@ -162,11 +169,10 @@ func TestAdmissionsInBucket(t *testing.T) {
 			w.isRefused(t, "new here", digestPath(next.Top.Digest))
 		}
 		time.Sleep(time.Hour)
-		objects := len(storage.all)
-		puts := storage.puts
+		objects, puts := storage.counts()
 		time.Sleep(5 * time.Hour)
-		if objects != 1 || storage.puts != puts {
-			t.Errorf("%d objects, written %d times without a change", objects, storage.puts-puts)
+		if _, later := storage.counts(); objects != 1 || later != puts {
+			t.Errorf("%d objects, written %d times without a change; want one object and no write", objects, later-puts)
 		}
 	})
 }

@@ -219,6 +219,8 @@ func TestThrottledRegistry(t *testing.T) {
 				pulling.Go(func() { k.pullAll(rand.New(rand.NewPCG(uint64(i), 7)), all) })
 			}
 			pulling.Wait()
+			h.mu.Lock() // downloads and prefetches outlast their clients
+			defer h.mu.Unlock()
 			took := h.last.Sub(began).Seconds()
 			used := float64(h.allowed) / (c.rate * took)
 			early := 0

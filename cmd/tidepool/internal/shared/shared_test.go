@@ -274,7 +274,9 @@ func TestServersWithOneBucketHaveOneList(t *testing.T) {
 		}
 		a, b := start(), start()
 		_, _ = a.Set(t.Context(), "x", "1")
+		mu.Lock()
 		bucket["all"] = `{"of":"y","at":"2000-01-01T00:00:00Z","value":"2"}` + "\nrubbish" // another one has written it at the same time
+		mu.Unlock()
 		pass(2 * bucketEvery)
 		wantValues(t, map[string]string{"x": "1", "y": "2"}, a, b, start())
 	})
