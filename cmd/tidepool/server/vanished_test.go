@@ -78,7 +78,7 @@ func TestVanishedImageIsNamedAndKept(t *testing.T) {
 			o.When(origintest.Repo(repo)).Status(status)
 			time.Sleep(2*day + 2*time.Hour)
 			x := w.hasVanished("1 kept")[0]
-			if x.Digest != image.Top.Digest.String() || x.Login != "ann" || x.Client == "" || x.Pulled.Hour() != 1 || x.Served ||
+			if x.Digest != image.Top.Digest.String() || x.Login != "ann" || x.Client == "" || x.Pulled.UTC().Hour() != 1 || x.Served ||
 				x.Refused != (status == 401) || x.Until.Sub(x.Since) != 30*day || !w.countsVanished("kept", 1) {
 				t.Errorf("%+v", x)
 			}

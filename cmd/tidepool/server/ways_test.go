@@ -159,6 +159,9 @@ func TestBothFamilies(t *testing.T) {
 	for client, listen := range families {
 		for registry, at := range families {
 			t.Run(client+" client, "+registry+" upstream", func(t *testing.T) {
+				if client == "IPv6" && !hasIPv6() {
+					t.Skip("the host has no IPv6")
+				}
 				l, err := net.Listen("tcp", at)
 				if err != nil {
 					t.Skipf("this machine has no %s: %v", registry, err)
