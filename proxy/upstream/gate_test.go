@@ -33,7 +33,7 @@ func TestGate(t *testing.T) {
 				result(t, g, fetch, broken("x"))
 				time.Sleep(time.Millisecond)
 			}
-		}, fetch, 0, content.ErrUnavailable, "", firstPause / 2},
+		}, fetch, 0, content.ErrUnavailable, "", firstPause/2 - time.Millisecond}, // the pause began before the last sleep
 		"a limit that ends soon":  {limitFor(5 * time.Second), request, 5 * time.Second, nil, "", 0},
 		"a limit that does not":   {limitFor(time.Hour), request, 0, content.ErrLimited, "", time.Hour},
 		"a login without pulls":   {noPulls, pull(bob), 0, content.ErrLimited, "bob", time.Hour},
