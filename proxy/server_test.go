@@ -155,14 +155,17 @@ func TestFilesGoOutBySendfile(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := &watched{Listener: proxy.Limit(l, 512, nil)}
-	p.listen(t, &proxy.Handler{Store: p.store, Names: names}, w)
+	p.listen(t, &proxy.Handler{Store: p.store, Names: names, Observe: p.observe}, w)
 	p.get(t, blob("app", content.Digest())).is(t, 200, content.Bytes())
+	// The client has the last bytes before they are counted, so wait for the end of the request.
+	p.last(2)
 	if n := w.fromFile.Load(); n < 8<<20-512 { // net/http sends 512 bytes with the header
 		t.Errorf("%d bytes went from the file to the connection", n)
 	}
 	w.fromFile.Store(0)
 	p.get(t, blob("app", content.Digest()), "Range", "bytes=100-1048675,2097152-3145727").several(t, content.Bytes(),
 		[][2]int64{{100, 1048676}, {2 << 20, 3 << 20}})
+	p.last(3)
 	if n := w.fromFile.Load(); n < 2<<20-512 {
 		t.Errorf("%d bytes of two ranges went from the file to the connection", n)
 	}
