@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,12 +13,30 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
+// awaitMemoryHit requests path until it is served from memory within its TTL. The memory tier adds entries in the background, and
+// until then they are served from disk.
+func (p *pool) awaitMemoryHit(t *testing.T, path string) answer {
+	t.Helper()
+	const want = "tidepool; hit; detail=memory"
+	for deadline := time.Now().Add(time.Minute); ; {
+		a := p.get(t, path)
+		got := a.Header.Get("Cache-Status")
+		if got == want {
+			return a
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: Cache-Status is still %q, want %q", path, got, want)
+		}
+	}
+}
+
 func TestManifest(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage("library/app", "latest", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
 	p := start(t, o)
 	top := img.Top.Content
 	tag := `"` + top.Digest().String() + `"`
+	began := time.Now()
 	for _, path := range []string{
 		"/v2/app/manifests/latest", "/v2/library/app/manifests/latest?ns=docker.io", manifest("app", top.Digest()),
 		"/v2/docker.io/library/app/manifests/latest", "/docker.io/v2/app/manifests/latest",
@@ -31,11 +50,15 @@ func TestManifest(t *testing.T) {
 		h.has(t, "Content-Type", origintest.OCIIndex, "Docker-Content-Digest", top.Digest().String(), "Etag", tag,
 			"Accept-Ranges", "bytes", "Content-Length", fmt.Sprint(top.Size()))
 	}
+	a := p.awaitMemoryHit(t, "/v2/app/manifests/latest")
+	a.has(t, "Warning", "")
+	most := int(time.Since(began) / time.Second) // 0 unless the host is busy
+	if age, err := strconv.Atoi(a.Header.Get("Age")); err != nil || age < 0 || age > most {
+		t.Errorf("Age is %q, want 0 to %d", a.Header.Get("Age"), most)
+	}
 	if n := o.Count(origintest.Manifest, origintest.GET); n != 1 {
 		t.Errorf("the registry was asked %d times", n)
 	}
-	a := p.get(t, "/v2/app/manifests/latest")
-	a.has(t, "Cache-Status", "tidepool; hit; detail=memory", "Age", "0", "Warning", "")
 	p.get(t, manifest("app", top.Digest())).has(t, "Age", "")
 	p.do(t, http.MethodHead, "/v2/app/manifests/none").is(t, 404, nil)
 	if a := p.get(t, "/v2/app/manifests/none"); a.StatusCode != 404 || code(string(a.body)) != "MANIFEST_UNKNOWN" {
@@ -185,23 +208,16 @@ func TestAgedTag(t *testing.T) {
 	const path = "/v2/app/manifests/latest"
 	p.get(t, path).has(t, "Cache-Status", "tidepool; fwd=uri-miss; detail=upstream")
 	now.Add(59)
-	for p.get(t, path).Header.Get("Cache-Status") != "tidepool; hit; detail=memory" {
-		if t.Context().Err() != nil || time.Since(began) > time.Minute {
-			t.Fatal("it is never served from memory")
-		}
-	}
+	p.awaitMemoryHit(t, path)
 	now.Add(31)
 	p.get(t, path).has(t, "Cache-Status", "tidepool; hit; ttl=-30; detail=memory", "Warning", "")
-	for p.get(t, path).Header.Get("Cache-Status") != "tidepool; hit; detail=memory" { // revalidated in the background
-		if t.Context().Err() != nil || time.Since(began) > time.Minute {
-			t.Fatal("it was not asked for")
-		}
-	}
+	p.awaitMemoryHit(t, path) // revalidated in the background
 	now.Add(180)
 	p.get(t, path).has(t, "Cache-Status", "tidepool; fwd=stale; detail=unchanged")
 	o.PutImage("library/app", "latest", origintest.Spec{Platforms: []string{"linux/arm64"}})
 	now.Add(180)
 	p.get(t, path).has(t, "Cache-Status", "tidepool; fwd=stale; stored; detail=changed")
+	p.awaitMemoryHit(t, path)
 	p.registry.Close()
 	now.Add(180)
 	p.get(t, path).has(t, "Cache-Status", "tidepool; hit; ttl=-120; detail=memory")
