@@ -128,7 +128,8 @@ func TestUnreadableFileKeepsItsContent(t *testing.T) {
 	}
 	f.write("users", "bob:HASH\neve:HASH\n")
 	f.expect("without the file of groups", map[string]bool{"ann": false, "bob": true, "eve": false})
-	f.write("users", "bob:HASH\x00")
+	// Not of the same size as the next content: both may be written within one tick of the file system's clock.
+	f.write("users", "bob:HASH\n\x00")
 	f.expect("with users that are no text", map[string]bool{"bob": true, "eve": false})
 	if all := f.g.Troubles(); len(all) != 2 || !all[0].Stale || !all[1].Stale {
 		t.Errorf("troubles: %v", all)
