@@ -109,6 +109,7 @@ func TestPurge(t *testing.T) {
 					s.purge(t, c.first(s))
 				}
 				time.Sleep(settleTime)
+				synctest.Wait() // a disk check is due at this instant, and adjusts the budget to the host's free space
 				before := s.c.Stats()
 				dry, err := s.c.Purge(t.Context(), c.scope(s), time.Now(), true)
 				if err != nil || s.c.Stats() != before {
