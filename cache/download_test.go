@@ -40,7 +40,8 @@ func TestOneFetchBeforeDuringAfter(t *testing.T) {
 		t.Errorf("asked %q, %q; %d bytes sent", h.opens, h.heads, h.bytes(ref.Digest))
 	}
 	s := c.Stats()
-	if s.Landed != 1 || s.Flights != 0 || s.Fetched != uint64(blob.size) || s.Opened[FromUpstream] != 1 {
+	// The client that started the download is served from disk if the others have finished it before that client joins.
+	if s.Landed != 1 || s.Flights != 0 || s.Fetched != uint64(blob.size) || s.Opened[FromUpstream] > 1 {
 		t.Errorf("%+v", s)
 	}
 }
