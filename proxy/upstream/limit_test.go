@@ -147,9 +147,10 @@ func TestDockerHubsLimit(t *testing.T) {
 	}
 }
 
-// What never ends is cut where it is too much, and not gathered.
+// An endless response is abandoned at the size limit. The network is in memory, because a kernel's socket buffers can accept tens of
+// megabytes that nobody reads.
 func TestCVE_2017_11468_EndlessDocuments(t *testing.T) {
-	const buffers = 16 << 20 // between the registry and us: it may have written what nobody read
+	const buffers = 1 << 20 // of the HTTP server and client
 	for name, c := range map[string]struct {
 		what  origintest.Kind
 		ref   cache.Ref
@@ -165,7 +166,8 @@ func TestCVE_2017_11468_EndlessDocuments(t *testing.T) {
 			o.PutImage(repo, "latest", origintest.Spec{})
 			o.RequireToken(origintest.TokenServer{})
 			o.When(c.what, origintest.GET).Endless()
-			h := registries(t, upstream.Options{}, at(origintest.Serve(t, o)))
+			var network origintest.Net
+			h := registries(t, upstream.Options{Dial: network.DialContext}, at(origintest.ServeIn(t, &network, "hub.test:80", o)))
 			_, err := h.Open(soon(t), c.ref, cache.Whole)
 			wantErr(t, err, c.kind)
 			if n := int64(h.Stats()[0].Bytes); n < c.limit || n > c.limit+64<<10 {
@@ -175,7 +177,7 @@ func TestCVE_2017_11468_EndlessDocuments(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n := o.Bytes(c.what); n > c.limit+buffers {
-				t.Errorf("%d bytes were sent", n)
+				t.Errorf("%d bytes were sent, want at most %d", n, c.limit+buffers)
 			}
 		})
 	}
