@@ -5,32 +5,58 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"sync/atomic"
+	"sync"
 )
 
-// ports are given out one after the other, once each, from a place that no two runs share.
-var ports = func() *atomic.Uint32 {
-	var n atomic.Uint32
-	n.Store(rand.Uint32N(1 << 16))
-	return &n
-}()
+// The ports are below those that the kernel gives to outgoing connections and to listeners on port 0 (32768 and up, ip(7)), any of which
+// could be in use by the time the program listens.
+const lowestPort, highestPort, portsPerBlock = 10_000, 32_000, 100
 
-// FreeAddress returns an address of loopback at which nobody listens, for a program that must be told where to listen. It
-// never returns the same address twice. Its port is below those that the kernel gives to outgoing connections and to
-// listeners that leave it the choice (32768 and up, ip(7)): one of these could be in use by the time that the program
-// listens.
+// ports hands out each port once. Packages are tested in parallel, so a process first claims a block of ports by listening on the first of them.
+var ports struct {
+	sync.Mutex
+	next, end int
+	claims    []net.Listener // open until the process exits
+}
+
+// FreeAddress returns a loopback address at which nobody listens, for a program that must be told where to listen. It never returns the same
+// address twice, nor one that it has returned in another running process.
 func FreeAddress() (string, error) {
-	const lowest, highest = 10_000, 32_000
-	for range 100 {
-		at := fmt.Sprintf("127.0.0.1:%d", lowest+ports.Add(1)%(highest-lowest))
-		l, err := net.Listen("tcp", at)
-		if err != nil {
+	ports.Lock()
+	defer ports.Unlock()
+	for range 1000 {
+		if ports.next == ports.end {
+			claimBlock()
 			continue
 		}
-		packets, err := net.ListenPacket("udp", at) // members gossip by both
-		if e := l.Close(); err == nil && e == nil && packets.Close() == nil {
-			return at, nil
+		addr := loopback(ports.next)
+		ports.next++
+		if isFree(addr) {
+			return addr, nil
 		}
 	}
 	return "", errors.New("no port is free on 127.0.0.1")
+}
+
+// claimBlock tries to claim a random block, and does nothing if that one is taken.
+func claimBlock() {
+	first := lowestPort + rand.IntN((highestPort-lowestPort)/portsPerBlock)*portsPerBlock
+	if l, err := net.Listen("tcp", loopback(first)); err == nil {
+		ports.claims, ports.next, ports.end = append(ports.claims, l), first+1, first+portsPerBlock
+	}
+}
+
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+
+// isFree tries both TCP and UDP, because members gossip over both.
+func isFree(addr string) bool {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return false
+	}
+	packets, err := net.ListenPacket("udp", addr)
+	if err == nil {
+		err = packets.Close()
+	}
+	return errors.Join(err, l.Close()) == nil
 }
