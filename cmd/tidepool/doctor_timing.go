@@ -55,11 +55,17 @@ func timePull(ctx context.Context, cfg config.Loaded, image string) (pullTiming,
 	if err != nil || !isNeeded {
 		return sumOf(requests), err
 	}
-	sample(ctx, src, ref.Blob(layer.Digest), min(layer.Size, sampleSize))
-	requests, err = lastRequests(ctx, t, ref, parts)
+	received := sample(ctx, src, ref.Blob(layer.Digest), min(layer.Size, sampleSize))
+	// The server records a request after it has ended, and a busy server may take a while.
+	for deadline := time.Now().Add(sampleTime); system.Sleep(ctx, 100*time.Millisecond) == nil; {
+		requests, err = lastRequests(ctx, t, ref, parts)
+		if _, isMissing := layerToSample(requests, parts); !isMissing || received <= 1 || time.Now().After(deadline) {
+			break
+		}
+	}
 	sum := sumOf(requests)
 	sum.Sampled = true
-	return sum, err
+	return sum, cmp.Or(err, ctx.Err())
 }
 
 // partsOfImage returns the manifests and blobs of an image by digest, as far as that costs no upstream pull.
@@ -127,15 +133,15 @@ func layerToSample(requests []timings.Request, parts map[string]content.Descript
 	return largest, largest.Size > 1
 }
 
-// sample downloads the beginning of a blob. The server times it whether or not it completes.
-func sample(ctx context.Context, src content.Source, blob content.Ref, size int64) {
-	limited, cancel := context.WithTimeout(ctx, sampleTime)
-	if a, err := src.Open(limited, blob, content.Want{N: size}); err == nil {
-		_, _ = io.CopyN(io.Discard, a.Body, size)
+// sample downloads the beginning of a blob, and returns how many bytes arrived. The server times it whether or not it completes.
+func sample(ctx context.Context, src content.Source, blob content.Ref, size int64) (received int64) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	if a, err := src.Open(ctx, blob, content.Want{N: size}); err == nil {
+		received, _ = io.CopyN(io.Discard, a.Body, size)
 		_ = a.Body.Close()
 	}
-	cancel()
-	_ = system.Sleep(ctx, 100*time.Millisecond) // the server records a request just after it has ended
+	return received
 }
 
 func sumOf(requests []timings.Request) (sum pullTiming) {
