@@ -56,11 +56,12 @@ func TestAMemberNeedsNobodyAndIsReadyWhenTold(t *testing.T) {
 func TestADeathIsSeen(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
+		killed := time.Now()
 		f.kill("m3")
 		f.until("the death is seen by all", exchanged, f.agree)
 		for name, m := range f.all {
-			if since := m.Lost()["m3"]; time.Since(since) > 20*time.Second || len(m.Lost()) != 1 {
-				t.Errorf("%s has lost %v", name, m.Lost())
+			if since := m.Lost()["m3"]; since.Before(killed) || len(m.Lost()) != 1 {
+				t.Errorf("%s has lost %v, want only m3, and not before %v", name, m.Lost(), killed)
 			}
 		}
 		f.join("m3", 3).SetState(cluster.Ready)
