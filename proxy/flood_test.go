@@ -76,7 +76,8 @@ func TestCVE_2023_39325_HTTP2Floods(t *testing.T) {
 			return frame(frameContinuation, 0, 1, bytes.Repeat([]byte{0x00, 1, 'a', 1, 'b'}, 3000)) // a: b, repeated
 		}},
 		"settings": {most: 200_000, piece: func(int) []byte { return frame(frameSettings, 0, 0, nil) }},
-		"pings":    {closed: true, most: 2_000_000, piece: func(int) []byte { return frame(framePing, 0, 0, make([]byte, 8)) }},
+		// The pings must be more than the socket buffers hold, which can be tens of megabytes.
+		"pings": {closed: true, most: 20_000_000, piece: func(int) []byte { return frame(framePing, 0, 0, make([]byte, 8)) }},
 		"too many streams, none of which may send": {settings: []byte{0, 4, 0, 0, 0, 0}, reads: true, most: 5000, piece: get},
 	} {
 		t.Run(name, func(t *testing.T) {
