@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/timings"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -55,17 +55,19 @@ func timePull(ctx context.Context, cfg config.Loaded, image string) (pullTiming,
 	if err != nil || !isNeeded {
 		return sumOf(requests), err
 	}
-	received := sample(ctx, src, ref.Blob(layer.Digest), min(layer.Size, sampleSize))
-	// The server records a request after it has ended, and a busy server may take a while.
-	for deadline := time.Now().Add(sampleTime); system.Sleep(ctx, 100*time.Millisecond) == nil; {
+	patience := sampleTime // the server records a request after it has ended, and a busy server may take a while
+	if received := sample(ctx, src, ref.Blob(layer.Digest), min(layer.Size, sampleSize)); received <= 1 {
+		patience = 300 * time.Millisecond // its record will look like that of a probe, so nothing would end the wait
+	}
+	for range (retry.Backoff{First: 20 * time.Millisecond, Longest: time.Second}).TriesFor(ctx, patience) {
 		requests, err = lastRequests(ctx, t, ref, parts)
-		if _, isMissing := layerToSample(requests, parts); !isMissing || received <= 1 || time.Now().After(deadline) {
+		if _, isMissing := layerToSample(requests, parts); !isMissing {
 			break
 		}
 	}
 	sum := sumOf(requests)
 	sum.Sampled = true
-	return sum, cmp.Or(err, ctx.Err())
+	return sum, err
 }
 
 // partsOfImage returns the manifests and blobs of an image by digest, as far as that costs no upstream pull.
