@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -111,10 +112,18 @@ func (c *Cache) hashLogin(req Request) Caller {
 	}
 	hash, ok := c.saved.hashes.Get(key) // another request of this login may have had its turn
 	if !ok {
-		hash = Caller(savedCaller + hex.EncodeToString(argon2.IDKey(login, c.salt(), hashPasses, hashKiB, 1, sha256.Size)))
+		hash = Caller(savedCaller + hex.EncodeToString(slowHash(login, c.salt())))
 		c.saved.hashes.Add(key, hash)
 	}
 	return hash
+}
+
+func slowHash(login, salt []byte) []byte {
+	kib := uint32(hashKiB)
+	if testmode.CheapHashes {
+		kib = 8
+	}
+	return argon2.IDKey(login, salt, hashPasses, kib, 1, sha256.Size)
 }
 
 // permissionKey returns the key of a permission. Without a hash it is the prefix of all keys of the repository.

@@ -1,6 +1,7 @@
 // Package tunetest tunes a test binary for its host. Packages whose tests store images import it for its side effects:
 //
 //   - The store works on a nearly full disk, as long as a few gigabytes are available.
+//   - The cache hashes credentials at minimal cost.
 //   - Temporary directories are in memory if the host has room for them. The cache syncs what it stores, and on a disk that
 //     takes longer than the rest of most tests. Set TMPDIR to test on a particular file system.
 //   - The garbage collector runs less often, unless GOGC is set. Tests start thousands of short-lived servers.
@@ -28,7 +29,7 @@ func init() {
 	if !testing.Testing() {
 		return
 	}
-	testmode.SmallDisk = "yes"
+	testmode.SmallDisk, testmode.CheapHashes = "yes", true
 	if dir := memoryDir(); dir != "" && os.Getenv("TMPDIR") == "" {
 		_ = os.Setenv("TMPDIR", dir) // fails only for invalid names
 	}

@@ -104,7 +104,7 @@ var importRules = []importRule{
 		"cache/internal/resolver", "cache/internal/catalog", "cache/content", "cache/merge", "cache/system",
 		"cache/internal/metadata", "cache/internal/disk", "cache/internal/download", "cache/internal/hosted", "cache/internal/manifest",
 		"cache/internal/keyed", "cache/internal/delta", "cache/internal/delta/earlier", "cache/internal/delta/sender",
-		"cache/internal/delta/receiver",
+		"cache/internal/delta/receiver", "cache/internal/testmode",
 	}, []string{
 		"github.com/dgraph-io/ristretto/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/",
 	},
@@ -224,7 +224,7 @@ var importRules = []importRule{
 	{"cache/signature/signaturetest", []string{"cache/content", "cache/signature"}, []string{"github.com/sigstore/", "google.golang.org/protobuf"},
 		"it signs as cosign does, and knows no registry"},
 	{"cmd/tidepool", []string{
-		"cache/content", "cache/signature", "cache/warm", "cluster", "metrics", "proxy/access", "proxy/access/accounts", "proxy/admin",
+		"cache/content", "cache/retry", "cache/signature", "cache/warm", "cluster", "metrics", "proxy/access", "proxy/access/accounts", "proxy/admin",
 		"proxy/origintest", "proxy/upstream", "deploy", "docs", "cache/textfile", "cmd/tidepool/bundle", "cmd/tidepool/config",
 		"cmd/tidepool/convert", "cmd/tidepool/doctor", "cmd/tidepool/inspect", "cmd/tidepool/localca", "cmd/tidepool/logwriter",
 		"cmd/tidepool/server", "cmd/tidepool/setup", "cmd/tidepool/site", "cache/system", anyFeature,

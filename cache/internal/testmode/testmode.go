@@ -1,11 +1,14 @@
-// Package testmode holds the one setting that makes the store's tests independent of the host's disk.
-//
-// The store leaves the last 5 % of a file system free, so it would store nothing on a 1 TB disk with 40 GB available, although that
-// is plenty for any test.
+// Package testmode holds the settings that make the cache's tests fast and independent of the host's disk.
 package testmode
+
+// CheapHashes makes the cache hash credentials with the least memory that argon2id allows. Only tunetest sets it.
+var CheapHashes bool
 
 // SmallDisk, unless it is empty, makes large file systems appear to have at most maxDiskSize bytes. It is a string so that the linker
 // can set it in the binary that tests build; tunetest sets it in the test process. Releases leave it empty.
+//
+// The store leaves the last 5 % of a file system free, so it would store nothing on a 1 TB disk with 40 GB available, although that
+// is plenty for any test.
 var SmallDisk string
 
 const maxDiskSize = 20 << 30 // of which 1 GiB stays free
