@@ -166,9 +166,13 @@ func TestARemovedMemberIsOut(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		f.until("the three are by themselves", time.Minute, func() bool { return f.agreeAmong("m1", "m2", "m3") })
-		time.Sleep(time.Hour)
+		later := 10 * time.Minute
+		if os.Getenv("TIDEPOOL_LONG") != "" {
+			later = time.Hour
+		}
+		time.Sleep(later)
 		if !f.agreeAmong("m1", "m2", "m3") || !f.agreeAmong("m4") {
-			t.Errorf("an hour later: %s", f)
+			t.Errorf("%v later: %s", later, f)
 		}
 	})
 }

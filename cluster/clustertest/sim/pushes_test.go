@@ -36,8 +36,8 @@ func runPushes(t *testing.T, o sim.PushOptions) (r sim.PushResult) {
 // TestPushesByEvent checks the answers while one thing happens to the cluster, and how many requests that costs. With -v it prints a
 // row of the table in docs/benchmarks.md for each.
 func TestPushesByEvent(t *testing.T) {
-	for i, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
-		for _, copies := range copiesFor(event, i) {
+	for _, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
+		for _, copies := range copiesFor(event) {
 			t.Run(fmt.Sprintf("%s/copies=%d", event, copies), func(t *testing.T) {
 				if testing.Short() && (event != "kill" || copies != 2) {
 					t.Skip("-short runs only one event")
@@ -60,16 +60,17 @@ func TestPushesByEvent(t *testing.T) {
 // variantEvents run only in the long tests. Each is a variant of an event that always runs.
 var variantEvents = []string{
 	"crash and rollout, new names", "many tags, join", "many tags, leave", "join 2 to 8", "kill of 2 in 8", "restart of a pair",
+	"crash and rollout of a pair", "cut off for 3 s", "join 1 to 2", "two empty disks",
 }
 
-// copiesFor returns the replica counts with which the i-th event is simulated. Two is the default.
-func copiesFor(event string, i int) []int {
+// copiesFor returns the replica counts with which an event is simulated. Two is the default.
+func copiesFor(event string) []int {
 	switch {
 	case *eventRuns == 1 && slices.Contains(variantEvents, event):
 		return nil
 	case event == "full disk":
 		return []int{2, 3}
-	case *eventRuns > 1, i%8 == 0 && !strings.HasPrefix(event, "many"):
+	case *eventRuns > 1, event == "power cut":
 		return []int{1, 2}
 	}
 	return []int{2}

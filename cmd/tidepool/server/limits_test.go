@@ -89,13 +89,17 @@ func (w *manyClients) visit(i int) {
 func TestNeverBanned(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, "an hour", func(t *testing.T) {
+	period := 20 * time.Minute
+	if testenv.Long {
+		period = time.Hour
+	}
+	bubble(t, period.String(), func(t *testing.T) {
 		o := origintest.New()
 		o.Ban(100, time.Minute, time.Minute)
 		w := settle(t, o, 200, "upstreams: {docker.io: {requests: 100/m}}\ntags: [{match: '**', fresh: 5m}]\n")
 		before := o.Count()
-		w.lives(time.Hour)
-		t.Logf("%d pulls of 200 tags by 1000 clients in an hour: %d requests upstream, %d bans, %d failed, the oldest answer %v old",
+		w.lives(period)
+		t.Logf("%d pulls of 200 tags by 1000 clients: %d requests upstream, %d bans, %d failed, the oldest answer %v old",
 			w.pulls, o.Count()-before, o.Bans(), w.failed, w.oldest)
 		if o.Bans() > 0 || w.failed > 0 || w.oldest > 5*time.Minute+2*time.Minute {
 			t.Error("want no bans, no failures, and nothing older than 7m")

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"math/bits"
 	"net/http"
 	"slices"
 	"strings"
@@ -171,6 +172,9 @@ func TestAcceptSelectsNothing(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			img := origintest.Build(spec)
 			for set := range 1 << len(types) {
+				if count := bits.OnesCount(uint(set)); !testenv.Long && count > 1 && count < len(types)-1 {
+					continue // by default: no type, each alone, all but one, and all
+				}
 				o := origintest.New()
 				o.Put(repo, "latest", img)
 				w := inBubble(t, o)

@@ -91,7 +91,11 @@ func TestInsideNamesNeverLeave(t *testing.T) {
 func (c *virtualPool) tryEverything(t *testing.T, img *origintest.Image, well bool) {
 	t.Helper()
 	d := img.Top.Digest.String()
-	for _, repo := range []string{"internal/app", "internal/a/b", "tool", "library/tool"} {
+	repos := []string{"internal/app", "tool"}
+	if well || testenv.Long {
+		repos = append(repos, "internal/a/b", "library/tool")
+	}
+	for _, repo := range repos {
 		for _, rest := range []string{"manifests/latest", "manifests/" + d, "blobs/" + img.Blobs[0].Digest.String(),
 			"manifests/none", "manifests/" + otherDigest, "blobs/" + otherDigest, "tags/list", "referrers/" + d, "referrers/" + otherDigest} {
 			inside := []string{"/v2/" + repo + "/" + rest, "/v2/all/" + repo + "/" + rest, "/v2/" + repo + "/" + rest + "?ns=all",
