@@ -221,6 +221,7 @@ func TestOrderOfBundlesDoesNotMatter(t *testing.T) {
 }
 
 func TestDiskUseFollowsTheLists(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	const tight = "256KiB" // for ten layers
 	three := func(s *story, tag string) (names []string, releases []*release) {

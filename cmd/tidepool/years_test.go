@@ -27,6 +27,7 @@ import (
 // SITE_SEEDS=1-200 chooses the seeds.
 func TestSiteOverYears(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	first, last := 1, 1
 	if testenv.Long {

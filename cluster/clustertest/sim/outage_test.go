@@ -103,6 +103,9 @@ func TestImagesInUseSurviveOutages(t *testing.T) {
 			continue
 		}
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			if *outageSeeds == "" && !slices.Contains(quickOutageSeeds[:2], seed) {
+				extended(t)
+			}
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { checkOutage(t, seed) })
 		})

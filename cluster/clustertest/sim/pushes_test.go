@@ -42,6 +42,9 @@ func TestPushesByEvent(t *testing.T) {
 				if testing.Short() && (event != "kill" || copies != 2) {
 					t.Skip("-short runs only one event")
 				}
+				if copies != 2 || !slices.Contains(basicEvents, event) {
+					extended(t)
+				}
 				t.Parallel()
 				var sum sim.PushResult
 				for seed := range *eventRuns {
@@ -57,7 +60,10 @@ func TestPushesByEvent(t *testing.T) {
 	}
 }
 
-// variantEvents run only in the long tests. Each is a variant of an event that always runs.
+// basicEvents run in a plain go test.
+var basicEvents = []string{"join 3 to 4", "leave", "kill", "power cut", "empty disk", "cut off", "hanging disk", "full disk", "old snapshot", "clone"}
+
+// variantEvents run only in the long tests. Each is a variant of an event that runs in CI.
 var variantEvents = []string{
 	"crash and rollout, new names", "many tags, join", "many tags, leave", "join 2 to 8", "kill of 2 in 8", "restart of a pair",
 	"crash and rollout of a pair", "cut off for 3 s", "join 1 to 2", "two empty disks",

@@ -16,6 +16,14 @@ var long = os.Getenv("TIDEPOOL_LONG") != ""
 
 var seeds = flag.Uint64("seeds", map[bool]uint64{true: 200, false: 2}[long], "how many seeds are simulated")
 
+// extended skips t in a plain go test. CI runs it on every change.
+func extended(t *testing.T) {
+	t.Helper()
+	if os.Getenv("TIDEPOOL_E2E") != "required" && !long && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
+	}
+}
+
 // skipInShort leaves all but the first seed out of the short tests.
 func skipInShort(t *testing.T, seed uint64) {
 	t.Helper()

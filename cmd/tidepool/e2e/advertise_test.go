@@ -14,6 +14,7 @@ import (
 
 // TestMembersMeetEverywhere has members on two hosts that listen at every address, and mostly do not say which is theirs.
 func TestMembersMeetEverywhere(t *testing.T) {
+	testenv.Extended(t)
 	if !testenv.InNetwork(t, "nsenter") {
 		return
 	}

@@ -62,6 +62,7 @@ func (w *workshop) serves(t *testing.T, name string, platform *v1.Platform) {
 
 // TestArchivesOfOtherTools imports what podman, ctr, skopeo and crane write: all of it, or with a list of what was left out.
 func TestArchivesOfOtherTools(t *testing.T) {
+	testenv.Extended(t)
 	if !testenv.InNetwork(t, "docker-registry", "containerd", "ctr", "podman", "skopeo", "crane", "zstd", "pzstd", "lz4", "bash") {
 		return
 	}

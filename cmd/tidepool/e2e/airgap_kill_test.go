@@ -14,6 +14,7 @@ import (
 // TestCarryKilled kills export and import at random moments, image after image. The same command goes on each time. There is
 // no file and no tag before all of it is there.
 func TestCarryKilled(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t)
 	const app = "docker.io/library/app"

@@ -28,6 +28,7 @@ func airGapCommands(t *testing.T, heading string, count int) (blocks []string) {
 
 // TestAirGapRecovery runs the manual's commands for a rehearsal and for lost disks as they are written, but for the directories.
 func TestAirGapRecovery(t *testing.T) {
+	testenv.Extended(t)
 	rehearse := airGapCommands(t, "Rehearse, then export", 1)[0]
 	monthly, lost := airGapCommands(t, "The monthly visit", 4), airGapCommands(t, "When a disk or a receipt is lost", 4)
 	everything, wanted, together, asNewest := lost[0], lost[1], lost[2], lost[3]

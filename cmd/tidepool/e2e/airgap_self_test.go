@@ -33,6 +33,7 @@ host sh /media/usb/tidepool-site/install.sh # a second time changes nothing
 
 // TestExportSelf installs tidepool on a host that has only the medium, and pulls there.
 func TestExportSelf(t *testing.T) {
+	testenv.Extended(t)
 	if !testenv.InNetwork(t, "docker-registry", "skopeo", "unshare") {
 		return
 	}

@@ -23,6 +23,7 @@ import (
 // TestAirGapVisits runs the commands of "The monthly visit" in docs/air-gap.md as they are written, but for the directories, for two
 // months. Only one side runs at a time, so nothing but the medium connects them. Then two disks come in the wrong order.
 func TestAirGapVisits(t *testing.T) {
+	testenv.Extended(t)
 	text, err := os.ReadFile("../../../docs/air-gap.md") // here, so that the test runs again when the page has changed
 	must(t, err)
 	_, section, _ := strings.Cut(string(text), "\n## The monthly visit\n")

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/crane"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -82,6 +83,7 @@ func TestStoredImagesGoIntoTheBucket(t *testing.T) {
 
 // TestClusterUploadsOnce has each member of a cluster serve an image. Its parts are uploaded by their owners only.
 func TestClusterUploadsOnce(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	s := newStorage(t)
 	registry, img := registryWithApp(t, 57, 5)
@@ -109,6 +111,7 @@ func TestClusterUploadsOnce(t *testing.T) {
 
 // TestClientsReadLargeLayersFromTheBucket pulls an image whose layer comes from the bucket itself.
 func TestClientsReadLargeLayersFromTheBucket(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	s := newStorage(t)
 	k := &kitchen{t: t, repo: "app", seed: 55 << 32}

@@ -96,6 +96,7 @@ func countInTag(t *testing.T, s *storage) {
 }
 
 func TestConditionalPushesToBucket(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	countInTag(t, newStorage(t))
 }

@@ -55,6 +55,7 @@ const leastPushPasses = 970
 // TestConformancePush runs the program with all that it has, against a registry of tidepool's own: pull, push, content
 // discovery and content management, in the newest version of the specification.
 func TestConformancePush(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	program := conformanceProgram(t)
 	for name, gaps := range map[string]string{"whole images": "false", "with gaps": "true"} {

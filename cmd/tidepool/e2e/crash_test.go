@@ -102,6 +102,7 @@ func follow(url string, want *origintest.Content, off, n int64) error {
 // one who reads the whole, and kills tidepool twice. All get the right bytes, the upstream sends next to none twice,
 // and tidepool's memory does not grow with the blob.
 func TestLargeBlob(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t)
 	const followers, places, cuts = 50, 8, 20

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -128,6 +129,7 @@ func update(layers, size, added int) (old, img *origintest.Image) {
 
 // Each member is asked, so most requests come to one that does not own the layer, or its old version.
 func TestDeltasBetweenClusters(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	o, line := origintest.New(), new(origintest.Line)
 	old, img := update(4, 1<<20, 0)

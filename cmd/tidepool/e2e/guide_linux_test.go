@@ -8,6 +8,7 @@ import (
 )
 
 func TestGuideCompany(t *testing.T) {
+	testenv.Extended(t)
 	g := newGuide(t, "guide-company.md", "10.1.0.2 tidepool.corp\n", "podman")
 	if g == nil {
 		return

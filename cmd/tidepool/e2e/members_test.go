@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/crane"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -28,6 +29,7 @@ func (p *tidepool) says(t *testing.T, line string, expected func(out string) boo
 // TestCommandsInCluster asks each of three processes for the images of all, and then while one of them hangs: the answers come in
 // time, and name it.
 func TestCommandsInCluster(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	hub := origintest.New()
 	c := gather(t, 3, origintest.Serve(t, hub).URL)

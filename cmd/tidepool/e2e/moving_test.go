@@ -14,10 +14,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestMovingFromDistribution follows docs/moving.md, with a registry of distribution's whose images are in a bucket.
 func TestMovingFromDistribution(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "docker-registry", "crane")
 	s := newStorage(t)

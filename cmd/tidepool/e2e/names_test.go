@@ -9,11 +9,14 @@ import (
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestNamesByRealClients has clients pull an image by the name that it had, and list and pull what is inside, with Debian's
 // registry as what is inside and as what is outside, whose access logs tell what reached them.
 func TestNamesByRealClients(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "docker-registry", "skopeo", "podman")
 	inside, outside := open(t, t.TempDir(), false), open(t, t.TempDir(), false)

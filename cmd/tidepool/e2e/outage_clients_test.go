@@ -19,6 +19,7 @@ import (
 // to get the image that ran before, although a poller keeps seeing the new one.
 func TestRuntimesPullDuringOutage(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T, string) client{"containerd": startContainerd, "podman": newPodman} {
 		t.Run(name, func(t *testing.T) {

@@ -36,7 +36,12 @@ func TestWebUI(t *testing.T) {
 		{"problems", problemsAreGroupedByCause},
 		{"demo", demoServes},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.run(t, ctx) })
+		t.Run(part.name, func(t *testing.T) {
+			if part.name != "readers" {
+				testenv.Extended(t)
+			}
+			part.run(t, ctx)
+		})
 	}
 }
 

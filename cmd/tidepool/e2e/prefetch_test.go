@@ -67,6 +67,7 @@ func asked(t *testing.T, p *tidepool) (addr string, blobs *sync.Map) {
 // TestPrefetchedLayersAreWanted has clients pull 20 images that share layers, some of which they have already. Layers are
 // downloaded ahead of their request, but hardly any that no client requests.
 func TestPrefetchedLayersAreWanted(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	count, pulling := 8, clients[1:2]
 	if testenv.Long {

@@ -124,6 +124,7 @@ func (c *checked) check() {
 
 // TestPushedImagesStayRight checks that no immutable tag is replaced, no image is lost or not found, and no deleted tag comes back.
 func TestPushedImagesStayRight(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	for _, event := range []struct {
 		name    string
@@ -176,6 +177,7 @@ func TestPushedImagesStayRight(t *testing.T) {
 
 // TestLostMember kills the first of two members, and goes on without it by the command that the refusal names.
 func TestLostMember(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	c := checkedCluster(t, 2, "")
 	nameOf := func(m *tidepool) string { return state[struct{ Self string }](t, m, "/api/v1/ring").Self }

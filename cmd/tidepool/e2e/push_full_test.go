@@ -8,10 +8,13 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/crane"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestPushToFullDisk has clients push more than the disk budget. They must stop at once and show the reason, and pulls go on.
 func TestPushToFullDisk(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	pool := serve(t, "--hosted", hosted, "--disk", "8MiB")
 	k := &kitchen{t: t, repo: "app", seed: 42 << 32}

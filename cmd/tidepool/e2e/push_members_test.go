@@ -134,6 +134,7 @@ func (p *pusher) check(tag, when string) {
 // TestPushesAmongDeaths pushes and deletes at three members, while one after the other is killed and started again. Nothing that was
 // acknowledged is missing, and nothing that was deleted is served.
 func TestPushesAmongDeaths(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	pushers, steps, each := 4, 30, 40 // a member is killed after so many steps of all
 	if testenv.Long {

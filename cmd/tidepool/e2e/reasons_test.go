@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // Whoever pulls is shown why it fails, by clients that print no more of a refusal than its status line.
 func TestReasonsReachThePuller(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "containerd", "ctr", "podman", "skopeo")
 	needsRoot(t)

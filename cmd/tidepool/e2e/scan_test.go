@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/docs"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -49,6 +50,7 @@ const (
 
 // TestScanBeforeUse runs the manual's section about scans: its configuration, its commands and its script.
 func TestScanBeforeUse(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "python3", "skopeo", "openssl")
 	o, dir, hook := origintest.New(), t.TempDir(), address(t)

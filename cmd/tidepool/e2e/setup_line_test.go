@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // noAdmin keeps setup from asking a server of this machine for its imports.
@@ -34,6 +36,7 @@ func freshMachine(t *testing.T) (root string, in func(args ...string) (string, e
 // TestSetupLine has somebody configure clients who has nothing but the line that the server's operator got from setup. This machine
 // does not trust the authority of the server's certificate.
 func TestSetupLine(t *testing.T) {
+	testenv.Extended(t)
 	needs(t, "curl", "containerd", "ctr", "skopeo", "dockerd", "docker")
 	needsRoot(t)
 	const ref = "docker.io/library/app:1"

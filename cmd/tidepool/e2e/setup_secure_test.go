@@ -117,6 +117,7 @@ func TestSetupWithAuthority(t *testing.T) {
 // without TLS, and one whose certificate is of an authority that this machine does not trust. Docker takes either from
 // 127.0.0.1 without being told, so both are at another address.
 func TestSetupOfDocker(t *testing.T) {
+	testenv.Extended(t)
 	needs(t, "dockerd", "docker")
 	needsRoot(t)
 	bin, err := program()

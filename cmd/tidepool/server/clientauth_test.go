@@ -177,6 +177,7 @@ func (d *clientAuth) disguise(p *plan) {
 // account token selects a login. Clients whose certificate or token selects none get nothing.
 func TestCertificatesAndTokensAreKeptApart(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for name, hides := range map[string]bool{"says so": false, "hides": true} {
 		bubble(t, name, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 // must count exactly the manifests that were needed.
 func TestCompanyWeek(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	length := 2 * hubWindow // a quiet one and a busy one
 	if testenv.Long {

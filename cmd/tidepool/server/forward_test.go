@@ -318,6 +318,7 @@ func (u throughTunnels) RoundTrip(r *http.Request) (*http.Response, error) {
 // TestCallersInTunnelsAreKeptApart is like TestCallersAreKeptApart, for requests in tunnels.
 func TestCallersInTunnelsAreKeptApart(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "HTTP/2", func(t *testing.T) {
 		callers(t, false, func(p *plan) {

@@ -111,6 +111,7 @@ func TestNeverBanned(t *testing.T) {
 // after some minutes.
 func TestBannedSeldom(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "twenty minutes", func(t *testing.T) {
 		o := origintest.New()
@@ -128,6 +129,7 @@ func TestBannedSeldom(t *testing.T) {
 // manifest. If the registry limits pulls, no client notices it.
 func TestThousandClients(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, limit := range []int{-1, 10} {
 		bubble(t, fmt.Sprintf("limit %d", limit), func(t *testing.T) {

@@ -163,6 +163,7 @@ func (k *kubelet) has(url, name string) bool {
 // may be refused content that would have come within the time that it can wait.
 func TestThrottledRegistry(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	const clients, images, hold = 200, 50, 10 * time.Second
 	said := map[string]func(http.ResponseWriter){

@@ -2,15 +2,19 @@
 package testenv
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"testing"
 )
 
+// required is set by .ci/run, which asks for all tests.
+var required = os.Getenv("TIDEPOOL_E2E") == "required"
+
 // Lacks skips t because this machine lacks something, or fails it where TIDEPOOL_E2E=required asks for all tests.
 func Lacks(t *testing.T, format string, args ...any) {
 	t.Helper()
-	if os.Getenv("TIDEPOOL_E2E") == "required" {
+	if required {
 		t.Fatalf(format, args...)
 	}
 	t.Skipf(format, args...)
@@ -24,6 +28,14 @@ func NeedsLong(t *testing.T) {
 	t.Helper()
 	if !Long {
 		t.Skip("takes long: TIDEPOOL_LONG=1 runs it, as .ci/run long does")
+	}
+}
+
+// Extended skips t in a plain go test. It is for an expensive test of a feature that other tests cover there. CI runs it on every change.
+func Extended(t *testing.T) {
+	t.Helper()
+	if !required && !Long && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
 	}
 }
 
