@@ -120,6 +120,11 @@ func (d *described) checkLines(t *testing.T, answer []byte) {
 // TestAnswersAsDescribed checks that the admin listener gives each response that openapi.yaml describes, in the
 // described form.
 func TestAnswersAsDescribed(t *testing.T) {
+	// A running CPU profile provokes a 409. It starts outside the bubble, because pprof keeps a channel for the life of the process.
+	// An error means that -cpuprofile has started one already.
+	if err := pprof.StartCPUProfile(io.Discard); err == nil {
+		defer pprof.StopCPUProfile()
+	}
 	bubble(t, "as it runs", func(t *testing.T) {
 		o := origintest.New()
 		img, other := o.PutImage(repo, "latest", origintest.Spec{}), o.PutImage(repo, "other", origintest.Spec{Seed: 1})
@@ -171,11 +176,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		d.check(t, "GET", "/api/v1/profiles/heap", "")
 		d.check(t, "GET", "/api/v1/profiles/cpu", "")
 		d.check(t, "GET", "/api/v1/profiles/none", "")
-		if err := pprof.StartCPUProfile(io.Discard); err != nil {
-			t.Fatal(err)
-		}
 		d.check(t, "GET", "/api/v1/profiles/cpu?seconds=1", "")
-		pprof.StopCPUProfile()
 		d.check(t, "GET", "/api/v1/failures?request=a-failed-one", "")
 		d.check(t, "GET", "/api/v1/history?image=Bad", "")
 		ask("/api/v1/refresh", `{"image":"app"}`)
