@@ -65,9 +65,11 @@ var otherYAML = map[string]string{
 // TestManualConfigurations checks every configuration in the manual without a warning, and starts a server with it.
 func TestManualConfigurations(t *testing.T) {
 	testenv.Slow(t)
-	for _, name := range []string{"TIDEPOOL_BINARY", "TIDEPOOL_E2E", "TIDEPOOL_LONG"} { // of the tests, and unknown to the program
-		t.Setenv(name, "") // so that it is set again at the end
-		_ = os.Unsetenv(name)
+	for _, variable := range os.Environ() { // the test suite's own variables would cause warnings, and a developer's would change settings
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "TIDEPOOL_") {
+			t.Setenv(name, "") // restores it at the end
+			_ = os.Unsetenv(name)
+		}
 	}
 	origin := origintest.Serve(t, origintest.New()).URL
 	files, found := exampleFiles(t), 0
