@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -41,6 +42,10 @@ func (c *Claims) openUnconfirmed(ctx context.Context, q peerRequest, said conten
 		return said, failure
 	}
 	blocked := c.protocol.Blocked(q.ref)
+	if blocked == nil && c.protocol.IsPlaced(q.ref) {
+		c.probeSkipped(ctx, q)
+		blocked = c.protocol.Blocked(q.ref)
+	}
 	if blocked == nil {
 		return said, failure
 	}
@@ -54,6 +59,22 @@ func (c *Claims) openUnconfirmed(ctx context.Context, q peerRequest, said conten
 		return said, failure // an ordinary outage of the registry
 	}
 	return content.Answer{}, fmt.Errorf("%s: %w", q.ref, blocked)
+}
+
+// probeSkipped contacts the members that may hold a repository and that the router is skipping, so that those that stay silent count as
+// missing. The router gives up on a member long before gossip does.
+func (c *Claims) probeSkipped(ctx context.Context, q peerRequest) {
+	now := time.Now()
+	skipped := slices.DeleteFunc(c.protocol.Sources(q.ref, false), func(m Member) bool {
+		return c.router.Remotes.clientOf(m).Health.Available(now)
+	})
+	transport.Each(skipped, func(_ int, m Member) error {
+		a, err := c.askStored(ctx, m, q)
+		if err == nil && a.Body != nil {
+			return a.Body.Close()
+		}
+		return err
+	})
 }
 
 // findPart asks the members that probably have a part of a pushed image, one after the other. If it is known to exist, it asks all.

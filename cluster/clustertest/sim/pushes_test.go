@@ -60,6 +60,13 @@ func TestPushesByEvent(t *testing.T) {
 	}
 }
 
+// TestImportsBeforeGossipNoticesDeaths requests imported images from a member that does not know yet that all their replicas are dead.
+func TestImportsBeforeGossipNoticesDeaths(t *testing.T) {
+	extended(t)
+	t.Parallel()
+	runPushes(t, sim.PushOptions{Seed: 3, Event: "import, kill of 4 in 5", Copies: 2, Gossip: true})
+}
+
 // basicEvents run in a plain go test.
 var basicEvents = []string{"join 3 to 4", "leave", "kill", "power cut", "empty disk", "cut off", "hanging disk", "full disk", "old snapshot", "clone"}
 
