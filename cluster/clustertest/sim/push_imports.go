@@ -82,7 +82,7 @@ func (s *Sim) importAndKill() error {
 			switch w := s.request(http.MethodGet, tag, "manifests/"+tag.Tag, nil); {
 			case w.Code != http.StatusOK && (isLiving || w.Code != http.StatusServiceUnavailable):
 				s.fail("%s gets %d with %d members; a living one has it: %t: %s", tag, w.Code, len(s.live()), isLiving, w.Body)
-			case isLiving && len(s.live()) == 1 && w.Header().Get("Warning") == "":
+			case isLiving && len(s.live()) == 1 && s.pushCopies > 1 && w.Header().Get("Warning") == "": // a sole replica cannot be outdated
 				s.fail("the last member serves %s without a warning", tag)
 			}
 		}

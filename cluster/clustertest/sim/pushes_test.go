@@ -83,6 +83,8 @@ func copiesFor(event string) []int {
 		return nil
 	case event == "full disk":
 		return []int{2, 3}
+	case event == "old snapshot" && *eventRuns > 1: // restoring the only replica undoes later pushes, which the model forbids
+		return []int{2, 3}
 	case *eventRuns > 1, event == "power cut":
 		return []int{1, 2}
 	}
