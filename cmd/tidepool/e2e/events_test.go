@@ -189,7 +189,7 @@ func TestClusterPurge(t *testing.T) {
 		for _, p := range g.members {
 			g.pulls(p, "library/purge", "1", img)
 		}
-		purge(p, "purge:1", "2 other members told")
+		purge(p, "purge:1", "2 other members notified")
 		eventually(t, "all members have forgotten it", gone)
 		g.o.Forget()
 		g.pulls(g.members[(n+1)%3], "library/purge", "1", img)
@@ -199,7 +199,7 @@ func TestClusterPurge(t *testing.T) {
 		}
 	}
 	for _, p := range g.members[:2] {
-		if code, out := p.tells(t, "pin", "purge:1"); code != 0 {
+		if code, out := p.tells(t, "pin", "--here", "purge:1"); code != 0 {
 			t.Fatalf("%d\n%s", code, out)
 		}
 	}
@@ -221,7 +221,7 @@ func TestClusterPurge(t *testing.T) {
 	away := g.members[2]
 	away.stop(t)
 	eventually(t, "it is seen to be gone", func() bool { return ready(g.members[0]) == 2 && ready(g.members[1]) == 2 })
-	purge(g.members[0], "purge:*", "1 other member told")
+	purge(g.members[0], "purge:*", "1 other member notified")
 	eventually(t, "both have forgotten it", gone)
 	away.restart()
 	g.settle(3)
