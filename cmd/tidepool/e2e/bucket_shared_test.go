@@ -43,7 +43,8 @@ func (c counter) read() (n int, digest string) {
 	return n, res.Header.Get("Docker-Content-Digest")
 }
 
-// write pushes a number with a condition, and returns the status.
+// write pushes a number with a condition, and returns the status. The only 429 it accepts is for a push whose outcome the server
+// cannot know, which happens when an overloaded bucket fails to respond.
 func (c counter) write(n int, by, header, value string) int {
 	text := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"number":"%d","by":%q}}`, types.OCIImageIndex, n, by)
 	r, _ := http.NewRequest(http.MethodPut, c.url, strings.NewReader(text)) // the URL is valid
@@ -55,7 +56,8 @@ func (c counter) write(n int, by, header, value string) int {
 	}
 	defer res.Body.Close()
 	body, _ := io.ReadAll(res.Body)
-	if res.StatusCode != http.StatusCreated && res.StatusCode != http.StatusPreconditionFailed {
+	inDoubt := res.StatusCode == http.StatusTooManyRequests && strings.Contains(string(body), "may already have been applied")
+	if res.StatusCode != http.StatusCreated && res.StatusCode != http.StatusPreconditionFailed && !inDoubt {
 		c.t.Errorf("PUT %s: %s: %s", c.url, res.Status, body)
 	}
 	return res.StatusCode
@@ -77,21 +79,24 @@ func countInTag(t *testing.T, s *storage) {
 		}
 	}
 	var all sync.WaitGroup
-	var added atomic.Int64
+	var added, inDoubt atomic.Int64
 	for i := range clients {
 		all.Go(func() {
 			for range tries {
 				n, digest := at[i%2].read()
-				if at[i%2].write(n+1, fmt.Sprint(i), "If-Match", `"`+digest+`"`) == http.StatusCreated {
+				switch at[i%2].write(n+1, fmt.Sprint(i), "If-Match", `"`+digest+`"`) {
+				case http.StatusCreated:
 					added.Add(1)
+				case http.StatusTooManyRequests:
+					inDoubt.Add(1)
 				}
 			}
 		})
 	}
 	all.Wait()
 	at[0].write(0, "last", "If-None-Match", "*") // after a 412, the server asks the bucket again
-	if n, _ := at[0].read(); n != int(added.Load()) || n < tries/2 {
-		t.Errorf("%d pushes were acknowledged, and the tag has %d", added.Load(), n)
+	if n, _ := at[0].read(); n < int(added.Load()) || n > int(added.Load()+inDoubt.Load()) || n < tries/2 {
+		t.Errorf("%d pushes were acknowledged and %d are in doubt, but the tag has %d", added.Load(), inDoubt.Load(), n)
 	}
 }
 
