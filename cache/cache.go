@@ -18,6 +18,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -168,9 +169,9 @@ type Cache struct {
 	proofs         Group[requestKey, struct{}]
 	accessRechecks Group[content.RequestKey, struct{}]
 	rehashes       Group[*disk.Entry, struct{}]
-	received       *lru.Cache[receivedBlob, time.Time] // when a client last received a complete blob
-	clientImages   *lru.Cache[clientRepo, Digest]      // the image manifest that a client received last from a repository
-	recent         [256]atomic.Pointer[recentManifest] // by the hash of the request; the newer of two replaces the older
+	received       simplelru.LRUCache[receivedBlob, time.Time] // when a client last received a complete blob
+	clientImages   simplelru.LRUCache[clientRepo, Digest]      // the image manifest that a client received last from a repository
+	recent         [256]atomic.Pointer[recentManifest]         // by the hash of the request; the newer of two replaces the older
 	recentSeed     maphash.Seed
 	pulled         pauses // tags whose last pull was recorded recently
 	renewed        pauses // images whose parts had their permissions renewed a moment ago
@@ -236,7 +237,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 const defaultMemory = 64 << 20
 
 // newLRU returns a map that forgets the entries that were not used for longest.
-func newLRU[K comparable, V any](most int) *lru.Cache[K, V] {
+func newLRU[K comparable, V any](most int) simplelru.LRUCache[K, V] {
 	all, _ := lru.New[K, V](most) // fails only for a size below 1
 	return all
 }

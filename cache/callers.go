@@ -26,7 +26,7 @@ const Member Caller = "*member"
 // callerAnswers records which caller a registry has allowed which repository.
 type callerAnswers struct {
 	mu     sync.Mutex
-	byRepo *simplelru.LRU[callerRepo, repoAnswers]
+	byRepo simplelru.LRUCache[callerRepo, repoAnswers]
 }
 
 // callerRepo is a caller and a repository.

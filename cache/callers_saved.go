@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 	"golang.org/x/crypto/argon2"
 
@@ -41,8 +41,8 @@ const (
 
 // savedPermissions has what the saved permissions need in memory.
 type savedPermissions struct {
-	hashes  *lru.Cache[[sha256.Size]byte, Caller] // by a fast hash of the same input
-	hashing chan struct{}                         // full while a hash is computed
+	hashes  simplelru.LRUCache[[sha256.Size]byte, Caller] // by a fast hash of the same input
+	hashing chan struct{}                                 // full while a hash is computed
 	queue   saveQueue
 	salting sync.Mutex
 	writing sync.Mutex // so that a permission is not saved after the refusal that has ended it

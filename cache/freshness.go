@@ -96,7 +96,7 @@ func (c *Cache) freshnessOf(req Request, at time.Time) freshness {
 type invalidations struct {
 	changes atomic.Uint64 // see Cache.changes; read on each request, before the mutex is locked
 	mu      sync.Mutex
-	byRef   *simplelru.LRU[Ref, invalidation]
+	byRef   simplelru.LRUCache[Ref, invalidation]
 }
 
 // invalidation is the entry for a tag. Without a tag it applies to all tags of a repository.

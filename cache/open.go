@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
@@ -331,7 +331,7 @@ func (c *Cache) forgetMissing(scope Ref) {
 
 // pauses has the requests that are not repeated for some time.
 type pauses struct {
-	until *lru.Cache[content.RequestKey, time.Time]
+	until simplelru.LRUCache[content.RequestKey, time.Time]
 }
 
 func newPauses() pauses { return pauses{newLRU[content.RequestKey, time.Time](maxPauses)} }

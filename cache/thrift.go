@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -16,10 +16,10 @@ import (
 
 // thrift is kept in memory only. Losing an entry costs a request, or makes a figure less exact.
 type thrift struct {
-	polled   *lru.Cache[content.RequestKey, answer] // see answer.isPolled
-	denied   *lru.Cache[content.RequestKey, denial]
-	heldBack *lru.Cache[Ref, heldBack]
-	prepaid  *lru.Cache[Digest, struct{}] // fetched for a client that has not read it yet
+	polled   simplelru.LRUCache[content.RequestKey, answer] // see answer.isPolled
+	denied   simplelru.LRUCache[content.RequestKey, denial]
+	heldBack simplelru.LRUCache[Ref, heldBack]
+	prepaid  simplelru.LRUCache[Digest, struct{}] // fetched for a client that has not read it yet
 }
 
 func newThrift() thrift {

@@ -50,9 +50,9 @@ type Hotspots struct {
 	last         uint64          // last value of served
 	work         decayingCounter // recent requests served by this member
 	relieved     decayingCounter // part of work that the new copies will take over
-	asked        *simplelru.LRU[content.Digest, *decayingCounter]
-	reportedLoad map[string]loadReport                    // by member
-	wanted       *simplelru.LRU[content.Digest, struct{}] // blobs that this member should keep for their owners
+	asked        simplelru.LRUCache[content.Digest, *decayingCounter]
+	reportedLoad map[string]loadReport                        // by member
+	wanted       simplelru.LRUCache[content.Digest, struct{}] // blobs that this member should keep for their owners
 }
 
 // Heat is the earlier name of Hotspots.

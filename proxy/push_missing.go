@@ -8,6 +8,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -63,7 +64,9 @@ func (h *Handler) beginsPush(a *response, ref content.Ref) bool {
 }
 
 // RecentPushes remembers the repositories to which something was uploaded in the last hour. A nil RecentPushes remembers nothing.
-type RecentPushes struct{ until *lru.Cache[string, time.Time] }
+type RecentPushes struct {
+	until simplelru.LRUCache[string, time.Time]
+}
 
 // maxRecentPushes limits the memory for repositories.
 const maxRecentPushes = 10_000

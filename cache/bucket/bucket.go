@@ -13,6 +13,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
@@ -37,14 +38,14 @@ type Bucket struct {
 	// Pushed is called after the first push to the bucket by this process. It may be set before that. Optional.
 	Pushed    func()
 	pushed    sync.Once
-	has       *lru.Cache[content.Ref, int64]               // blobs that their repository has, with their size
-	manifests *lru.Cache[content.Ref, *manifest.Document]  // for lists of referrers and of images
-	sent      *lru.Cache[content.Digest, struct{}]         // blobs that this process has uploaded
-	homes     *lru.Cache[content.Digest, content.Ref]      // the last of these repositories, by the blob
-	children  *lru.Cache[content.Digest, []content.Digest] // of manifests, for the clean-up
-	kept      *lru.Cache[content.Ref, time.Time]           // when content was last kept for a push, or for another pull
-	changes   *lru.Cache[string, string]                   // what others have announced, by the key
-	ends      context.Context                              // ends with Close
+	has       simplelru.LRUCache[content.Ref, int64]               // blobs that their repository has, with their size
+	manifests simplelru.LRUCache[content.Ref, *manifest.Document]  // for lists of referrers and of images
+	sent      simplelru.LRUCache[content.Digest, struct{}]         // blobs that this process has uploaded
+	homes     simplelru.LRUCache[content.Digest, content.Ref]      // the last of these repositories, by the blob
+	children  simplelru.LRUCache[content.Digest, []content.Digest] // of manifests, for the clean-up
+	kept      simplelru.LRUCache[content.Ref, time.Time]           // when content was last kept for a push, or for another pull
+	changes   simplelru.LRUCache[string, string]                   // what others have announced, by the key
+	ends      context.Context                                      // ends with Close
 	end       context.CancelFunc
 	starting  sync.Mutex // held while a goroutine is added to running
 	running   sync.WaitGroup

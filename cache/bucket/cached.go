@@ -11,6 +11,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
@@ -62,7 +63,7 @@ type Cached struct {
 
 // records are what a Cached remembers of the registries and the bucket. All have one type, because each instance of a generic type makes
 // the program larger.
-type records = *lru.Cache[content.Ref, *record]
+type records = simplelru.LRUCache[content.Ref, *record]
 
 type record struct {
 	at     time.Time      // when the registry last confirmed it, or when the bucket did not have it

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
@@ -38,9 +39,9 @@ type knownLogins struct {
 	tokens accounts.Tokens
 	// unsure are groups that any user may be in, because a line about them is faulty. An empty name stands for all groups.
 	unsure    []string
-	read      [3]any                       // the readings that this was made of
-	verified  *lru.Cache[[32]byte, *login] // by the hash of the Authorization header
-	decisions *lru.Cache[question, Decision]
+	read      [3]any                               // the readings that this was made of
+	verified  simplelru.LRUCache[[32]byte, *login] // by the hash of the Authorization header
+	decisions simplelru.LRUCache[question, Decision]
 }
 
 // openLogins reads the files; "": there is none. It fails only if one cannot be read as a whole. deniesGroups says that a rule

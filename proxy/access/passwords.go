@@ -23,14 +23,14 @@ import (
 // and another one's wrong passwords must not keep the user out. So right passwords are delayed too; otherwise an early answer would
 // tell which one is right.
 type passwords struct {
-	known   *lru.Cache[[32]byte, bool]  // results by keyOf
-	running merge.Group[[32]byte, bool] // comparisons by keyOf
-	secret  string                      // makes the keys useless to who finds them in a copy of the memory
-	hashing chan struct{}               // has an element for each comparison under way, so that logins do not take all processors
+	known   simplelru.LRUCache[[32]byte, bool] // results by keyOf
+	running merge.Group[[32]byte, bool]        // comparisons by keyOf
+	secret  string                             // makes the keys useless to who finds them in a copy of the memory
+	hashing chan struct{}                      // has an element for each comparison under way, so that logins do not take all processors
 
 	mu      sync.Mutex // guards the rest
-	turns   *simplelru.LRU[netip.Prefix, chan struct{}]
-	guesses *simplelru.LRU[guessed, *guesses]
+	turns   simplelru.LRUCache[netip.Prefix, chan struct{}]
+	guesses simplelru.LRUCache[guessed, *guesses]
 }
 
 // guessed is what wrong passwords are counted by.

@@ -28,9 +28,9 @@ type Registries struct {
 	shared     *shared
 	configured map[string]*registryClient
 
-	mu          sync.Mutex                              // guards what follows
-	other       *simplelru.LRU[string, *registryClient] // registries without a Config that were asked recently, by name
-	savedLimits *simplelru.LRU[string, savedEndpoint]   // what is known of the limits of others, by name
+	mu          sync.Mutex                                  // guards what follows
+	other       simplelru.LRUCache[string, *registryClient] // registries without a Config that were asked recently, by name
+	savedLimits simplelru.LRUCache[string, savedEndpoint]   // what is known of the limits of others, by name
 }
 
 // Hubs is the earlier name of Registries.

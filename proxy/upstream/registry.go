@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
@@ -20,9 +20,9 @@ type registryClient struct {
 	conf Config // with the defaults
 
 	endpoints  []*endpoint
-	docker     *dockerConfig                // nil: none
-	marks      *lru.Cache[credential, mark] // what the registry said to logins
-	realms     []origin                     // configured
+	docker     *dockerConfig                        // nil: none
+	marks      simplelru.LRUCache[credential, mark] // what the registry said to logins
+	realms     []origin                             // configured
 	guard      *dialPolicy
 	transports transports
 	slots      chan struct{} // one for each blob download

@@ -112,8 +112,8 @@ func (c *counters) addTo(s *Stats) {
 type Counters struct {
 	mu         sync.Mutex // guards what follows
 	configured map[string]*counters
-	other      *simplelru.LRU[string, *counters] // of registries without a Config that were asked recently
-	forgotten  Stats                             // the sum of those that were not
+	other      simplelru.LRUCache[string, *counters] // of registries without a Config that were asked recently
+	forgotten  Stats                                 // the sum of those that were not
 }
 
 // NewCounters returns Counters that are all 0.

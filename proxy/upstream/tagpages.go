@@ -11,6 +11,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -36,8 +37,8 @@ const (
 
 // longLists is what a registry client remembers about long lists.
 type longLists struct {
-	until *lru.Cache[string, time.Time] // by repository
-	links *lru.Cache[pageKey, string]   // the query of the page after a tag
+	until simplelru.LRUCache[string, time.Time] // by repository
+	links simplelru.LRUCache[pageKey, string]   // the query of the page after a tag
 }
 
 type pageKey struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -72,14 +73,14 @@ type Downloads struct {
 	Options
 	Counters
 	cache         Cache
-	corruptCounts *lru.Cache[downloadKey, corruptCount]
-	tooLarge      *lru.Cache[content.Digest, struct{}] // the log has said that they are not stored
+	corruptCounts simplelru.LRUCache[downloadKey, corruptCount]
+	tooLarge      simplelru.LRUCache[content.Digest, struct{}] // the log has said that they are not stored
 	background    sync.WaitGroup
 
 	mu      sync.Mutex // must be locked before the mutex of a download
 	running map[downloadKey]*download
 	// idle has all downloads without work. Some of them may have got work again.
-	idle    *lru.Cache[*download, struct{}]
+	idle    simplelru.LRUCache[*download, struct{}]
 	windows map[downloadKey][]*download // those without a file; several of a blob, if their windows are far apart
 	closed  bool
 }

@@ -44,7 +44,7 @@ type DB struct {
 	flushing  sync.Mutex  // so that an older value is not written after a newer one
 
 	mu      sync.Mutex // guards the fields below; locked only briefly
-	recent  *simplelru.LRU[string, []byte]
+	recent  simplelru.LRUCache[string, []byte]
 	waiting map[string][]byte // not in the file yet; a nil value deletes the key
 	failing bool              // the last write failed
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -14,7 +15,7 @@ import (
 
 // cooldowns has the requests that are not repeated for some time. It forgets the oldest ones when it is full.
 type cooldowns struct {
-	until *lru.Cache[content.RequestKey, time.Time]
+	until simplelru.LRUCache[content.RequestKey, time.Time]
 }
 
 const (
@@ -33,7 +34,7 @@ func (c cooldowns) isActive(req Request) bool {
 	return time.Until(end) > 0
 }
 
-func newLRU[K comparable, V any](size int) *lru.Cache[K, V] {
+func newLRU[K comparable, V any](size int) simplelru.LRUCache[K, V] {
 	cache, _ := lru.New[K, V](size) // fails only for a size below 1
 	return cache
 }

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -47,11 +47,11 @@ type InUse struct {
 	records  *inuse.List
 	failures *keyed.List[inuse.Failure]
 
-	seen       *lru.Cache[sighting, time.Time] // until when a request tells nothing new
-	lastTags   *lru.Cache[clientRepo, tagUse]  // of clients that are no runtimes, in case they go on to fetch a layer
-	platforms  *lru.Cache[string, string]      // by client
-	ranged     cooldowns                       // blobs whose hint was set lately
-	fit, unfit cooldowns                       // images that the registry could, or could not, supply a moment ago
+	seen       simplelru.LRUCache[sighting, time.Time] // until when a request tells nothing new
+	lastTags   simplelru.LRUCache[clientRepo, tagUse]  // of clients that are no runtimes, in case they go on to fetch a layer
+	platforms  simplelru.LRUCache[string, string]      // by client
+	ranged     cooldowns                               // blobs whose hint was set lately
+	fit, unfit cooldowns                               // images that the registry could, or could not, supply a moment ago
 	looks      merge.Group[look, state]
 	probes     merge.Group[Ref, struct{}]
 	reports    reports

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -73,12 +73,12 @@ type Resolver struct {
 	refusals   *keyed.List[Refusal]
 	refusing   atomic.Pointer[map[string]time.Time] // the registries that refuse everything, and repositories in doubt; since when
 
-	cleared   *lru.Cache[Ref, clearance]    // digests that a rule has admitted
-	told      *lru.Cache[Ref, Answer]       // other members' answers for tags, if they have a reason
-	witnesses *lru.Cache[string, witnesses] // by registry
-	unsigned  cooldowns                     // images without a signature
-	announced cooldowns                     // digests without a tag that were reported to Options.Held
-	unused    cooldowns                     // blobs that no other member vouches for
+	cleared   simplelru.LRUCache[Ref, clearance]    // digests that a rule has admitted
+	told      simplelru.LRUCache[Ref, Answer]       // other members' answers for tags, if they have a reason
+	witnesses simplelru.LRUCache[string, witnesses] // by registry
+	unsigned  cooldowns                             // images without a signature
+	announced cooldowns                             // digests without a tag that were reported to Options.Held
+	unused    cooldowns                             // blobs that no other member vouches for
 
 	refusedNew, refusedUnsigned [2]atomic.Uint64 // the second counts for rules with dry_run
 }

@@ -59,8 +59,8 @@ const maxEmpty, emptyTTL = 4096, 10 * time.Minute
 // table has a member's claims.
 type table struct {
 	mu    sync.Mutex
-	kept  map[content.Ref]*claim              // those in use, and those with entries
-	empty *simplelru.LRU[content.Ref, *claim] // the others
+	kept  map[content.Ref]*claim                  // those in use, and those with entries
+	empty simplelru.LRUCache[content.Ref, *claim] // the others
 	// unknownLeases is until when members may answer because of claims that were forgotten.
 	unknownLeases time.Time
 }

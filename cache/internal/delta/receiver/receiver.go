@@ -10,6 +10,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -68,10 +69,10 @@ type Receiver struct {
 	codec delta.Codec
 	log   *zap.Logger
 
-	deltas, copies *downloads                                // of deltas, and of old layers that are stored elsewhere
-	applying       chan struct{}                             // has a value for each delta that is applied
-	unpacking      chan struct{}                             // the same for those that unpack their old layers
-	whole          *lru.Cache[content.RequestKey, time.Time] // layers that have no delta, and since when
+	deltas, copies *downloads                                        // of deltas, and of old layers that are stored elsewhere
+	applying       chan struct{}                                     // has a value for each delta that is applied
+	unpacking      chan struct{}                                     // the same for those that unpack their old layers
+	whole          simplelru.LRUCache[content.RequestKey, time.Time] // layers that have no delta, and since when
 
 	applied, failed atomic.Uint64
 	rebuilt         atomic.Uint64 // bytes of layers that came from deltas

@@ -47,8 +47,8 @@ type Sender struct {
 	running sync.WaitGroup
 
 	mu     sync.Mutex
-	jobs   map[content.Digest]*job                   // by name
-	failed *simplelru.LRU[content.Digest, time.Time] // by name
+	jobs   map[content.Digest]*job                       // by name
+	failed simplelru.LRUCache[content.Digest, time.Time] // by name
 }
 
 const (

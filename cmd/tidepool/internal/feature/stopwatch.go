@@ -7,6 +7,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -26,7 +27,7 @@ const (
 // share one download, which may even have started before any of them asked. Cache hits never touch it.
 type Stopwatch struct {
 	mu     sync.Mutex // guards the slices, and the ends of their spans
-	recent *lru.Cache[content.Ref, []*span]
+	recent simplelru.LRUCache[content.Ref, []*span]
 }
 
 type span struct {

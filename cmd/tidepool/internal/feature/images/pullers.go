@@ -35,7 +35,7 @@ type pulledImage struct{ registry, repo, digest string }
 // recentPullers remembers the last clients of the images that were pulled last, in memory only.
 type recentPullers struct {
 	mu      sync.Mutex
-	byImage *simplelru.LRU[pulledImage, *[]puller]
+	byImage simplelru.LRUCache[pulledImage, *[]puller]
 }
 
 func newRecentPullers() *recentPullers {
