@@ -58,7 +58,8 @@ type Entry struct {
 func newDiskIndex(budget int64, wake func()) *Index {
 	memory := &system.Arena{}
 	b := &Index{
-		wake: wake, table: newTable(memory), requests: allocate[requestBucket](memory, requestBuckets), removedDuringScan: map[Key]struct{}{},
+		wake: wake, table: newTable(memory), removedDuringScan: map[Key]struct{}{},
+		requests:   requests{buckets: allocate[requestBucket](memory, requestBuckets)},
 		pinned:     map[content.Short]int32{},
 		configured: budget, budget: budget,
 	}

@@ -261,23 +261,35 @@ func (b *Index) isPreferred(i id) bool {
 // requests remembers how often content was requested that is not stored: it was evicted, or it is too large to be stored at
 // its first request. It has a fixed size, for about a million digests, and forgets the oldest ones of a bucket first. Two
 // digests may be taken for one another, which only makes one of them stay longer.
-type requests []requestBucket
+type requests struct {
+	buckets []requestBucket
+	written [requestBuckets / bucketsPerPage]bool // by page; reading the others would only make the kernel map them
+}
 
 // requestBucket has the digests that begin with the same bits, the last one that was used at the end. Each is a number of 28
 // other bits of the digest and 4 for the number of requests.
 type requestBucket [4]uint32
 
-const requestBuckets = 1 << 18
+const (
+	requestBuckets = 1 << 18
+	bucketsPerPage = 256 // 4 KiB
+)
 
-func (q requests) find(d content.Digest) (b *requestBucket, mark uint32) {
+func findBucket(d content.Digest) (n, mark uint32) {
 	sum := d.Head()
-	return &q[binary.LittleEndian.Uint32(sum[:])%requestBuckets], binary.LittleEndian.Uint32(sum[4:]) &^ maxUses
+	return binary.LittleEndian.Uint32(sum[:]) % requestBuckets, binary.LittleEndian.Uint32(sum[4:]) &^ maxUses
+}
+
+// writable returns bucket n to a caller that changes it.
+func (q *requests) writable(n uint32) *requestBucket {
+	q.written[n/bucketsPerPage] = true
+	return &q.buckets[n]
 }
 
 // of returns how often d was requested, up to maxUses.
-func (q requests) of(d content.Digest) uint8 {
-	b, mark := q.find(d)
-	for _, x := range b {
+func (q *requests) of(d content.Digest) uint8 {
+	n, mark := findBucket(d)
+	for _, x := range q.buckets[n] {
 		if x&^maxUses == mark {
 			return uint8(x & maxUses)
 		}
@@ -285,8 +297,9 @@ func (q requests) of(d content.Digest) uint8 {
 	return 0
 }
 
-func (q requests) remember(d content.Digest, uses uint8) {
-	b, mark := q.find(d)
+func (q *requests) remember(d content.Digest, uses uint8) {
+	n, mark := findBucket(d)
+	b := q.writable(n)
 	i := 0 // the oldest one, unless d is there
 	for j, x := range b {
 		if x&^maxUses == mark {

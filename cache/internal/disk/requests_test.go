@@ -47,12 +47,14 @@ func TestRequestsAreRemembered(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	d = start()
-	if got := counts(d); got != want {
-		t.Errorf("after a restart: %d, want %d", got, want)
-	}
-	if err := d.Close(); err != nil {
-		t.Fatal(err)
+	for restart := 1; restart <= 2; restart++ { // the second one reads counts that were only loaded and saved again
+		d = start()
+		if got := counts(d); got != want {
+			t.Errorf("after restart %d: %d, want %d", restart, got, want)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
 	}
 	data, err := os.ReadFile(d.In(requestsFile))
 	if err != nil {

@@ -146,10 +146,15 @@ func (d *Store) saveRequests() error {
 			b.requests.remember(b.key(i).Digest, r.uses)
 		}
 	}
-	for i, x := range b.requests {
-		if x != (requestBucket{}) {
-			data = binary.LittleEndian.AppendUint32(data, uint32(i))
-			data, _ = binary.Append(data, binary.LittleEndian, x[:]) // fails only for types of no fixed size
+	for page, isWritten := range b.requests.written {
+		if !isWritten {
+			continue
+		}
+		for n := page * bucketsPerPage; n < (page+1)*bucketsPerPage; n++ {
+			if x := &b.requests.buckets[n]; *x != (requestBucket{}) {
+				data = binary.LittleEndian.AppendUint32(data, uint32(n))
+				data, _ = binary.Append(data, binary.LittleEndian, x[:]) // fails only for types of no fixed size
+			}
 		}
 	}
 	b.mu.Unlock()
@@ -172,7 +177,7 @@ func (d *Store) loadRequests() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for n := 1; len(data) >= savedBucketSize; n++ {
-		to := &b.requests[binary.LittleEndian.Uint32(data)%requestBuckets]
+		to := b.requests.writable(binary.LittleEndian.Uint32(data) % requestBuckets)
 		if *to == (requestBucket{}) {
 			_, _ = binary.Decode(data[4:], binary.LittleEndian, to[:]) // fails only if data is too short
 		}
