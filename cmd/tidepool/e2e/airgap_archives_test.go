@@ -149,6 +149,9 @@ func (w *workshop) skopeo(t *testing.T) {
 	w.shell(t, 1, "cut.gz: it is truncated", "gzip < plain.tar | head -c 3000 > cut.gz; tidepool import cut.gz")
 }
 
+// makeRoot is a script that prepares the directory root for chroot. It copies the shared libraries too, if the binary has any.
+const makeRoot = "mkdir -p root/data; cp -L tidepool root; ldd tidepool 2>/dev/null | grep -o '/[^ ]*' | xargs -r cp -L --parents -t root || true; "
+
 // TestImportOnReadOnlyRoot imports a compressed archive where only the data directory can be written, as in the chart's pod.
 func TestImportOnReadOnlyRoot(t *testing.T) {
 	if !testenv.InNetwork(t, "docker-registry", "bash", "unshare") {
@@ -156,7 +159,7 @@ func TestImportOnReadOnlyRoot(t *testing.T) {
 	}
 	needsRoot(t)
 	w := newWorkshop(t)
-	w.shell(t, 0, "1 imported", "mkdir -p root/data; cp -L tidepool root; tidepool export --from http://"+w.online.addr+" -o root/site.tar app:1; "+
+	w.shell(t, 0, "1 imported", makeRoot+"tidepool export --from http://"+w.online.addr+" -o root/site.tar app:1; "+
 		"gzip root/site.tar; unshare -m sh -ec 'mount --bind root root; mount -o remount,bind,ro root; mount -t tmpfs data root/data; "+
 		"TIDEPOOL_DATA=/data chroot root /tidepool import /site.tar.gz'")
 	w.serves(t, w.multi.ref(), own())

@@ -32,7 +32,7 @@ func TestImportOfDeltasOnReadOnlyRoot(t *testing.T) {
 	w, _, _ := twoVersions(t, "docker.io", serve(t, "--offline"))
 	export := "tidepool export --from http://" + w.online.addr + " --list plant --sign-key key "
 	w.shell(t, 0, "1 imported", export+"-o 1.tar app:1; tidepool import 1.tar --receipt receipt.txt --sign-key key")
-	w.shell(t, 0, "deltas saved", "mkdir -p root/data; cp -L tidepool root; "+export+"-o root/2.tar app:2 --have receipt.txt >/dev/null 2>&1; "+
+	w.shell(t, 0, "deltas saved", makeRoot+export+"-o root/2.tar app:2 --have receipt.txt >/dev/null 2>&1; "+
 		"unshare -m sh -ec 'mount --bind root root; mount -o remount,bind,ro root; mount -t tmpfs data root/data; "+
 		"TIDEPOOL_DATA=/data chroot root /tidepool import /2.tar'")
 	w.shell(t, 0, "", "tidepool export -o back.tar app:2 && tidepool verify back.tar")

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
 
 // bareHost is a copy of this system without tidepool, which is thrown away. The arguments are the medium and an empty directory.
@@ -37,7 +38,7 @@ func TestExportSelf(t *testing.T) {
 	if !testenv.InNetwork(t, "docker-registry", "skopeo", "unshare") {
 		return
 	}
-	bin, err := program()
+	bin, err := programtest.Binary() // static, as the installer requires
 	must(t, err)
 	medium := t.TempDir()
 	private, _ := keyPair(t, t.TempDir())

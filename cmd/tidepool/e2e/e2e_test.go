@@ -157,9 +157,6 @@ func reachable(addr string) bool {
 	return true
 }
 
-// program returns the tidepool under test.
-var program = programtest.Binary
-
 // tidepool is a running `tidepool serve`.
 type tidepool struct {
 	*process
@@ -196,7 +193,13 @@ func prepare(t *testing.T, args ...string) *tidepool {
 // command returns the command that runs p.
 func (p *tidepool) command() *exec.Cmd {
 	p.t.Helper()
-	s := programtest.Server{Binary: p.binary, Dir: filepath.Dir(p.data), Data: p.data, Listen: p.addr, Admin: p.admin,
+	binary := p.binary
+	if binary == "" {
+		var err error
+		binary, err = program()
+		must(p.t, err)
+	}
+	s := programtest.Server{Binary: binary, Dir: filepath.Dir(p.data), Data: p.data, Listen: p.addr, Admin: p.admin,
 		Flags: p.args, Env: p.env, Under: p.under}
 	cmd, err := s.Command()
 	must(p.t, err)

@@ -329,7 +329,7 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 
 // demoServes opens the address that tidepool demo --serve prints.
 func demoServes(t *testing.T, ctx context.Context) {
-	binary, err := programtest.Binary()
+	binary, err := program()
 	must(t, err)
 	dir := t.TempDir()
 	demo := start(t, func(cmd *exec.Cmd) { cmd.Env = append(programtest.Environment(dir), "TMPDIR="+dir) }, binary, "demo", "--serve")

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/docs"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -68,7 +67,7 @@ func TestScanBeforeUse(t *testing.T) {
 	mustWrite(t, filepath.Join(dir, flaky.Top.Digest.String()+".fails"), "")
 	mustWrite(t, filepath.Join(dir, "clean"), cleanReport)
 	must(t, os.WriteFile(filepath.Join(dir, "trivy"), []byte(trivyStandIn), 0o700))
-	binary, err := programtest.Binary()
+	binary, err := program()
 	must(t, err)
 	must(t, os.Symlink(binary, filepath.Join(dir, "tidepool")))
 
