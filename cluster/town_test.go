@@ -194,7 +194,7 @@ func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
 	}
 	defer b.Close()
 	var got bytes.Buffer
-	got.Grow(int(max(0, b.Size)) + bytes.MinRead)
+	got.Grow(int(min(max(0, b.Size), 1<<20)) + bytes.MinRead) // a lying member may announce any size
 	if err := b.SendRange(ctx, &got, 0, -1); err != nil {
 		return fmt.Errorf("%s: %s: %w", n.Name, ref, err)
 	}
