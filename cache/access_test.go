@@ -15,6 +15,7 @@ import (
 
 // Equal requests at the same time share one request to the registry.
 func TestEqualRequestsAreShared(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		data := randomBytes(1, 1<<20)
@@ -247,6 +248,7 @@ func TestClock(t *testing.T) {
 
 // The bytes that one registry sent of a blob are not used for another registry.
 func TestPartialOfAnotherRegistry(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		h.readDelay = time.Millisecond

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestPull(t *testing.T) {
+	raceOnlyInShort(t)
 	for _, size := range []int{0, 1, 1000, smallBlob, smallBlob + 1, 3 << 20} {
 		for _, mode := range []string{"", "rigid", "blind", "rigid and blind"} {
 			h := newFakeRegistry()

@@ -70,6 +70,7 @@ func client(conn io.Reader, k *check, rate func(got int64) int64) {
 
 // A slow client gets the complete blob, whenever it has become slow. A client that does not read is disconnected.
 func TestSlowClients(t *testing.T) {
+	raceOnlyInShort(t)
 	blob := newComputedContent(1, 1<<20)
 	for _, from := range byteSources {
 		for _, x := range []struct {

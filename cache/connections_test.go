@@ -225,6 +225,7 @@ func onlyIf(yes bool, err error) error {
 // Many ranges in one request are fetched by one request, or else side by side. A source that fails in the middle costs
 // nothing but time.
 func TestManyRangesAtOnce(t *testing.T) {
+	raceOnlyInShort(t)
 	blob := newComputedContent(1, 64<<20)
 	var parts []disk.Span
 	for i := range int64(59) {

@@ -38,6 +38,7 @@ func typed(mediaType string) string { return `"mediaType":"` + mediaType + `",` 
 // The type of a manifest comes from its bytes, whatever the header of the upstream registry says. A manifest that can
 // be read in two ways is refused.
 func TestCVE_2021_41190_ManifestTypes(t *testing.T) {
+	raceOnlyInShort(t)
 	const helm, html = "application/vnd.cncf.helm.config.v1+json", "text/html"
 	for _, x := range []struct {
 		name     string

@@ -69,6 +69,7 @@ func TestRandomRangesEachByteOnce(t *testing.T) {
 }
 
 func TestManyRangesEachByteOnce(t *testing.T) {
+	raceOnlyInShort(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(3, 256<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -150,6 +151,7 @@ func fetchParts(ctx context.Context, c *Cache, ref Ref, parts []disk.Span, want 
 }
 
 func TestLazyReader(t *testing.T) {
+	raceOnlyInShort(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(5, 256<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -167,6 +169,7 @@ func TestLazyReader(t *testing.T) {
 }
 
 func TestFill(t *testing.T) {
+	raceOnlyInShort(t)
 	const size = 32 << 20
 	blob := newComputedContent(6, size)
 	for _, x := range []struct {

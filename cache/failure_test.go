@@ -17,6 +17,7 @@ import (
 
 // The faults of a source in the middle of a download, their results, and the number of requests that they may cause.
 func TestSourceFaults(t *testing.T) {
+	raceOnlyInShort(t)
 	const size, half = 4 << 20, 2 << 20
 	data := randomBytes(1, size)
 	limited := func(wait time.Duration) func() error {

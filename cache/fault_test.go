@@ -238,6 +238,7 @@ func TestFaultForAWhile(t *testing.T) {
 
 // TestCrash stops all operations at each step of a workload. It removes the data that was not synced, and starts again.
 func TestCrash(t *testing.T) {
+	raceOnlyInShort(t)
 	total := operations(t)
 	for n := 1; n <= total; n += testStep(total) {
 		synctest.Test(t, func(t *testing.T) {

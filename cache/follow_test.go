@@ -216,6 +216,7 @@ func (p *plan) run(t *testing.T) {
 }
 
 func TestFollow(t *testing.T) {
+	raceOnlyInShort(t)
 	const n = 50 // FuzzFollow tries more
 	r := rand.New(rand.NewPCG(7, 7))
 	for range n {

@@ -153,6 +153,7 @@ func TestDeletedTag(t *testing.T) {
 // TestPrivateTagsForOneDay checks that the answers of a private registry are valid for one day. This includes deleted
 // tags that are kept: many registries answer "not found" to a user without permission.
 func TestPrivateTagsForOneDay(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		ref := h.addTag("docker.io", "acme/secret", "1", manifestOf(1))

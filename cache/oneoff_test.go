@@ -19,6 +19,7 @@ func missing(c *Cache, refs []Ref) (n int) {
 // TestOneOffContent pulls some layers several times, and then many blobs once. These must replace each other and not the
 // layers, also after a restart.
 func TestOneOffContent(t *testing.T) {
+	raceOnlyInShort(t)
 	const size = 256 << 10
 	for _, restarts := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

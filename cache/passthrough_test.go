@@ -75,6 +75,7 @@ func TestManyClientsWithoutSpace(t *testing.T) {
 // A slow reader is excluded from the passthrough. Other readers do not wait for it, but it still gets the complete
 // blob.
 func TestSlowReaderLeavesPassthrough(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		blob := newComputedContent(2, 32<<20)
@@ -140,6 +141,7 @@ func TestSlowReaderAlone(t *testing.T) {
 
 // A late client joins if the window has its position. Clients that are too late share one more passthrough.
 func TestLateComers(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		h.readDelay = 20 * time.Millisecond
@@ -250,6 +252,7 @@ func TestSourceFaultsWithoutSpace(t *testing.T) {
 
 // Verification before the first byte, for clients that cannot distinguish an aborted response from a complete one.
 func TestProve(t *testing.T) {
+	raceOnlyInShort(t)
 	for _, x := range []struct {
 		name string
 		o    Options

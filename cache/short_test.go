@@ -15,3 +15,11 @@ func skipInShort(t *testing.T) {
 		t.Skip("slow: left out under -short")
 	}
 }
+
+// raceOnlyInShort leaves a moderately slow test out of go test -short, except in CI, where the race detector runs the short tests.
+func raceOnlyInShort(t *testing.T) {
+	t.Helper()
+	if os.Getenv("TIDEPOOL_E2E") != "required" {
+		skipInShort(t)
+	}
+}

@@ -125,6 +125,7 @@ func TestFailedSync(t *testing.T) {
 
 // TestFullDisk checks what clients and operators see while the disk cannot be written.
 func TestFullDisk(t *testing.T) {
+	raceOnlyInShort(t)
 	for name, fault := range map[string]error{
 		"no room": unix.ENOSPC, "quota": unix.EDQUOT, "write error": unix.EIO, "read-only": unix.EROFS,
 	} {
@@ -390,6 +391,7 @@ func TestCleanOnlyWhenProven(t *testing.T) {
 
 // TestScrub checks that a scrub finds damaged files, and that the next pull replaces them.
 func TestScrub(t *testing.T) {
+	raceOnlyInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(100<<10, 2<<20, 5<<20)
 		dir := stored(t, w, true)

@@ -12,6 +12,7 @@ import (
 
 // TestBreakingMember checks that content is still available if one member cuts off each of its responses.
 func TestBreakingMember(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(6, 3, 300<<10)

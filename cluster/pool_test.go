@@ -16,6 +16,7 @@ import (
 // TestEachByteOnce checks that each object is fetched once and stored about once if all members get requests for
 // everything. There are five and ten members only in the long tests.
 func TestEachByteOnce(t *testing.T) {
+	raceOnlyInShort(t)
 	for _, n := range []int{1, 3, 5, 10} {
 		if !long && n > 3 {
 			continue
@@ -75,6 +76,7 @@ func TestSlowRegistry(t *testing.T) {
 
 // TestDeadMembers checks that requests are served quickly if the owner is dead or does not respond.
 func TestDeadMembers(t *testing.T) {
+	raceOnlyInShort(t)
 	for name, kill := range map[string]func(c *town, n *node){
 		"gone": func(_ *town, n *node) { n.stop() },
 		// It accepts connections, but does not respond.
@@ -249,6 +251,7 @@ func TestErrors(t *testing.T) {
 // TestPinnedHere checks that a member has what it pinned, whoever owns it, even without the other members and the
 // registry.
 func TestPinnedHere(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(3, 3, 200<<10)

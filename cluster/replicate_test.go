@@ -104,6 +104,7 @@ func TestNamesOutliveTheirOwner(t *testing.T) {
 
 // TestRepair checks that content moves to its new owners after changes of the ring, although it is stored only once.
 func TestRepair(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c, refs := newFullTown(t, w, 2)
@@ -143,6 +144,7 @@ func TestRepair(t *testing.T) {
 
 // TestHandOver checks that a leaving member sends the content that only it has to others, the most recently used first.
 func TestHandOver(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c, refs := newFullTown(t, w, 3)
@@ -206,6 +208,7 @@ func TestHandOver(t *testing.T) {
 // TestPinsElsewhere checks that pinned content has as many copies as configured, and survives the loss of the member
 // that pinned it.
 func TestPinsElsewhere(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(3, 2, 100<<10)

@@ -50,6 +50,7 @@ func (g *guard) Open(ctx context.Context, ref cache.Ref, want cache.Want) (cache
 // TestCallersOfMembers checks a registry that requires client logins. Content is downloaded once for all members, no
 // client gets content through another member that it may not have, and no login is sent to a member.
 func TestCallersOfMembers(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		refs := w.corpus(3, 3, 200<<10)

@@ -135,6 +135,7 @@ func TestComesBack(t *testing.T) {
 // TestWaitsOnce has an owner that is skipped because of corrupt bytes. If the next members do not respond, requests
 // still wait only once and not for one after the other.
 func TestWaitsOnce(t *testing.T) {
+	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		ref := w.blob(10<<10, 1)

@@ -6,6 +6,8 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // TestCollectAt checks that much memory in use does not bring several times as much garbage.
@@ -19,6 +21,7 @@ func TestCollectAt(t *testing.T) {
 
 // TestAdaptGCPercent uses more memory and then less.
 func TestAdaptGCPercent(t *testing.T) {
+	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(mostPercent))
 	adaptGCPercent("")
 	waitFor := func(is func(percent int) bool) {

@@ -53,6 +53,7 @@ func typed(t *testing.T, line ...string) (code int, out, said string) {
 
 // Lists of images as people save and paste them.
 func TestImageLists(t *testing.T) {
+	testenv.Slow(t)
 	ordered := orders(t)
 	const clean = "redis:7 ghcr.io/corp/web:2.1 r.corp:5000/db"
 	wide := "\xff\xfe"

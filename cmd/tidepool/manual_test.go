@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 // manual returns the text of every page of the manual, by its path.
@@ -85,6 +86,7 @@ var (
 
 // TestManualLinks checks that every link to a file, and to a heading in it, leads somewhere.
 func TestManualLinks(t *testing.T) {
+	testenv.Slow(t)
 	pages := manual(t)
 	for name, text := range pages {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {

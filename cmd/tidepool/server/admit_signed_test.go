@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -97,6 +98,7 @@ func (w *pool) isRefused(t *testing.T, reason string, paths ...string) {
 // TestSignedImages checks that only images with the right signature are served, wherever the registry has it, and that no byte of a
 // layer of another one is fetched.
 func TestSignedImages(t *testing.T) {
+	testenv.Slow(t)
 	for _, noReferrers := range []bool{false, true} {
 		bubble(t, fmt.Sprintf("without the referrers API: %t", noReferrers), func(t *testing.T) {
 			o := origintest.New()
@@ -195,6 +197,7 @@ func TestSignaturesAreServed(t *testing.T) {
 // TestImagesAsSignatures checks that an unsigned image is refused that looks as if it belonged to an image: by its tag, or by its subject
 // and a type of its configuration that Docker takes for an image's.
 func TestImagesAsSignatures(t *testing.T) {
+	testenv.Slow(t)
 	for rule, reason := range map[string]string{"signed_by: [{key_file: KEY}]": "not signed by", "age: 3d": "new here"} {
 		bubble(t, reason, func(t *testing.T) {
 			o := origintest.New()
@@ -254,6 +257,7 @@ func TestSignatureAmongStatements(t *testing.T) {
 
 // TestSignatureInAListWithoutAnnotations checks that a signature is found wherever it is among reports that the list does not tell from it.
 func TestSignatureInAListWithoutAnnotations(t *testing.T) {
+	testenv.Slow(t)
 	for _, x := range []struct{ before, after, reads int }{{0, 49, 1}, {0, 120, 1}, {120, 0, 2}, {60, 60, 121}} {
 		bubble(t, fmt.Sprint(x.before, " and ", x.after), func(t *testing.T) {
 			o, key := origintest.New(), newSigner(t, "a.pub")

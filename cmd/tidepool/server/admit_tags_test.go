@@ -15,6 +15,7 @@ const threeDays = "admit: {rules: [{on: 'docker.io/**', age: 3d%s}]}\n"
 
 // TestNewTagsWait checks that a tag that the repository did not have at first is refused with all that belongs to it, and others are not.
 func TestNewTagsWait(t *testing.T) {
+	testenv.Slow(t)
 	for _, more := range []string{"", "tags: [{match: '**', fresh: forever}]"} {
 		bubble(t, more, func(t *testing.T) {
 			o := origintest.New()
@@ -91,6 +92,7 @@ func TestNewTagsAfterTheRuleBegan(t *testing.T) {
 
 // TestTagNeverGoesBack follows a tag that is replaced before its first image is old enough.
 func TestTagNeverGoesBack(t *testing.T) {
+	testenv.Slow(t)
 	for name, one := range map[string]struct{ moves, given []int }{ // the hours at which each next image is named, and is given
 		"once":               {[]int{48}, []int{120}},
 		"daily":              {[]int{24, 48, 72}, []int{96, 120, 144}},

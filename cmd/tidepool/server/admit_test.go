@@ -89,6 +89,7 @@ func TestPublicImagesWait(t *testing.T) {
 // TestOnlyApprovedImages checks the third policy of the manual: an image is refused until an operator admits it, and then that digest
 // is served.
 func TestOnlyApprovedImages(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		image := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})

@@ -253,6 +253,7 @@ func TestCVE_2024_25621_StoreIsOursAlone(t *testing.T) {
 
 // TestCVE_2026_49835_LabelsAreBounded checks that the number of metrics does not grow with the requests of clients.
 func TestCVE_2026_49835_LabelsAreBounded(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "metrics", func(t *testing.T) {
 		o := origintest.New()
 		w := inBubble(t, o, plan{file: "any_upstream: true\n"})

@@ -107,6 +107,7 @@ func (w *pool) servesOffline(t *testing.T, n *recorder, img, other *origintest.I
 // TestOffline checks that offline mode can be switched for all upstreams or for one, and that no connection is opened
 // in it.
 func TestOffline(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "switched", func(t *testing.T) {
 		n, o := new(recorder), origintest.New()
 		img, other := o.PutImage(repo, "latest", origintest.Spec{}), o.PutImage(repo, "other", origintest.Spec{Seed: 1})

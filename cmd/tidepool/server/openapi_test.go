@@ -15,6 +15,7 @@ import (
 	"github.com/getkin/kin-openapi/routers"
 	"github.com/getkin/kin-openapi/routers/legacy"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -120,6 +121,7 @@ func (d *described) checkLines(t *testing.T, answer []byte) {
 // TestAnswersAsDescribed checks that the admin listener gives each response that openapi.yaml describes, in the
 // described form.
 func TestAnswersAsDescribed(t *testing.T) {
+	testenv.Slow(t)
 	// A running CPU profile provokes a 409. It starts outside the bubble, because pprof keeps a channel for the life of the process.
 	// An error means that -cpuprofile has started one already.
 	if err := pprof.StartCPUProfile(io.Discard); err == nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -35,6 +36,7 @@ func TestRulesForSomeTags(t *testing.T) {
 
 // TestPulledTagIsNotOld pulls a tag while newer ones are pushed, and then no more.
 func TestPulledTagIsNotOld(t *testing.T) {
+	testenv.Slow(t)
 	for rule, want := range map[string]string{"newest: 2": "3 4", "keep: 2d": "3 4", "newest: 1, keep: 20h": "4"} {
 		bubble(t, rule, func(t *testing.T) {
 			w := hosting(t, "push: {rules: [{on: apps.test/**, "+rule+"}]}\n")

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -84,6 +85,7 @@ func TestStop(t *testing.T) {
 
 // TestDrainIsBounded checks that an answer that does not end is cut off when its time is over.
 func TestDrainIsBounded(t *testing.T) {
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		o := origintest.New()
 		layer := o.PutBlob(repo, origintest.Synthetic(1, 10<<20))

@@ -61,6 +61,7 @@ func TestHTTP1Preferred(t *testing.T) {
 // TestPullsOverTLS checks that pulls over TLS work by HTTP/2 and HTTP/1.1 as they do without TLS, also of ranges. A
 // response with wrong bytes must not look complete, and requests without TLS are refused.
 func TestPullsOverTLS(t *testing.T) {
+	testenv.Slow(t)
 	for _, proto := range []string{"HTTP/2.0", "HTTP/1.1"} {
 		t.Run(proto, func(t *testing.T) {
 			o := origintest.New()

@@ -186,6 +186,7 @@ func TestVanishedImagesTakeAQuarterOfTheDisk(t *testing.T) {
 
 // TestWhatHasNotVanished checks that an outage, a refused login and a moved tag name nothing, and what the daily check costs.
 func TestWhatHasNotVanished(t *testing.T) {
+	testenv.Slow(t)
 	const login = "upstreams: {docker.io: {cleartext_login: true, credentials: [{username: a, password_file: FILE}]}}"
 	for name, x := range map[string]struct {
 		file   string

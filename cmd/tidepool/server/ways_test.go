@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // TestAllAddressesShareOneCache checks that the four ways to name a registry in a request, and the names that docker.io
 // has, share one cache. A second pull costs nothing, whichever of them it uses.
 func TestAllAddressesShareOneCache(t *testing.T) {
+	testenv.Slow(t)
 	ways := func(repo, rest string) [][]string {
 		short := strings.TrimPrefix(repo, "library/")
 		return [][]string{

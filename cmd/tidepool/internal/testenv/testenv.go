@@ -39,7 +39,7 @@ func Extended(t *testing.T) {
 	}
 }
 
-// Slow skips t under -short. It is for tests that take more than about a fifth of a second.
+// Slow skips t under -short. It is for tests that take well over a tenth of a second.
 func Slow(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
