@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
 var bucketChanges = flag.Int("bucket-changes", map[bool]int{true: 2000, false: 40}[os.Getenv("TIDEPOOL_LONG") != ""],
@@ -211,6 +213,9 @@ func (a *author) checkBlobs(server, tag string, manifest []byte) {
 // TestBucketLosesNothing has clients push, move and delete tags at three servers that share only a bucket, and clean it up. Servers are killed
 // and lose their disks, and so is the object storage, which keeps its disk. What was acknowledged must be there, and what was deleted must not.
 func TestBucketLosesNothing(t *testing.T) {
+	// A push or delete that is killed midway blocks conflicting changes until its announcement expires, which takes a minute.
+	// By default, the tests of cache/bucket cover such faults.
+	testenv.Extended(t)
 	t.Parallel()
 	s := newStorage(t)
 	rules := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), s.text+`
