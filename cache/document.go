@@ -45,11 +45,13 @@ const maxList = 16 << 20
 
 // openDocument opens a manifest or a list.
 func (c *Cache) openDocument(ctx context.Context, req Request) (*Blob, error) {
-	open := c.openManifest
-	if req.Ref.Kind != KindManifest {
-		open = c.openList
+	var a answer
+	var err error
+	if req.Ref.Kind == KindManifest {
+		a, err = c.openManifest(ctx, req)
+	} else {
+		a, err = c.openList(ctx, req)
 	}
-	a, err := open(ctx, req)
 	if err == nil && isForClient(req) {
 		err = c.resolver.CheckManifest(req.Ref, a.doc)
 		c.resolver.RememberChildren(req.Ref, a.doc)

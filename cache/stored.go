@@ -108,7 +108,7 @@ func (c *Cache) documentBlob(req Request, a answer) *Blob {
 // and this member is to store it, touch writes it to disk. It does so at most once a second.
 func (c *Cache) touch(ref Ref, doc *document) {
 	now := time.Now().Unix()
-	if doc.Touched.Swap(now) == now {
+	if doc.Touched.Load() == now || doc.Touched.Swap(now) == now { // a load leaves the cache line shared among CPUs
 		return
 	}
 	if ref.Kind == KindManifest && !c.disk.Holds(doc.Digest) && c.Keeps(ref) {

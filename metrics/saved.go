@@ -40,7 +40,7 @@ type Saved struct {
 	mu      sync.Mutex // guards the fields below
 	sums    savings
 	changed bool
-	recent  map[served]Count // of today, not in sums yet: a request needs only one entry here, and no text for it
+	recent  map[served]*Count // of today, not in sums yet: a request needs only one entry here, and no text for it
 	day     int64            // days since 1970
 	today   string           // as a key of savedOf.Days
 }
@@ -81,7 +81,7 @@ type savedOf struct {
 
 // NewSaved continues from the output of Written. If that cannot be read, it returns an error and an empty Saved.
 func NewSaved(written []byte, now func() time.Time) (*Saved, error) {
-	s := &Saved{now: now, recent: map[served]Count{}}
+	s := &Saved{now: now, recent: map[served]*Count{}}
 	var err error
 	if len(written) > 0 {
 		if err = json.Unmarshal(written, &s.sums); err == nil && s.sums.Schema != 1 {
@@ -111,9 +111,10 @@ func (s *Saved) Add(upstream, repo, client string, sum Sum) {
 
 // Count counts one response.
 func (s *Saved) Count(upstream, repo, client string, c Count) {
+	now := s.now().Unix() / 86400
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := s.now().Unix() / 86400; now != s.day || len(s.recent) >= maxSaved {
+	if now != s.day || len(s.recent) >= maxSaved {
 		s.addRecent()
 		s.day, s.today = now, time.Unix(now*86400, 0).UTC().Format(time.DateOnly)
 	}
@@ -121,8 +122,14 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 		s.sums.Fetched = addDay(s.sums.Fetched, s.today, fetched{c.Sent, uint64(c.Fetched.Milliseconds())}, fetched.plus)
 	}
 	key := served{upstream, repo, client, c.User}
-	was := s.recent[key]
-	s.recent[key] = Count{Sent: was.Sent + c.Sent, Saved: was.Saved.plus(c.Saved), Spent: was.Spent + c.Spent}
+	sum := s.recent[key]
+	if sum == nil {
+		sum = &Count{}
+		s.recent[key] = sum
+	}
+	sum.Sent += c.Sent
+	sum.Saved = sum.Saved.plus(c.Saved)
+	sum.Spent += c.Spent
 	s.changed = true
 }
 

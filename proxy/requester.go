@@ -31,7 +31,7 @@ func (h *Handler) withRequester(ctx context.Context, a *response) context.Contex
 		r.Share = h.ShareOf(id, a.ask.ref.Registry)
 	}
 	if isSite && h.PullsLeft != nil && a.ask.ref.Kind == content.KindManifest {
-		h.reportPulls(a, r)
+		h.reportPulls(a, *r)
 	}
 	return content.WithRequester(ctx, r)
 }

@@ -70,8 +70,24 @@ var noRequest Request // never changed
 
 // Context returns ctx for a call to another package. It has everything of r but the Ref.
 func (r Request) Context(ctx context.Context) context.Context {
-	return context.WithValue(ctx, requestInContext{}, &r)
+	return &carrier[requestInContext, Request]{ctx, r}
 }
+
+// carrier is context.WithValue for a pointer to value under the key K{}, in one allocation instead of two. Every hit makes some.
+type carrier[K ~struct{}, V any] struct {
+	context.Context
+	value V
+}
+
+func (c *carrier[K, V]) Value(key any) any {
+	if _, ok := key.(K); ok {
+		return &c.value
+	}
+	return c.Context.Value(key)
+}
+
+// String keeps the value, which may hold credentials, out of a printed context.
+func (c *carrier[K, V]) String() string { return fmt.Sprintf("%v.WithValue(%T)", c.Context, K{}) }
 
 // Key returns what distinguishes r from other requests.
 func (r Request) Key() RequestKey { return RequestKey{r.Ref, r.Caller} }
@@ -161,9 +177,9 @@ const RevalidateHeader = "Tidepool-Revalidate"
 
 // with returns ctx with a changed request.
 func with(ctx context.Context, change func(*Request)) context.Context {
-	r := *inContext(ctx)
-	change(&r)
-	return r.Context(ctx)
+	next := &carrier[requestInContext, Request]{ctx, *inContext(ctx)}
+	change(&next.value)
+	return next
 }
 
 // WithCaller returns ctx with the caller of the request.
@@ -319,9 +335,9 @@ const InspectHeader = "Tidepool-Inspect"
 
 type requesterInContext struct{}
 
-// WithRequester returns ctx for work on behalf of r, which must not change afterwards.
+// WithRequester returns ctx for work on behalf of r.
 func WithRequester(ctx context.Context, r *Requester) context.Context {
-	return context.WithValue(ctx, requesterInContext{}, r)
+	return &carrier[requesterInContext, Requester]{ctx, *r}
 }
 
 // RequesterOf returns what WithRequester has set, or the zero Requester.

@@ -54,10 +54,10 @@ func TestHitsStayWithinTheirAllocations(t *testing.T) {
 					method, path string
 					limit        float64
 				}{
-					{http.MethodGet, "manifests/1", 12},
-					{http.MethodHead, "manifests/1", 11},
-					{http.MethodGet, "manifests/" + img.Top.Digest.String(), 11},
-					{http.MethodGet, "blobs/" + img.Blobs[0].Digest.String(), 14},
+					{http.MethodGet, "manifests/1", 10},
+					{http.MethodHead, "manifests/1", 9},
+					{http.MethodGet, "manifests/" + img.Top.Digest.String(), 9},
+					{http.MethodGet, "blobs/" + img.Blobs[0].Digest.String(), 12},
 				} {
 					for _, member := range s.members {
 						if got := s.allocationsPerHit(member, hit.method, "/v2/team/app/"+hit.path+query); got > hit.limit+c.extra {

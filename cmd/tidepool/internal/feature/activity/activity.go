@@ -66,6 +66,6 @@ func (s *service) observe(x *feature.Use) {
 		c.AddLatency(x.First, 1)
 	}
 	s.history.Add(x.At, &c)
-	s.slow.add(x.Exchange)
+	s.slow.add(&x.Exchange)
 	s.recent.add(&x.Exchange)
 }

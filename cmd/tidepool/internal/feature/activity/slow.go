@@ -44,7 +44,7 @@ type slowRequests struct {
 	last []slow
 }
 
-func (s *slowRequests) add(x proxy.Exchange) {
+func (s *slowRequests) add(x *proxy.Exchange) {
 	if x.First < slowFirstByte && x.Took < slowRequest || x.Status >= http.StatusBadRequest {
 		return
 	}

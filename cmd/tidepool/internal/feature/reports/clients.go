@@ -75,9 +75,10 @@ func (s *seenClients) add(x *feature.Use) {
 		return
 	}
 	now := x.At.UTC()
+	isHidden := !access.AddressOf(x.Request).IsValid()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !access.AddressOf(x.Request).IsValid() {
+	if isHidden {
 		s.hidden++
 		return
 	}
