@@ -74,7 +74,7 @@ func (s *imageSearch) scalar(n *yaml.Node, key string) {
 	case key == "env" || key == "environment":
 		name, value, _ := strings.Cut(n.Value, "=")
 		s.setting(n.Line, name, value)
-	case imageSetting.MatchString(key):
+	case strings.Contains(key, "image") && imageSetting.MatchString(key): // keys are in lower case, and most need no regular expression
 		s.setting(n.Line, key, n.Value)
 	}
 }

@@ -2,6 +2,7 @@ package imagelist
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -9,14 +10,19 @@ import (
 )
 
 var (
-	// repeatsImages matches the keys under which tools repeat an image by another name, or keep an earlier one.
-	repeatsImages = regexp.MustCompile(`^(imageid|repodigests|repotags|managedfields|.*/last-applied-configuration)$`)
-	secretName    = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|access|private)[_-]?key`)
-	taint         = regexp.MustCompile(`:(NoSchedule|PreferNoSchedule|NoExecute)$`)
+	secretName = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|access|private)[_-]?key`)
+	taint      = regexp.MustCompile(`:(NoSchedule|PreferNoSchedule|NoExecute)$`)
 	// imagesName matches the names of settings with one or more images, and unwantedName those among them that list images to avoid.
 	imagesName   = regexp.MustCompile(`(?i)image`)
 	unwantedName = regexp.MustCompile(`(?i)exclude|ignore|skip|block|deny|denied`)
 )
+
+// repeatsImages reports whether tools use a key to repeat an image by another name, or to keep an earlier one.
+func repeatsImages(key string) bool {
+	is := func(known string) bool { return strings.EqualFold(key, known) }
+	return slices.ContainsFunc([]string{"imageID", "repoDigests", "repoTags", "managedFields"}, is) ||
+		strings.HasSuffix(key, "/last-applied-configuration")
+}
 
 // isCredential reports whether a setting of this name may hold a secret.
 func isCredential(name string) bool {
@@ -27,7 +33,7 @@ func isCredential(name string) bool {
 // key or variable whose value n is.
 func (s *imageSearch) sweep(n *yaml.Node, name string) {
 	switch {
-	case repeatsImages.MatchString(strings.ToLower(name)):
+	case repeatsImages(name):
 	case n.Kind == yaml.ScalarNode && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0:
 		s.sweepText(n.Line+1, name, n.Value)
 	case n.Kind == yaml.ScalarNode:
@@ -58,7 +64,8 @@ func isCredentialFlag(word string) bool {
 
 // sweepText takes the images in the value of a setting that is named for images, and reports those in any other.
 func (s *imageSearch) sweepText(line int, name, text string) {
-	if !strings.Contains(text, "/") || isCredential(name) || secretKind.MatchString(text) {
+	mayHaveImages := strings.Contains(text, "/") && strings.Contains(text, ":") // spares most values the regular expressions
+	if !mayHaveImages || isCredential(name) || secretKind.MatchString(text) {
 		return
 	}
 	holdsImages := imagesName.MatchString(name) && !unwantedName.MatchString(name)
