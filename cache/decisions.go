@@ -163,6 +163,11 @@ func (c wiring) ReplaceList(ctx context.Context, list string, entries []inuse.Li
 	return c.resolver.InUse().ReplaceEntries(ctx, list, entries, isComplete)
 }
 
+// ListDigests protects digests from retention under the name of a list, without fetching them. It needs Options.InUse.
+func (c wiring) ListDigests(list string, digests []Digest, isComplete bool) {
+	c.resolver.InUse().ListDigests(list, digests, isComplete)
+}
+
 // Restricts reports whether a recall or an admit rule could decide what clients get for ref. A recall names digests, which any repository
 // may have.
 func (c *Cache) Restricts(ref Ref) bool { return c.resolver.Restricts(ref) }

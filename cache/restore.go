@@ -5,26 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 	"github.com/tidepool-oci/tidepool/cache/internal/recall"
 )
 
 // This file has what a server needs to get its state back from a backup, a bucket or an upstream.
 
-type (
-	// InUseRecord is a tag or a digest in use, with the lists that have it.
-	InUseRecord = *inuse.Record
-	// UpstreamRecall is a recall by the tidepool behind an upstream. It applies only to content of that upstream.
-	UpstreamRecall = recall.Inherited
-)
-
-// ListingRecord returns the record that an image has joined a named list at a time, or has left it. Nothing is fetched or reported for it.
-func ListingRecord(name Ref, list string, at time.Time, hasLeft bool) InUseRecord {
-	return &inuse.Record{Registry: name.Registry, Repo: name.Repo, Tag: name.Tag, Digest: name.Digest, Used: at,
-		Listings: []inuse.Listing{{List: list, At: at, Left: hasLeft}}}
-}
+// UpstreamRecall is a recall by the tidepool behind an upstream. It applies only to content of that upstream.
+type UpstreamRecall = recall.Inherited
 
 // UpstreamRecallList returns what upstreams have recalled.
 func (c *Cache) UpstreamRecallList() *KeyedList[UpstreamRecall] {

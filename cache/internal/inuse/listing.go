@@ -94,3 +94,17 @@ func (r *Record) listedPlatforms() (all []string) {
 	}
 	return all
 }
+
+// ListedPart returns what a bucket and a backup get of a record: what lists say, but not what these disks hold or a registry has permitted.
+func (r *Record) ListedPart() (part *Record, isListed bool) {
+	if len(r.Listings) == 0 && r.Ended.IsZero() {
+		return r, false
+	}
+	part = Of(r.Ref())
+	part.First = r.First
+	part.Used = r.Used
+	part.Ended = r.Ended
+	part.Versions = r.Versions
+	part.Listings = r.Listings
+	return part, len(r.Listings) > 0
+}

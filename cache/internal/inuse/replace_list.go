@@ -175,3 +175,26 @@ func (u *Tracker) withoutTwins(records []*Record) []*Record {
 		return ok && twin >= x.class(now)
 	})
 }
+
+// ListDigests puts digests on a list without a name, so retention keeps them, but nothing is fetched or reported for them. With isComplete,
+// all others leave the list.
+func (u *Tracker) ListDigests(list string, digests []Digest, isComplete bool) {
+	wanted := map[Digest]bool{}
+	for _, r := range u.records.All() {
+		if isComplete && r.ListingIn(list).List != "" {
+			wanted[r.Digest] = false
+		}
+	}
+	for _, d := range digests {
+		wanted[d] = true
+	}
+	for d, isWanted := range wanted {
+		name := Ref{Registry: content.ListsRegistry, Repo: "skipped", Kind: content.KindManifest, Digest: d}
+		if old := u.records.Find(name).ListingIn(list); old.List == "" || old.Left == isWanted {
+			next := Of(name)
+			next.Used = later(u.now(), old.At.Add(1)).UTC() // another member's clock may be ahead
+			next.Listings = []Listing{{List: list, At: next.Used, Left: !isWanted}}
+			u.merge(next)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/workloads"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -171,7 +172,7 @@ func TestFilesThatAreStillNeededOutliveTheirKeeper(t *testing.T) {
 		put(t, root, "etc/containerd/config.toml", readsOurs)
 		before := tree(t, root)
 		ctx, evict := context.WithCancelCause(t.Context())
-		evict(ErrStillNeeded)
+		evict(workloads.ErrStillNeeded)
 		if err := Keep(ctx, root, "containerd", server, func(Done) {}, nil); err != nil {
 			t.Fatal(err)
 		}

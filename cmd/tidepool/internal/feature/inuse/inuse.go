@@ -20,7 +20,7 @@ type service struct {
 	feature.Base
 	*feature.Host
 
-	records  atomic.Pointer[shared.List[cache.InUseRecord]] // nil before Start, when the cache already runs
+	records  atomic.Pointer[sharedRecords] // nil before Start, when the cache already runs
 	inBucket listsInBucket
 }
 
@@ -56,18 +56,14 @@ func (s *service) hasPulls(registry string) bool {
 // Start shares the records with the other members.
 func (s *service) Start() error {
 	records, failures := s.Store.InUse().Lists()
-	s.records.Store(shared.Share(s.Lists, records, shared.Options[cache.InUseRecord]{Name: recordsList, Lasting: s.listedPart}))
-	share(s.Lists, "failed-pulls", failures)
-	share(s.Lists, "routes", s.Store.RouteList())
+	s.records.Store(shareRecords(s, records))
+	shared.ShareAs(s.Lists, failures, "failed-pulls")
+	shared.ShareAs(s.Lists, s.Store.RouteList(), "routes")
 	s.Metrics.InUse = s.counted
 	if s.Cluster != nil {
 		s.Go(s.followMembers)
 	}
 	return nil
-}
-
-func share[E cache.KeyedEntry[E]](lists *shared.Lists, name string, list *cache.KeyedList[E]) *shared.List[E] {
-	return shared.Share(lists, list, shared.Options[E]{Name: name})
 }
 
 //go:embed openapi.yaml

@@ -136,7 +136,8 @@ func (r router) isUpstream(name string) bool {
 
 // hasServed reports whether clients have pulled an image through any member, or its repository through this one.
 func (r router) hasServed(at content.Ref) bool {
-	_, isInUse := r.records.Load().Get(at.String())
+	records, _ := r.Store.InUse().Lists()
+	_, isInUse := records.Get(at.String())
 	return !r.isDenied(at) && (isInUse || r.Store.HasServed(at))
 }
 

@@ -8,28 +8,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
-
-const recordsList = "in-use"
-
-// listedPart returns what a bucket and a backup get of a record: what lists say, but not what these disks hold or a registry has permitted.
-// Under access: caller even the names of images are confidential, so they are left out.
-func (s *service) listedPart(r cache.InUseRecord) (cache.InUseRecord, bool) {
-	if len(r.Listings) == 0 && r.Ended.IsZero() || s.Live().Upstream(r.Registry).Callers > 0 {
-		return r, false
-	}
-	part := cache.ListingRecord(r.Ref(), "", r.Used, false)
-	part.First = r.First
-	part.Ended = r.Ended
-	part.Versions = r.Versions
-	part.Listings = r.Listings
-	return part, len(r.Listings) > 0
-}
 
 // mayBeListed reports whether a list that the cache does not know may have a tag or a digest. In doubt it has, so retention waits.
 func (s *service) mayBeListed(name content.Ref) bool {
@@ -68,7 +51,7 @@ func listedAs(name content.Ref) content.Ref {
 	return name
 }
 
-func (s *service) isListedInBucket(records *shared.List[cache.InUseRecord], name content.Ref) bool {
+func (s *service) isListedInBucket(records *sharedRecords, name content.Ref) bool {
 	b := &s.inBucket
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,7 +66,7 @@ func (s *service) isListedInBucket(records *shared.List[cache.InUseRecord], name
 	return b.err != nil || b.listed[listedAs(name)]
 }
 
-func (s *service) readBucket(records *shared.List[cache.InUseRecord]) error {
+func (s *service) readBucket(records *sharedRecords) error {
 	b := &s.inBucket
 	if b.texts == nil {
 		b.texts = s.Bucket.Texts(shared.KindOf(recordsList).Folder())
@@ -95,14 +78,12 @@ func (s *service) readBucket(records *shared.List[cache.InUseRecord]) error {
 	}
 	b.listed = map[content.Ref]bool{}
 	for _, text := range b.texts.All() {
-		entries, err := records.Decode([]byte(text))
+		names, err := records.listedIn([]byte(text))
 		if err != nil {
 			return fmt.Errorf("an object in %s is corrupt: %w", shared.KindOf(recordsList).Folder(), err)
 		}
-		for _, r := range entries {
-			if r.IsListed(s.Now()) {
-				b.listed[listedAs(r.Ref())] = true
-			}
+		for _, name := range names {
+			b.listed[listedAs(name)] = true
 		}
 	}
 	return nil
@@ -114,24 +95,11 @@ const skippedSuffix = "/skipped"
 
 // listSkipped replaces the companion of a list.
 func (s *service) listSkipped(list string, skipped []ListedFail, isComplete bool) {
-	list += skippedSuffix
-	records := s.records.Load()
-	isListed := map[content.Digest]bool{}
-	for _, r := range records.All() {
-		if isComplete && r.ListingIn(list).List != "" {
-			isListed[r.Digest] = false
-		}
-	}
+	var digests []content.Digest
 	for _, x := range skipped {
 		if item, err := warm.Parse(x.Image); err == nil && !item.Digest.IsZero() {
-			isListed[item.Digest] = true
+			digests = append(digests, item.Digest)
 		}
 	}
-	for d, is := range isListed {
-		name := content.Ref{Registry: content.ListsRegistry, Repo: "skipped", Kind: content.KindManifest, Digest: d}
-		was, _ := records.Get(name.String())
-		if old := was.ListingIn(list); old.List == "" || old.Left == is {
-			_, _ = records.Merge(cache.ListingRecord(name, list, shared.Later(s.Now(), old.At), !is)) // it is valid
-		}
-	}
+	s.Wired().ListDigests(list+skippedSuffix, digests, isComplete)
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
-	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 const (
@@ -37,7 +36,7 @@ const (
 // follower reads the recalls of the tidepools behind one upstream. Other registries are never asked.
 type follower struct {
 	*service
-	registries *upstream.Registries
+	registries feature.RegistriesWiring
 	upstream   string
 	polls      map[string]poll // by the endpoint's origin
 }
@@ -58,14 +57,14 @@ func (s *service) followUpstreams(ctx context.Context, l *feature.Live) {
 			if !isTidepool(name) {
 				return false
 			}
-			running.Go(func() { follower{s, l.Registries, name, map[string]poll{}}.run(ctx) })
+			running.Go(func() { follower{s, l.WiredRegistries(), name, map[string]poll{}}.run(ctx) })
 			return true
 		})
 	}
 	follow(func(name string) bool { return s.Store.Hint(tidepoolsHint+name) != "" })
 	for isLast := false; !isLast; {
 		isLast = system.Sleep(ctx, pollEvery) != nil
-		follow(func(name string) bool { return len(l.Registries.Tidepools(name)) > 0 })
+		follow(func(name string) bool { return len(l.WiredRegistries().Tidepools(name)) > 0 })
 	}
 }
 

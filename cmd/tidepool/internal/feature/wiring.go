@@ -3,6 +3,7 @@ package feature
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -14,6 +15,7 @@ type StoreWiring interface {
 	Stage(ctx context.Context, parts []cache.Part, open func(cache.Part) (io.ReadCloser, error), use func() error) error
 	PushRecalled(context.Context, cache.Push) (cache.Pushed, error)
 	ReplaceList(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int)
+	ListDigests(list string, digests []content.Digest, isComplete bool)
 }
 
 // ListEntry is an image on a list, see cache/internal/inuse.
@@ -26,3 +28,13 @@ type ListEntry = struct {
 
 // Wired returns the cache's methods that are no part of its API.
 func (h *Host) Wired() StoreWiring { return h.Store.Wiring().(StoreWiring) }
+
+// RegistriesWiring is the part of upstream.Registries.Wiring that features use. Package upstream describes the methods.
+type RegistriesWiring interface {
+	PullsLeft(registry string, client content.Requester) (left, limit int, window time.Duration)
+	Tidepools(registry string) (origins []string)
+	Recalls(ctx context.Context, registry, origin string, known content.Digest) ([]byte, error)
+}
+
+// WiredRegistries returns the registries' methods that are not part of their API.
+func (l *Live) WiredRegistries() RegistriesWiring { return l.Registries.Wiring().(RegistriesWiring) }
