@@ -19,17 +19,18 @@ import (
 )
 
 // agreementRegressions are the seeds that have found a bug.
-var agreementRegressions = []uint64{0, 10, 2, 11, 13, 24, 25, 32, 33, 36, 40, 50, 51, 56, 70, 83, 148}
+var agreementRegressions = []uint64{0, 10, 2, 11, 13, 24, 25, 32, 33, 36, 40, 41, 50, 51, 56, 70, 83, 148}
 
 // agreement lets a site with a random configuration live for a while, and then has its registries fail.
 type agreement struct {
 	*wholeSite
-	random    *rand.Rand
-	images    []*siteImage
-	forbidden map[string]string // digests that no client may get, and why
-	hasList   bool
-	addresses int
-	log       []string
+	random       *rand.Rand
+	images       []*siteImage
+	forbidden    map[string]string // digests that no client may get, and why
+	hasList      bool
+	isBucketDown bool
+	addresses    int
+	log          []string
 }
 
 // TestViewsAgreeWithPulls searches for a history after which status, why, /why, ls or the web UI say something else than a real pull gets
@@ -157,6 +158,18 @@ func (c *agreement) decisions(x *siteImage) (text string) {
 // compareLists checks ls and the web UI, which have tags under their own registries, and none that clients pull with their credentials.
 func (c *agreement) compareLists(x *siteImage, w *pool, resolved string) {
 	time.Sleep(1500 * time.Millisecond) // for the members to tell each other
+	n := c.readLists(x, w, resolved)
+	// The lists retry an unreachable bucket for a second, in which a background request may come due. One of their own would recur.
+	for retries := 2; n > 0 && c.isBucketDown && retries > 0; retries-- {
+		n = c.readLists(x, w, resolved)
+	}
+	if n > 0 {
+		c.failf("the lists have made %d upstream requests, want none", n)
+	}
+}
+
+// readLists compares each list with the resolved digest, and returns how many upstream requests were made meanwhile.
+func (c *agreement) readLists(x *siteImage, w *pool, resolved string) int {
 	requests := c.upstreamRequests()
 	var shown []StoredImage
 	said := map[string]string{"ls": "", "the list of tags": "", "the image's page": ""}
@@ -180,9 +193,7 @@ func (c *agreement) compareLists(x *siteImage, w *pool, resolved string) {
 			c.failf("%s has %q for %s, want %q: %+v", view, digest, x.name(), resolved, shown)
 		}
 	}
-	if n := c.upstreamRequests() - requests; n > 0 {
-		c.failf("the lists have made %d upstream requests, want none", n)
-	}
+	return c.upstreamRequests() - requests
 }
 
 // risks returns the reasons of the images that status reports at risk, after checking that all members say the same and leave none out.
@@ -225,6 +236,7 @@ func (c *agreement) checkOutage() {
 	extent := pick(c.random, "everything", "everything", "everything", "corp.test", "the bucket")
 	c.logf("%s is down", extent)
 	c.storage.set(extent != "corp.test")
+	c.isBucketDown = extent != "corp.test" && c.setup.bucket != "none"
 	if extent != "the bucket" {
 		c.corp.When().Status(http.StatusServiceUnavailable)
 	}
