@@ -1,4 +1,4 @@
-// Command policy replays a registry's trace, weekly releases and CI churn through tidepool's disk tier and its ranking of images, and
+// Command policy replays a registry's trace, weekly releases and CI builds through tidepool's disk tier and its ranking of images, and
 // compares the hit rates with those of other eviction policies and of the optimum.
 //
 //	go run ./bench/policy                                       # the generated workloads
@@ -50,7 +50,7 @@ type result struct {
 }
 
 func run(file, seed, output string) error {
-	workloads := []workload{weeklyReleases(12), ciChurn(60)}
+	workloads := []workload{weeklyReleases(12), ciChurn(60), testedBuilds(1000, 3)}
 	if file != "" {
 		requests, err := readTrace(file, seed)
 		if err != nil {
@@ -69,8 +69,8 @@ func run(file, seed, output string) error {
 	return netns.Deliver(report, func(w io.Writer) { table(w, report) }, output, "")
 }
 
-// unranked is the disk tier without images in use, which was the whole policy of release 74384229.
-const unranked = "74384229"
+// unranked is the disk tier without images in use.
+const unranked = "unranked"
 
 var policies = []string{"tidepool", unranked, "LRU", "SIEVE", "S3-FIFO", "optimum"}
 

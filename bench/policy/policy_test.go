@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/tunetest"
 )
 
 // TestPolicies replays a small trace. All policies must find the blob that is always requested, and none may find what does not
@@ -39,6 +41,29 @@ func TestPolicies(t *testing.T) {
 		}
 		if r.Objects != want || r.Bytes != want {
 			t.Errorf("%s with %d bytes: %.3f of the requests and %.3f of the bytes, want %.3f", r.Policy, r.Budget, r.Objects, r.Bytes, want)
+		}
+	}
+}
+
+// TestShortLivedImagesGetRoom checks that builds that nobody pulls any more do not crowd out the current ones, however popular they
+// were. The disk holds eight times what is in use and turns over four times, so LRU would download everything once.
+func TestShortLivedImagesGetRoom(t *testing.T) {
+	for _, seed := range tunetest.Seeds(t, 10, 3) {
+		misses, err := replayOnDisk(testedBuilds(400, seed).pulls, 12<<30, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var downloaded, distinct int64
+		seen := map[request]bool{}
+		for _, r := range misses {
+			downloaded += r.size
+			if !seen[r] {
+				distinct += r.size
+			}
+			seen[r] = true
+		}
+		if ratio := float64(downloaded) / float64(distinct); ratio > 1.2 {
+			t.Errorf("seed %d: downloaded %.2f times the distinct bytes, want at most 1.2", seed, ratio)
 		}
 	}
 }

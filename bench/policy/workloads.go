@@ -100,3 +100,13 @@ func ciChurn(days int) workload {
 	}
 	return s.workload("CI churn", 2<<30, 4<<30, 12<<30)
 }
+
+// testedBuilds has a new build every five minutes, which ten test jobs pull within an hour. About 1.5 GiB is in use at any time, and no
+// image lives long enough to count as regularly used.
+func testedBuilds(builds int, seed uint64) workload {
+	s := &site{random: rand.New(rand.NewPCG(seed, seed))}
+	for build := range time.Duration(builds) {
+		s.pullWithin(build*5*time.Minute, time.Hour, 10, s.image())
+	}
+	return s.workload("tested builds", 2<<30, 4<<30, 12<<30)
+}

@@ -27,6 +27,11 @@ const (
 	// budget. If only requested content counted, old popular content would never go from a disk that is large enough for
 	// all of that.
 	singleRequestShare = 8 // an eighth
+	// An eviction was premature if its content is downloaded again before an eighth of the budget has followed it. Files that used to be
+	// popular are then crowding out new ones, so such a download advances the clock by prematureAging times its size, which moves the
+	// order towards LRU. Stronger aging helps short-lived images further, but evicts more manifests.
+	prematureShare = 8
+	prematureAging = 16
 	// copyDiscount is how many requests for a copy of another member's content are worth one for this member's own. Losing a copy costs a
 	// transfer within the cluster rather than a download. Copies that always went first would save almost nothing on a full disk.
 	copyDiscount = 3

@@ -50,8 +50,12 @@ func (b *Index) noteStored(d content.Digest, size int64) {
 		return
 	}
 	b.refetchedBytes += size
-	if b.evictedBytes-g.after <= b.budget { // otherwise even the whole disk would not have kept it
+	evictedSince := b.evictedBytes - g.after
+	if evictedSince <= b.budget { // otherwise even the whole disk would not have kept it
 		b.noteContested(d, size)
+	}
+	if evictedSince <= b.budget/prematureShare {
+		b.clock += min(prematureAging*size, b.budget/2) // one huge layer must not erase all history
 	}
 }
 
