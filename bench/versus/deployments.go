@@ -136,7 +136,11 @@ func runFullDisk(ctx context.Context, b *bench, s *server) ([]float64, error) {
 	current := map[int]image{}
 	random := rand.New(rand.NewPCG(1, 1))
 	before := s.requests.Load()
+	// New files cannot be evicted until their batch is synced. At full speed, one batch would take up most of this tiny disk.
+	pace := time.NewTicker(max(b.duration/100, 1))
+	defer pace.Stop()
 	for i := range pulls {
+		<-pace.C
 		n := random.IntN(services)
 		if i%4 == 0 {
 			n = services + i
