@@ -175,9 +175,19 @@ func (v visit) stat(digest string) {
 
 func (v visit) warm() string {
 	v.t.Helper()
-	v.mustPull("held")
-	if manifests, blobs, others := v.count(); manifests+blobs+others > 0 {
-		v.t.Errorf("a warm pull took %d manifests, %d blobs and %d more", manifests, blobs, others)
+	// A few seconds after the cold pull, the repository is confirmed in the background, with and without credentials. A pull that
+	// coincides with these two requests is repeated.
+	var seen []string
+	for {
+		v.mustPull("held")
+		requests := v.front.Seen()
+		if len(requests) == 0 {
+			break
+		}
+		seen = append(seen, requests...)
+		if len(seen) > 2 || slices.ContainsFunc(seen, func(r string) bool { return r != "HEAD manifests" }) {
+			v.t.Fatalf("warm pulls made the upstream requests %q, want none", seen)
+		}
 	}
 	v.mustPull("asked") // so that it is held under that name too
 	v.count()
