@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/workloads"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -66,6 +65,9 @@ func (c client) missing(to deploy.Server) bool {
 // checkEvery is how often Keep looks at the files.
 const checkEvery = 30 * time.Second
 
+// ErrStillNeeded, as the cause of the end of Keep's context, makes it leave the files in place.
+var ErrStillNeeded = errors.New("the configuration is still needed")
+
 // Keep has the client of that name pull through a server until ctx ends, and then undoes that. If another process has begun to
 // keep the same files, it leaves them: so one can take the place of another without a gap. Files that vanish are written again;
 // what others have changed is theirs. report is called for what was done, and warn for each new list of problems.
@@ -93,7 +95,7 @@ func Keep(ctx context.Context, root, name string, to deploy.Server, report func(
 		case <-tick.C:
 		case <-ctx.Done():
 			tick.Stop()
-			if errors.Is(context.Cause(ctx), workloads.ErrStillNeeded) {
+			if errors.Is(context.Cause(ctx), ErrStillNeeded) {
 				return nil
 			}
 			if b, err := os.ReadFile(keeper); err != nil || string(b) != me {

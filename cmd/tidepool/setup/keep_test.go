@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/workloads"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -172,7 +171,7 @@ func TestFilesThatAreStillNeededOutliveTheirKeeper(t *testing.T) {
 		put(t, root, "etc/containerd/config.toml", readsOurs)
 		before := tree(t, root)
 		ctx, evict := context.WithCancelCause(t.Context())
-		evict(workloads.ErrStillNeeded)
+		evict(ErrStillNeeded)
 		if err := Keep(ctx, root, "containerd", server, func(Done) {}, nil); err != nil {
 			t.Fatal(err)
 		}

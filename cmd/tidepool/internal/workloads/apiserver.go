@@ -98,10 +98,6 @@ func (s *apiServer) list(ctx context.Context, into *Inventory, resource string) 
 	}
 }
 
-// ErrStillNeeded says that a node's pod is stopping although its DaemonSet remains. As the cause of the end of setup.Keep's context, it
-// leaves the runtime's configuration in place.
-var ErrStillNeeded = errors.New("the configuration is still needed")
-
 // Placement returns the chart's checksum of the nodes that a DaemonSet, given as NAMESPACE/NAME, selects. It is empty if the DaemonSet is
 // being deleted.
 func Placement(ctx context.Context, dir, daemonSet string) (string, error) {

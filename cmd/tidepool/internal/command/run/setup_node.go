@@ -53,7 +53,7 @@ func whyStopped(ctx context.Context, cmd *cobra.Command) error {
 	if placement != os.Getenv(placementVariable) {
 		return nil
 	}
-	return workloads.ErrStillNeeded
+	return setup.ErrStillNeeded
 }
 
 // asOnNode rewrites the paths in a pod's message to those that an operator finds on the node.
