@@ -189,6 +189,7 @@ func TestMembersWithTheSameListSendOnlyChanges(t *testing.T) {
 		}
 		pass(time.Minute)
 		b.stop()
+		pass(time.Second) // if a missed the restart, it would first meet b after the change, and compare the lists
 		before := n.bytes
 		b = n.start("b", dir, time.Now)
 		pass(time.Second)
