@@ -20,6 +20,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/agingtest"
+	member "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -248,9 +249,7 @@ func (s *server) Fetch(ctx context.Context, o cache.InUseOrder) (cache.InUseProb
 	return cache.InUseProblem{}, errors.New("the owner is restarting")
 }
 
-func (s *server) IsNear(part content.Ref) bool {
-	return slices.ContainsFunc(s.view().Ring.Owners(cluster.KeyOf(part), 3), func(m cluster.Member) bool { return m.Name == s.name })
-}
+func (s *server) IsNear(part content.Ref) bool { return member.IsNear(s.view(), part) }
 
 func (c *site) holders(d content.Digest) (names []string) {
 	for _, s := range c.running() {

@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
@@ -116,13 +117,8 @@ func (s *service) Fetch(ctx context.Context, o cache.InUseOrder) (problem cache.
 	return problem, err
 }
 
-// nearOwners is the owner of a part, and the two members that it asks before the registry.
-const nearOwners = 3
-
 // IsNear reports whether a request for a part would find it at this member.
-func (s *service) IsNear(part content.Ref) bool {
-	return slices.ContainsFunc(s.ownersOf(part, nearOwners), func(m cluster.Member) bool { return m.Name == s.Cluster.Name })
-}
+func (s *service) IsNear(part content.Ref) bool { return node.IsNear(s.Cluster.Gossip.View(), part) }
 
 // PinnedAs lets all members fall back to a pinned image, not only those that hold the pin.
 func (s *service) PinnedAs(tag content.Ref) (content.Digest, time.Time) { return s.Pins.PinnedAs(tag) }
