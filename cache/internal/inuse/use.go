@@ -198,6 +198,17 @@ func (u *Tracker) LastNamed(req Request) (a Named) {
 	return a
 }
 
+// HasPart reports whether a manifest or a blob belongs to an image that is in use in its repository, at whichever member.
+func (u *Tracker) HasPart(part Ref) bool {
+	if u == nil {
+		return false
+	}
+	now := u.now()
+	return slices.ContainsFunc(u.records.In(part), func(x *Record) bool {
+		return x.IsLive(now) && (x.IndexOf(part.Digest) >= 0 || slices.Contains(x.Stored.Parts, part.Digest))
+	})
+}
+
 // HasServed reports whether any member has served a tag, a digest or anything in a repository to a node.
 func (u *Tracker) HasServed(ref Ref) bool {
 	return u != nil && (ref.Tag == "" && u.records.Has(ref) || u.records.Find(ref).IsLive(u.now()))

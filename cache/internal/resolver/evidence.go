@@ -14,10 +14,13 @@ import (
 var _ content.Evidence = (*Resolver)(nil)
 
 // Contradicts implements content.Evidence. A layer that is shared with another repository counts too: it is stored, and only the
-// permission for this one is asked for.
+// permission for this one is asked for. So does a part of an image in use, which a member with a new disk has never seen itself.
 func (r *Resolver) Contradicts(ref Ref, refusal error) bool {
-	return r.takesBack(ref, refusal) ||
-		!ref.Mutable() && r.refusalOf(ref.Repository()).Kind != denied && r.store.ServesIfDown(ref)
+	if r.takesBack(ref, refusal) {
+		return true
+	}
+	isAllowedDigest := !ref.Mutable() && r.refusalOf(ref.Repository()).Kind != denied
+	return isAllowedDigest && (r.store.ServesIfDown(ref) || r.inUse.HasPart(ref))
 }
 
 // takesBack reports whether a refusal is about something that the registry has served under this name. One that was already believed is
