@@ -74,6 +74,9 @@ func (c *Cache) renew(repo Ref, parts []Digest, at time.Time) {
 
 // confirmImage records the permission for the manifest of a tag that the registry has confirmed.
 func (c *Cache) confirmImage(image Request, n tagRecord) {
+	if c.resolver.WasDeniedAfter(image.Ref, n.AsOf) { // another member has handed over an old record
+		return
+	}
 	if !c.private(image.Ref.Registry) || c.byCaller(image.Ref.Registry) {
 		c.recordAccess(image, n.Size)
 		return

@@ -247,6 +247,12 @@ func (r *Resolver) isAbsentAttachment(tag Ref) bool {
 	return r.catalog.Hint(absentHint+tag.String()) != "" || isList && r.store.Known(Request{Ref: tag.Referrers(image)}).exists()
 }
 
+// WasDeniedAfter reports whether the registry has denied ref or its repository since it confirmed ref at a time.
+func (r *Resolver) WasDeniedAfter(ref Ref, confirmed time.Time) bool {
+	isLater := func(x Refusal) bool { return x.Kind == denied && x.Since.After(confirmed) }
+	return r.refusals.Len() > 0 && (isLater(r.refusalOf(ref.Repository())) || isLater(r.refusalOf(objectOf(ref))))
+}
+
 // LastRefusal returns what the registry answered for ref before it became unavailable, if that was a refusal.
 func (r *Resolver) LastRefusal(ref Ref) error {
 	const earlier = "%s: %s returned %s when it was last available: %w"
