@@ -81,6 +81,7 @@ type blobRanges struct {
 	e       *endpoint
 	ref     content.Ref
 	storage atomic.Pointer[url.URL] // where the registry has redirected to; nil: the registry is asked
+	retried any                     // the first request's value for retriedKey, so that further ranges may be retried anonymously too
 }
 
 // Connections is a method of content.Ranges.
@@ -133,6 +134,7 @@ func (b *blobRanges) query() query {
 
 // request returns the answer to q.
 func (b *blobRanges) request(ctx context.Context, q query) (*response, error) {
+	ctx = context.WithValue(ctx, retriedKey{}, b.retried)
 	r, err := b.send(ctx, q)
 	if err != nil || !b.e.isDoubtful(r) {
 		return r, err

@@ -135,7 +135,7 @@ func (c *registryClient) open(ctx context.Context, ref content.Ref, want content
 			return content.Answer{}, err
 		}
 		a, err := c.try(ctx, ref, func(e *endpoint) (content.Answer, error) {
-			a, err := (&blobRanges{client: c, e: e, ref: ref}).ask(ctx, want)
+			a, err := (&blobRanges{client: c, e: e, ref: ref, retried: ctx.Value(retriedKey{})}).ask(ctx, want)
 			e.gate.noteBlob(ref.Digest, err)
 			return a, err
 		})

@@ -15,7 +15,7 @@ import (
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55) // the last two found members charging for each other's pulls
+	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95) // the last three found bugs
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
@@ -32,8 +32,8 @@ func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
 }
 
 const (
-	longestWait    = time.Second      // the network has no latency, so any wait is tidepool's own
-	longestBackoff = 20 * time.Second // of an open circuit breaker
+	longestWait    = 100 * time.Millisecond // the network has no latency, so any wait is tidepool's own
+	longestBackoff = 20 * time.Second       // of an open circuit breaker
 )
 
 // request sends a client's request to any server, and checks the response.
