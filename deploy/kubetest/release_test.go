@@ -130,6 +130,7 @@ func (r *release) runWorkloads(n int) {
 // sendList does what the CronJob does every hour.
 func (r *release) sendList() {
 	r.Helper()
+	r.query("kubectl get nodes -o jsonpath='{.items[*].status.images}' | grep pause") // a kubelet refreshes its images only every 30 seconds
 	r.query(`job=list-$(date +%s)
 		kubectl -n tidepool create job $job --from=cronjob/tidepool-list
 		kubectl -n tidepool wait --for=condition=Complete --timeout=1m job/$job`)
