@@ -135,6 +135,14 @@ func AdminAt(url string) *AdminClient {
 	}}
 }
 
+// StayConnected makes successive requests share a connection, so that they reach the same member behind a load balancer.
+func (t *AdminClient) StayConnected() (disconnect func()) {
+	if transport, ok := t.HTTP.Transport.(*http.Transport); ok {
+		transport.DisableKeepAlives = false
+	}
+	return t.HTTP.CloseIdleConnections
+}
+
 // LocalAdmin returns the client for the admin listener of this machine.
 func LocalAdmin(cfg config.Config) *AdminClient {
 	return AdminAt("http://" + server.Reachable(string(cfg.Admin)))

@@ -75,6 +75,7 @@ func (f *listFlags) replace(cmd *cobra.Command, find cli.AdminFinder, files, arg
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), cli.ListTimeout)
 	defer cancel()
+	defer t.StayConnected()() // during a rollout, the nodes could otherwise go to a member that does not accept this list yet
 	path := inuse.ListsPath + "/" + f.name
 	status, body, err := t.AskFor(ctx, http.MethodPut, path, o, cli.MaxInventory)
 	if status == http.StatusBadRequest && len(o.Details) > 0 && bytes.Contains(body, []byte("details")) { // a server of release 1.0.0
