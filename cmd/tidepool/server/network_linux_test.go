@@ -124,7 +124,8 @@ func TestPortsExhausted(t *testing.T) {
 		blobs[i] = o.PutBlob(repo, origintest.Synthetic(uint64(i), blobSize))
 	}
 	w := fill(t, plan{registries: map[string]string{"docker.io": origintest.Serve(t, o).URL}})
-	if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("40000 40039"), 0); err != nil {
+	// The ports are outside the default range, so that none of them is taken by a listener of this test.
+	if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("62000 62039"), 0); err != nil {
 		testenv.Lacks(t, "the ports of a network cannot be taken away here: %v", err)
 	}
 	hold := o.When(origintest.Blob, origintest.GET).StallAt(1000)

@@ -12,8 +12,7 @@ import (
 // TestUnpinsCopies checks that an unpin at one member also removes copies that other members have pinned, and that such
 // a copy is not pinned again.
 func TestUnpinsCopies(t *testing.T) {
-	w, ref := amid(t)
-	w.Cluster.Name = "m0"
+	w, ref := amid(t, "m0")
 	clock := time.Now().Add(-time.Hour)
 	now := func() time.Time {
 		clock = clock.Add(time.Second)

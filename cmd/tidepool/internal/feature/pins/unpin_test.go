@@ -16,8 +16,8 @@ import (
 
 const repo = "library/app"
 
-// amid returns the feature at a member, m1, that is alone now, and an image.
-func amid(t *testing.T) (*service, cache.Ref) {
+// amid returns an image, and the feature at the member self, in a cluster where only m1 is up.
+func amid(t *testing.T, self string) (*service, cache.Ref) {
 	t.Helper()
 	members, err := cluster.Join(t.Context(), cluster.Options{Name: "m1", Bind: "127.0.0.1:0"})
 	if err != nil {
@@ -35,7 +35,7 @@ func amid(t *testing.T) (*service, cache.Ref) {
 			t.Error(err)
 		}
 	})
-	c := &node.Node{Name: "m1", Gossip: members, Router: &cluster.Router{Remotes: new(cluster.Remotes)}}
+	c := &node.Node{Name: self, Gossip: members, Router: &cluster.Router{Remotes: new(cluster.Remotes)}}
 	s := &service{Host: &feature.Host{Store: store, Cluster: c}, log: zap.NewNop()}
 	lists := shared.NewLists(t.Context(), c, s.log)
 	t.Cleanup(lists.Close)
@@ -46,7 +46,7 @@ func amid(t *testing.T) (*service, cache.Ref) {
 // TestUnpinCopiesOfRules checks that unpin removes pins that were made by hand, and copies for rules of members that
 // are gone. It keeps the pin of a rule of a member that is present, and the answer names that member.
 func TestUnpinCopiesOfRules(t *testing.T) {
-	w, ref := amid(t)
+	w, ref := amid(t, "m1")
 	places := []cache.Ref{ref}
 	pin := func(owner string) {
 		t.Helper()
@@ -98,7 +98,7 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 // TestUnpinWithoutAnswer checks that a member that does not say what it has pinned is told about the unpin, and that
 // the error names it.
 func TestUnpinWithoutAnswer(t *testing.T) {
-	w, ref := amid(t)
+	w, ref := amid(t, "m1")
 	var one UnpinnedImage
 	err := w.unpin(&one, []cache.Ref{ref}, nil, []string{"m3"})
 	if err == nil || !strings.Contains(err.Error(), "m3 did not respond") || w.Cluster.Gossip.Stats().Events.Sent != 1 {
@@ -109,7 +109,7 @@ func TestUnpinWithoutAnswer(t *testing.T) {
 // TestUnpinAfterMemberLeft checks a pin that a rule of another member has made there, if that member has left since it
 // reported the pin. This member has a rule with the same name, whose pin must stay.
 func TestUnpinAfterMemberLeft(t *testing.T) {
-	w, ref := amid(t)
+	w, ref := amid(t, "m1")
 	if err := w.Store.Pin(t.Context(), cache.Pin{Ref: ref, Owner: "rules"}); err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func TestUnpinAfterMemberLeft(t *testing.T) {
 
 // TestPurgePushedInCluster checks that a member says of a pushed image what a single server says, and not that a rule pins it.
 func TestPurgePushedInCluster(t *testing.T) {
-	w, ref := amid(t)
+	w, ref := amid(t, "m1")
 	for owner, advice := range map[string]string{cache.PushOwner: "was pushed or imported", cache.HeldOwner: "tidepool tag --release"} {
 		err := w.pinnedError([]cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: owner}, Member: "m2"}})
 		if err == nil || !strings.Contains(err.Error(), advice) || strings.Contains(err.Error(), "rule") {
