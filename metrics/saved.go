@@ -41,8 +41,8 @@ type Saved struct {
 	sums    savings
 	changed bool
 	recent  map[served]*Count // of today, not in sums yet: a request needs only one entry here, and no text for it
-	day     int64            // days since 1970
-	today   string           // as a key of savedOf.Days
+	day     int64             // days since 1970
+	today   string            // as a key of savedOf.Days
 }
 
 // served is who was served what.
