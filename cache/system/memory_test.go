@@ -8,7 +8,8 @@ import (
 
 // TestArena checks that memory of an arena is empty and can be written, and that it counts against the collector's limit.
 func TestArena(t *testing.T) {
-	const n, limit = 1 << 20, 1 << 40
+	const n = 1 << 20
+	const limit int64 = 1 << 40
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 	var a Arena
 	for i := range 3 {

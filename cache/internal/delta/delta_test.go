@@ -85,15 +85,15 @@ func otherLevel(n int) func(io.Writer) compressor {
 	return func(to io.Writer) compressor { w, _ := othergzip.NewWriterLevel(to, n); return w }
 }
 
-func gzipped(data []byte, n int) []byte { return compress(data, 1<<40, false, level(n)) }
+func gzipped(data []byte, n int) []byte { return compress(data, 1<<30, false, level(n)) }
 
 func TestSmallChangeGivesSmallDelta(t *testing.T) {
 	old, changed := origintest.FilesVersion(1, 0, 1<<20), origintest.FilesVersion(1, 1, 1<<20)
 	for name, open := range map[string]func(io.Writer) compressor{
 		"default": level(6), "stored": level(0), "only Huffman": level(gzip.HuffmanOnly), "klauspost": otherLevel(5),
 	} {
-		layer := compress(changed, 1<<40, false, open)
-		if delta := roundTrip(t, layer, compress(old, 1<<40, false, open)); len(delta) > len(layer)/10 {
+		layer := compress(changed, 1<<30, false, open)
+		if delta := roundTrip(t, layer, compress(old, 1<<30, false, open)); len(delta) > len(layer)/10 {
 			t.Errorf("%s: %d bytes for a layer of %d", name, len(delta), len(layer))
 		}
 	}
@@ -157,7 +157,7 @@ func TestOddGzipFiles(t *testing.T) {
 	text := origintest.FilesVersion(2, 0, 100_000)
 	plain := gzipped(text, 6)
 	const header, trailer = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff", "CRC.SIZE"
-	named := compress(text, 1<<40, false, func(to io.Writer) compressor {
+	named := compress(text, 1<<30, false, func(to io.Writer) compressor {
 		w := gzip.NewWriter(to)
 		w.Name, w.Comment, w.Extra = string(bytes.Repeat([]byte("n"), 9000)), "comment", make([]byte, 65535)
 		return w

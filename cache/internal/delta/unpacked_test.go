@@ -79,7 +79,7 @@ func zstdWith(options ...zstd.EOption) func(io.Writer) compressor {
 }
 
 func zstdOf(data []byte, options ...zstd.EOption) []byte {
-	return compress(data, 1<<40, false, zstdWith(options...))
+	return compress(data, 1<<30, false, zstdWith(options...))
 }
 
 func skippable(payload []byte) []byte {
