@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -43,7 +42,7 @@ func (c *Claims) openUnconfirmed(ctx context.Context, q peerRequest, said conten
 	}
 	blocked := c.protocol.Blocked(q.ref)
 	if blocked == nil && c.protocol.IsPlaced(q.ref) {
-		c.probeSkipped(ctx, q)
+		c.probeReplicas(ctx, q)
 		blocked = c.protocol.Blocked(q.ref)
 	}
 	if blocked == nil {
@@ -61,14 +60,10 @@ func (c *Claims) openUnconfirmed(ctx context.Context, q peerRequest, said conten
 	return content.Answer{}, fmt.Errorf("%s: %w", q.ref, blocked)
 }
 
-// probeSkipped contacts the members that may hold a repository and that the router is skipping, so that those that stay silent count as
-// missing. The router gives up on a member long before gossip does.
-func (c *Claims) probeSkipped(ctx context.Context, q peerRequest) {
-	now := time.Now()
-	skipped := slices.DeleteFunc(c.protocol.Sources(q.ref, false), func(m Member) bool {
-		return c.router.Remotes.clientOf(m).Health.Available(now)
-	})
-	transport.Each(skipped, func(_ int, m Member) error {
+// probeReplicas contacts the members that may hold a repository, so that those that stay silent count as missing. Gossip takes seconds to
+// notice a crash, and the router may have skipped the member or had no reason to contact it.
+func (c *Claims) probeReplicas(ctx context.Context, q peerRequest) {
+	transport.Each(c.protocol.Sources(q.ref, false), func(_ int, m Member) error {
 		a, err := c.askStored(ctx, m, q)
 		if err == nil && a.Body != nil {
 			return a.Body.Close()

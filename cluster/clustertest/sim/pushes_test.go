@@ -62,6 +62,10 @@ func TestImportsBeforeGossipNoticesDeaths(t *testing.T) {
 	extended(t)
 	t.Parallel()
 	runPushes(t, sim.PushOptions{Seed: 3, Event: "import, kill of 4 in 5", Copies: 2, Gossip: true})
+	// Gossip has randomness of its own, so each of these seeds reaches the critical state only in some runs.
+	for _, seed := range []uint64{3, 5, 12, 17, 42, 118} {
+		runPushes(t, sim.PushOptions{Seed: seed, Event: "import, kill of 4 in 5", Copies: 1, Gossip: true})
+	}
 }
 
 // basicEvents run in a plain go test.
