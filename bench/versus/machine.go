@@ -79,7 +79,7 @@ func version(ctx context.Context, program, flag string) string {
 	if json.Unmarshal(first, &zot) == nil {
 		return zot.Commit
 	}
-	return string(first)
+	return strings.TrimPrefix(string(first), path+" ") // distribution begins with its own path
 }
 
 // hashSpeed is how many MB one core hashes in a second.
