@@ -145,13 +145,18 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	there, open, lost, takes := t.net.way(t.addr.Addr(), to)
 	if there != nil && open && !lost {
 		p := &memberlist.Packet{Buf: slices.Clone(b), From: net.UDPAddrFromAddrPort(t.addr)}
-		time.AfterFunc(takes, func() {
+		deliver := func() {
 			p.Timestamp = time.Now()
 			select {
 			case there.packets <- p:
 			default:
 			}
-		})
+		}
+		if takes > 0 {
+			time.AfterFunc(takes, deliver)
+		} else {
+			go deliver() // concurrent zero-delay timers in a synctest bubble crash Go 1.26's race detector
+		}
 	}
 	return time.Now(), nil
 }
