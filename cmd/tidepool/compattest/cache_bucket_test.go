@@ -52,9 +52,10 @@ func _(v *bucket.Bucket) func(ctx context.Context, registry string, last string,
 func _(v *bucket.Bucket) func(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	return v.Resolve
 }
-func _(v *bucket.Bucket)                           { _ = v.Send }
-func _(v *bucket.Bucket) func() bucket.State       { return v.State }
-func _(v *bucket.Bucket) func(ctx context.Context) { return v.Watch }
+func _(v *bucket.Bucket)                                   { _ = v.Send }
+func _(v *bucket.Bucket) func() bucket.State               { return v.State }
+func _(v *bucket.Bucket) func(folder string) *bucket.Texts { return v.Texts }
+func _(v *bucket.Bucket) func(ctx context.Context)         { return v.Watch }
 
 var _ bucket.Cached
 
@@ -213,6 +214,7 @@ func _(v bool) bool           { return bucket.State{IgnoresConditions: v}.Ignore
 
 var _ bucket.Texts
 
+func _(v *bucket.Texts) func() (texts []string)                                   { return v.All }
 func _(v *bucket.Texts) func(name string) string                                  { return v.Known }
 func _(v *bucket.Texts) func(ctx context.Context) (texts []string, err error)     { return v.Read }
 func _(v *bucket.Texts) func(ctx context.Context, name string, text string) error { return v.Write }

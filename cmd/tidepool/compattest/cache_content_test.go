@@ -23,9 +23,13 @@ func _(v bool) bool                       { return content.Answer{Fetched: v}.Fe
 func _(v bool) bool                       { return content.Answer{Checked: v}.Checked }
 func _(v bool) bool                       { return content.Answer{Delta: v}.Delta }
 func _(v *content.Reason) *content.Reason { return content.Answer{Reason: v}.Reason }
+func _(v bool) bool                       { return content.Answer{Anonymous: v}.Anonymous }
 func _(v content.Ranges) content.Ranges   { return content.Answer{More: v}.More }
 
 var _ func(r content.Ref) (tag string, userAgent string) = content.AsAsked
+
+const _ = content.AsLastSeen
+
 var _ func(ctx context.Context) bool = content.AskingOf
 var _ func(image content.Digest) (tags []string) = content.AttachedTags
 var _ func(tag string) (image content.Digest, ok bool) = content.AttachedTo
@@ -96,6 +100,8 @@ func _(v *content.Digest) func(b []byte) (err error) { return v.UnmarshalText }
 
 var _ func(ctx context.Context) bool = content.DirectOf
 var _ func(ctx context.Context) int = content.DoubtsOf
+var _ content.DryRun
+var _ = uint8(content.DryRun(0))
 var _ content.Earlier
 
 func _(v int64) int64                                         { return content.Earlier{Size: v}.Size }
@@ -127,6 +133,7 @@ var _ error = content.ErrUnavailable
 var _ error = content.ErrUnchanged
 var _ error = content.ErrUnsigned
 var _ error = content.ErrUnsupported
+var _ error = content.ErrWithheld
 var _ content.Evidence
 
 type implcontentEvidence struct{}
@@ -150,6 +157,7 @@ var _ func(r content.Ref, userAgent string) content.Ref = content.ForAgent
 var _ func(ctx context.Context) string = content.HopsOf
 
 const _ = content.ImportHeader
+const _ = content.InOutage
 const _ = content.InspectHeader
 const _ = content.Interactive
 
@@ -272,6 +280,9 @@ func _(v string) string                   { return content.Platform{Variant: v}.
 func _(v *content.Platform) func() string { return v.String }
 
 var _ func(s string, instead rune) string = content.Printable
+
+const _ = content.Probing
+
 var _ content.Purpose
 var _ = uint8(content.Purpose(0))
 var _ content.Ranges
@@ -339,6 +350,7 @@ func _(v content.Ref) content.Ref           { return content.Request{Ref: v}.Ref
 func _(v content.Caller) content.Caller     { return content.Request{Caller: v}.Caller }
 func _(v content.Login) content.Login       { return content.Request{Login: v}.Login }
 func _(v string) string                     { return content.Request{Client: v}.Client }
+func _(v string) string                     { return content.Request{Node: v}.Node }
 func _(v string) string                     { return content.Request{Hops: v}.Hops }
 func _(v []content.Part) []content.Part     { return content.Request{Parts: v}.Parts }
 func _(v int) int                           { return content.Request{Doubts: v}.Doubts }
@@ -347,9 +359,13 @@ func _(v bool) bool                         { return content.Request{Asking: v}.
 func _(v bool) bool                         { return content.Request{Keep: v}.Keep }
 func _(v bool) bool                         { return content.Request{Exempt: v}.Exempt }
 func _(v bool) bool                         { return content.Request{Runtime: v}.Runtime }
+func _(v bool) bool                         { return content.Request{Builder: v}.Builder }
+func _(v bool) bool                         { return content.Request{Attests: v}.Attests }
 func _(v bool) bool                         { return content.Request{Reads: v}.Reads }
 func _(v bool) bool                         { return content.Request{HeldOnly: v}.HeldOnly }
 func _(v bool) bool                         { return content.Request{IsDown: v}.IsDown }
+func _(v content.DryRun) content.DryRun     { return content.Request{DryRun: v}.DryRun }
+func _(v string) string                     { return content.Request{Platform: v}.Platform }
 func _(v bool) bool                         { return content.Request{Anonymous: v}.Anonymous }
 func _(v content.Evidence) content.Evidence { return content.Request{Evidence: v}.Evidence }
 func _(v func() content.Urgency) func() content.Urgency {
@@ -390,6 +406,37 @@ var _ func(ctx context.Context) content.Requester = content.RequesterOf
 
 const _ = content.RevalidateHeader
 const _ = content.Revalidation
+
+var _ content.Route
+
+func _(v []content.Ref) []content.Ref { return content.Route{Places: v}.Places }
+func _(v interface {
+	Hint(key string) string
+	LeaveHint(key string, text string)
+}) interface {
+	Hint(key string) string
+	LeaveHint(key string, text string)
+} {
+	return content.Route{Hints: v}.Hints
+}
+func _(v func(registry string) bool) func(registry string) bool {
+	return content.Route{DeniedIsMissing: v}.DeniedIsMissing
+}
+func _(v func(registry string) bool) func(registry string) bool {
+	return content.Route{IsHosted: v}.IsHosted
+}
+func _(v func(content.Ref) bool) func(content.Ref) bool {
+	return content.Route{IsPersonal: v}.IsPersonal
+}
+func _(v func(content.Ref) bool) func(content.Ref) bool { return content.Route{IsSure: v}.IsSure }
+func _(v *content.Route) func(tag content.Ref) bool     { return v.DependsOnCaller }
+func _(v *content.Route) func(ctx context.Context, try func(content.Ref) error) (content.Ref, error) {
+	return v.First
+}
+func _(v *content.Route) func(place content.Ref, err error) bool { return v.IsMissing }
+func _(v *content.Route) func() content.Ref                      { return v.Last }
+
+const _ = content.RouteHint
 
 var _ func(sum [32]byte) content.Digest = content.SHA256
 var _ content.Short
@@ -459,6 +506,7 @@ var _ func(ctx context.Context, c content.Caller) context.Context = content.With
 var _ func(ctx context.Context, address string) context.Context = content.WithClient
 var _ func(ctx context.Context) context.Context = content.WithDirect
 var _ func(ctx context.Context, times int) context.Context = content.WithDoubts
+var _ func(ctx context.Context, mode content.DryRun, platform string) context.Context = content.WithDryRun
 var _ func(ctx context.Context) context.Context = content.WithExempt
 var _ func(ctx context.Context, via string) context.Context = content.WithHops
 var _ func(ctx context.Context) context.Context = content.WithKeep

@@ -42,7 +42,7 @@ func _(v time.Time) time.Time           { return cache.AdmissionVisit{Last: v}.L
 var _ cache.AdmitRule
 
 func _(v []signature.Signer) []signature.Signer { return cache.AdmitRule{SignedBy: v}.SignedBy }
-func _(v content.Ref) content.Ref               { return cache.AdmitRule{SignaturesIn: v}.SignaturesIn }
+func _(v cache.Ref) cache.Ref                   { return cache.AdmitRule{SignaturesIn: v}.SignaturesIn }
 func _(v bool) bool                             { return cache.AdmitRule{HasExceptions: v}.HasExceptions }
 
 var _ cache.Aged
@@ -68,6 +68,7 @@ func _(v bool) bool                       { return cache.Answer{Fetched: v}.Fetc
 func _(v bool) bool                       { return cache.Answer{Checked: v}.Checked }
 func _(v bool) bool                       { return cache.Answer{Delta: v}.Delta }
 func _(v *content.Reason) *content.Reason { return cache.Answer{Reason: v}.Reason }
+func _(v bool) bool                       { return cache.Answer{Anonymous: v}.Anonymous }
 func _(v content.Ranges) content.Ranges   { return cache.Answer{More: v}.More }
 
 var _ func(ctx context.Context, w io.Writer, d io.Reader, target cache.DeltaTarget, old []cache.DeltaLayer) error = cache.ApplyDelta
@@ -158,6 +159,7 @@ func _(v *cache.Cache) func(ctx context.Context, ref cache.Ref, want cache.Want)
 func _(v *cache.Cache) func(ref cache.Ref, d cache.Digest, asOf time.Time) bool     { return v.Outdate }
 func _(v *cache.Cache) func(d cache.Digest) (all []cache.Digest)                    { return v.ParentsOf }
 func _(v *cache.Cache) func(ref cache.Ref, limit int64) (cache.Desc, []byte, error) { return v.Peek }
+func _(v *cache.Cache) any                                                          { return v.PermissionList }
 func _(v *cache.Cache) func(ctx context.Context, p cache.Pin) error                 { return v.Pin }
 func _(v *cache.Cache) func() []cache.Pin                                           { return v.Pins }
 func _(v *cache.Cache) func(scope cache.Ref) []cache.Pin                            { return v.PinsIn }
@@ -195,10 +197,12 @@ func _(v *cache.Cache) func(ref cache.Ref) bool                           { retu
 func _(v *cache.Cache) func(ctx context.Context, tag cache.Ref, d cache.Digest) (cache.Desc, error) {
 	return v.Retag
 }
-func _(v *cache.Cache) func() float64                                          { return v.Room }
-func _(v *cache.Cache) func() (n uint64)                                       { return v.Served }
-func _(v *cache.Cache) func(blob cache.Ref) (size int64, ok bool)              { return v.SizeInManifest }
-func _(v *cache.Cache) func(repo cache.Ref, alg string) (*cache.Upload, error) { return v.StartUpload }
+func _(v *cache.Cache) func() float64                                              { return v.Room }
+func _(v *cache.Cache) func(ctx context.Context, places []cache.Ref) content.Route { return v.Route }
+func _(v *cache.Cache) any                                                         { return v.RouteList }
+func _(v *cache.Cache) func() (n uint64)                                           { return v.Served }
+func _(v *cache.Cache) func(blob cache.Ref) (size int64, ok bool)                  { return v.SizeInManifest }
+func _(v *cache.Cache) func(repo cache.Ref, alg string) (*cache.Upload, error)     { return v.StartUpload }
 func _(v *cache.Cache) func(client string, repo cache.Ref, alg string) (*cache.Upload, error) {
 	return v.StartUploadOf
 }
@@ -217,12 +221,14 @@ func _(v *cache.Cache) func(owner string, ref cache.Ref, at time.Time) (bool, er
 func _(v *cache.Cache) func(owner string, ref cache.Ref) time.Time    { return v.Unpinned }
 func _(v *cache.Cache) func() map[cache.Unused]int64                  { return v.UnusedBytes }
 func _(v *cache.Cache) func(id string) *cache.Upload                  { return v.Upload }
+func _(v *cache.Cache) func() *cache.KeyedList[cache.UpstreamRecall]  { return v.UpstreamRecallList }
 func _(v *cache.Cache) func(tag cache.Ref, asOf time.Time) bool       { return v.Usable }
 func _(v *cache.Cache) func(blob cache.Digest) (image cache.Digest)   { return v.UserOf }
 func _(v *cache.Cache) func() (all []cache.VanishedTag)               { return v.Vanished }
 func _(v *cache.Cache) func() *cache.KeyedList[cache.VanishedRecord]  { return v.VanishedList }
 func _(v *cache.Cache) func() (all []cache.HeldTag)                   { return v.WaitingTags }
 func _(v *cache.Cache) func() error                                   { return v.Warning }
+func _(v *cache.Cache) func() any                                     { return v.Wiring }
 func _(v *cache.Cache) func(records []cache.Recall) []cache.Recall    { return v.WithParts }
 func _(v *cache.Cache) func(ctx context.Context, blob cache.Ref) bool { return v.Withholds }
 
@@ -391,11 +397,11 @@ var _ error = cache.ErrUnchanged
 var _ error = cache.ErrUnsupported
 var _ cache.Explanation
 
-func _(v content.Digest) content.Digest { return cache.Explanation{Newest: v}.Newest }
-func _(v string) string                 { return cache.Explanation{Rule: v}.Rule }
-func _(v content.Digest) content.Digest { return cache.Explanation{Served: v}.Served }
-func _(v error) error                   { return cache.Explanation{Refused: v}.Refused }
-func _(v time.Time) time.Time           { return cache.Explanation{From: v}.From }
+func _(v cache.Digest) cache.Digest { return cache.Explanation{Newest: v}.Newest }
+func _(v string) string             { return cache.Explanation{Rule: v}.Rule }
+func _(v cache.Digest) cache.Digest { return cache.Explanation{Served: v}.Served }
+func _(v error) error               { return cache.Explanation{Refused: v}.Refused }
+func _(v time.Time) time.Time       { return cache.Explanation{From: v}.From }
 
 var _ cache.FS
 var _ cache.File
@@ -446,12 +452,12 @@ const _ = cache.HeldOwner
 
 var _ cache.HeldTag
 
-func _(v content.Ref) content.Ref       { return cache.HeldTag{Ref: v}.Ref }
-func _(v content.Digest) content.Digest { return cache.HeldTag{Newest: v}.Newest }
-func _(v content.Digest) content.Digest { return cache.HeldTag{Served: v}.Served }
-func _(v time.Time) time.Time           { return cache.HeldTag{From: v}.From }
-func _(v string) string                 { return cache.HeldTag{Rule: v}.Rule }
-func _(v bool) bool                     { return cache.HeldTag{DryRun: v}.DryRun }
+func _(v cache.Ref) cache.Ref       { return cache.HeldTag{Ref: v}.Ref }
+func _(v cache.Digest) cache.Digest { return cache.HeldTag{Newest: v}.Newest }
+func _(v cache.Digest) cache.Digest { return cache.HeldTag{Served: v}.Served }
+func _(v time.Time) time.Time       { return cache.HeldTag{From: v}.From }
+func _(v string) string             { return cache.HeldTag{Rule: v}.Rule }
+func _(v bool) bool                 { return cache.HeldTag{DryRun: v}.DryRun }
 
 var _ func(ctx context.Context) string = cache.HopsOf
 
@@ -468,6 +474,8 @@ func _(v bool) bool                       { return cache.Image{Pinned: v}.Pinned
 func _(v bool) bool                       { return cache.Image{Pushed: v}.Pushed }
 func _(v time.Time) time.Time             { return cache.Image{Pulled: v}.Pulled }
 func _(v []cache.Missing) []cache.Missing { return cache.Image{Missing: v}.Missing }
+func _(v *content.Reason) *content.Reason { return cache.Image{Reason: v}.Reason }
+func _(v error) error                     { return cache.Image{Err: v}.Err }
 
 var _ cache.ImmutableError
 
@@ -491,9 +499,9 @@ func _(v func(registry string) bool) func(registry string) bool {
 
 var _ cache.InUseOrder
 
-func _(v content.Ref) content.Ref { return cache.InUseOrder{Part: v}.Part }
-func _(v int64) int64             { return cache.InUseOrder{Size: v}.Size }
-func _(v bool) bool               { return cache.InUseOrder{WasEvicted: v}.WasEvicted }
+func _(v cache.Ref) cache.Ref { return cache.InUseOrder{Part: v}.Part }
+func _(v int64) int64         { return cache.InUseOrder{Size: v}.Size }
+func _(v bool) bool           { return cache.InUseOrder{WasEvicted: v}.WasEvicted }
 
 var _ cache.InUseProblem
 
@@ -501,9 +509,9 @@ func _(v string) string { return cache.InUseProblem{Detail: v}.Detail }
 
 var _ cache.InUseQuestion
 
-func _(v []content.Ref) []content.Ref { return cache.InUseQuestion{Parts: v}.Parts }
-func _(v bool) bool                   { return cache.InUseQuestion{Contents: v}.Contents }
-func _(v bool) bool                   { return cache.InUseQuestion{Handed: v}.Handed }
+func _(v []cache.Ref) []cache.Ref { return cache.InUseQuestion{Parts: v}.Parts }
+func _(v bool) bool               { return cache.InUseQuestion{Contents: v}.Contents }
+func _(v bool) bool               { return cache.InUseQuestion{Handed: v}.Handed }
 
 var _ cache.InUseReply
 var _ cache.InUseReport
@@ -511,6 +519,8 @@ var _ cache.InUseReport
 func _(v int) int            { return cache.InUseReport{InUse: v}.InUse }
 func _(v int) int            { return cache.InUseReport{Safe: v}.Safe }
 func _(v []string) []string  { return cache.InUseReport{Silent: v}.Silent }
+func _(v int) int            { return cache.InUseReport{Important: v}.Important }
+func _(v int) int            { return cache.InUseReport{Redundant: v}.Redundant }
 func _(v *cache.InUseReport) { _ = v.Add }
 
 const _ = cache.Interactive
@@ -600,6 +610,9 @@ func _(v func(cache.Ref) cache.Aging) func(cache.Ref) cache.Aging {
 }
 func _(v time.Duration) time.Duration { return cache.Options{Absence: v}.Absence }
 func _(v func(registry string) bool) func(registry string) bool {
+	return cache.Options{DeniedIsMissing: v}.DeniedIsMissing
+}
+func _(v func(registry string) bool) func(registry string) bool {
 	return cache.Options{LimitsPulls: v}.LimitsPulls
 }
 func _(v func(cache.Ref) bool) func(cache.Ref) bool { return cache.Options{Owns: v}.Owns }
@@ -673,10 +686,11 @@ func _(v func(cache.HeldTag)) func(cache.HeldTag) { return cache.Options{Held: v
 func _(v func() time.Duration) func() time.Duration {
 	return cache.Options{KeepVanished: v}.KeepVanished
 }
-func _(v *cache.InUseOptions) *cache.InUseOptions { return cache.Options{InUse: v}.InUse }
-func _(v int64) int64                             { return cache.Options{ScrubRate: v}.ScrubRate }
-func _(v func() time.Time) func() time.Time       { return cache.Options{Now: v}.Now }
-func _(v *zap.Logger) *zap.Logger                 { return cache.Options{Log: v}.Log }
+func _(v *cache.InUseOptions) *cache.InUseOptions             { return cache.Options{InUse: v}.InUse }
+func _(v func(name cache.Ref) bool) func(name cache.Ref) bool { return cache.Options{Listed: v}.Listed }
+func _(v int64) int64                                         { return cache.Options{ScrubRate: v}.ScrubRate }
+func _(v func() time.Time) func() time.Time                   { return cache.Options{Now: v}.Now }
+func _(v *zap.Logger) *zap.Logger                             { return cache.Options{Log: v}.Log }
 
 var _ cache.OutageError
 
@@ -870,6 +884,7 @@ func _(v content.Ref) content.Ref           { return cache.Request{Ref: v}.Ref }
 func _(v content.Caller) content.Caller     { return cache.Request{Caller: v}.Caller }
 func _(v content.Login) content.Login       { return cache.Request{Login: v}.Login }
 func _(v string) string                     { return cache.Request{Client: v}.Client }
+func _(v string) string                     { return cache.Request{Node: v}.Node }
 func _(v string) string                     { return cache.Request{Hops: v}.Hops }
 func _(v []content.Part) []content.Part     { return cache.Request{Parts: v}.Parts }
 func _(v int) int                           { return cache.Request{Doubts: v}.Doubts }
@@ -878,9 +893,13 @@ func _(v bool) bool                         { return cache.Request{Asking: v}.As
 func _(v bool) bool                         { return cache.Request{Keep: v}.Keep }
 func _(v bool) bool                         { return cache.Request{Exempt: v}.Exempt }
 func _(v bool) bool                         { return cache.Request{Runtime: v}.Runtime }
+func _(v bool) bool                         { return cache.Request{Builder: v}.Builder }
+func _(v bool) bool                         { return cache.Request{Attests: v}.Attests }
 func _(v bool) bool                         { return cache.Request{Reads: v}.Reads }
 func _(v bool) bool                         { return cache.Request{HeldOnly: v}.HeldOnly }
 func _(v bool) bool                         { return cache.Request{IsDown: v}.IsDown }
+func _(v content.DryRun) content.DryRun     { return cache.Request{DryRun: v}.DryRun }
+func _(v string) string                     { return cache.Request{Platform: v}.Platform }
 func _(v bool) bool                         { return cache.Request{Anonymous: v}.Anonymous }
 func _(v content.Evidence) content.Evidence { return cache.Request{Evidence: v}.Evidence }
 func _(v func() content.Urgency) func() content.Urgency {
@@ -924,6 +943,7 @@ func _(v uint64) uint64       { return cache.Stats{Sent: v}.Sent }
 func _(v uint64) uint64       { return cache.Stats{Fetched: v}.Fetched }
 func _(v uint64) uint64       { return cache.Stats{Landed: v}.Landed }
 func _(v uint64) uint64       { return cache.Stats{Evicted: v}.Evicted }
+func _(v uint64) uint64       { return cache.Stats{Refetched: v}.Refetched }
 func _(v uint64) uint64       { return cache.Stats{Corrupt: v}.Corrupt }
 func _(v uint64) uint64       { return cache.Stats{Revalidated: v}.Revalidated }
 func _(v uint64) uint64       { return cache.Stats{Stale: v}.Stale }
@@ -947,6 +967,7 @@ var _ cache.StoredObject
 func _(v cache.Ref) cache.Ref { return cache.StoredObject{Ref: v}.Ref }
 func _(v int64) int64         { return cache.StoredObject{Size: v}.Size }
 func _(v bool) bool           { return cache.StoredObject{HotCopy: v}.HotCopy }
+func _(v time.Time) time.Time { return cache.StoredObject{Confirmed: v}.Confirmed }
 
 var _ func(b []byte) cache.Digest = cache.Sum
 var _ cache.TagVersion
@@ -959,6 +980,7 @@ var _ cache.Thing
 func _(v cache.Ref) cache.Ref { return cache.Thing{Ref: v}.Ref }
 func _(v int64) int64         { return cache.Thing{Size: v}.Size }
 func _(v bool) bool           { return cache.Thing{HotCopy: v}.HotCopy }
+func _(v time.Time) time.Time { return cache.Thing{Confirmed: v}.Confirmed }
 
 var _ cache.Tier
 var _ = uint8(cache.Tier(0))
@@ -998,6 +1020,14 @@ var _ cache.UploadsError
 func _(v int) int                           { return cache.UploadsError{Max: v}.Max }
 func _(v bool) bool                         { return cache.UploadsError{Own: v}.Own }
 func _(v *cache.UploadsError) func() string { return v.Error }
+
+var _ cache.UpstreamRecall
+
+func _(v string) string                       { return cache.UpstreamRecall{Upstream: v}.Upstream }
+func _(v int) int                             { return cache.UpstreamRecall{Hops: v}.Hops }
+func _(v *cache.UpstreamRecall) func() error  { return v.Check }
+func _(v *cache.UpstreamRecall) func() string { return v.Key }
+func _(v *cache.UpstreamRecall)               { _ = v.Merge }
 
 var _ cache.Urgency
 var _ = uint8(cache.Urgency(0))

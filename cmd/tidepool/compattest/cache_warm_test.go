@@ -70,10 +70,11 @@ var _ func(text string) (i warm.Item, err error) = warm.Parse
 var _ func(s string) (p warm.Platform, err error) = warm.ParsePlatform
 var _ warm.Platform
 
-func _(v string) string                { return warm.Platform{OS: v}.OS }
-func _(v string) string                { return warm.Platform{Architecture: v}.Architecture }
-func _(v string) string                { return warm.Platform{Variant: v}.Variant }
-func _(v *warm.Platform) func() string { return v.String }
+func _(v string) string                                                        { return warm.Platform{OS: v}.OS }
+func _(v string) string                                                        { return warm.Platform{Architecture: v}.Architecture }
+func _(v string) string                                                        { return warm.Platform{Variant: v}.Variant }
+func _(v *warm.Platform) func(index []content.Descriptor) []content.Descriptor { return v.Select }
+func _(v *warm.Platform) func() string                                         { return v.String }
 
 var _ warm.Referrers
 var _ = uint8(warm.Referrers(0))

@@ -128,6 +128,7 @@ func _(v cluster.Keeper) cluster.Keeper                 { return cluster.CopyRec
 func _(v int64) int64                                   { return cluster.CopyReceiver{Rate: v}.Rate }
 func _(v func(p cache.Pin) bool) func(p cache.Pin) bool { return cluster.CopyReceiver{Unpin: v}.Unpin }
 func _(v *zap.Logger) *zap.Logger                       { return cluster.CopyReceiver{Log: v}.Log }
+func _(v func() bool) func() bool                       { return cluster.CopyReceiver{Leaving: v}.Leaving }
 
 var _ cluster.CopyStats
 
@@ -408,6 +409,7 @@ func _(v *cluster.Traffic) *cluster.Traffic       { return cluster.Remotes{Traff
 func _(v *cluster.Hotspots) *cluster.Hotspots     { return cluster.Remotes{Heat: v}.Heat }
 func _(v func(member string)) func(member string) { return cluster.Remotes{Refused: v}.Refused }
 func _(v time.Duration) time.Duration             { return cluster.Remotes{MinTimeout: v}.MinTimeout }
+func _(v string) string                           { return cluster.Remotes{Zone: v}.Zone }
 func _(v *cluster.Remotes) func(ctx context.Context, m cluster.Member, method string, path string, body []byte) (status int, answer []byte, err error) {
 	return v.AskOperator
 }
@@ -546,6 +548,7 @@ func _(v cluster.Keeper) cluster.Keeper                 { return cluster.Taker{S
 func _(v int64) int64                                   { return cluster.Taker{Rate: v}.Rate }
 func _(v func(p cache.Pin) bool) func(p cache.Pin) bool { return cluster.Taker{Unpin: v}.Unpin }
 func _(v *zap.Logger) *zap.Logger                       { return cluster.Taker{Log: v}.Log }
+func _(v func() bool) func() bool                       { return cluster.Taker{Leaving: v}.Leaving }
 
 var _ cluster.Traffic
 
@@ -553,6 +556,7 @@ func _(v *cluster.Traffic) *atomic.Int64  { return &v.Busy }
 func _(v *cluster.Traffic) *atomic.Uint64 { return &v.Sent }
 func _(v *cluster.Traffic) *atomic.Uint64 { return &v.Received }
 func _(v *cluster.Traffic) *atomic.Uint64 { return &v.Refused }
+func _(v *cluster.Traffic) *atomic.Uint64 { return &v.FromOtherZones }
 
 const _ = cluster.Unpinned
 

@@ -30,6 +30,7 @@ func _(v []string) []string              { return deploy.Server{Hosted: v}.Hoste
 func _(v bool) bool                      { return deploy.Server{AnyUpstream: v}.AnyUpstream }
 func _(v bool) bool                      { return deploy.Server{Referrers: v}.Referrers }
 func _(v string) string                  { return deploy.Server{CA: v}.CA }
+func _(v string) string                  { return deploy.Server{Node: v}.Node }
 func _(v *deploy.Server) func() string   { return v.HostPort }
 func _(v *deploy.Server) func() []string { return v.Names }
 func _(v *deploy.Server) func() bool     { return v.Plain }

@@ -53,6 +53,7 @@ func _(v uint64) uint64                       { return metrics.Cluster{Refused: 
 func _(v uint64) uint64                       { return metrics.Cluster{RefusedGossip: v}.RefusedGossip }
 func _(v uint64) uint64                       { return metrics.Cluster{Conflicts: v}.Conflicts }
 func _(v uint64) uint64                       { return metrics.Cluster{Rejoins: v}.Rejoins }
+func _(v uint64) uint64                       { return metrics.Cluster{FromOtherZones: v}.FromOtherZones }
 func _(v uint64) uint64                       { return metrics.Cluster{CopiedBytes: v}.CopiedBytes }
 func _(v int) int                             { return metrics.Cluster{Missing: v}.Missing }
 func _(v bool) bool                           { return metrics.Cluster{PushesRefused: v}.PushesRefused }
@@ -224,6 +225,7 @@ func _(v int) int                               { return metrics.Upstream{Fetche
 func _(v bool) bool                             { return metrics.Upstream{Offline: v}.Offline }
 func _(v []metrics.Endpoint) []metrics.Endpoint { return metrics.Upstream{Endpoints: v}.Endpoints }
 func _(v int) int                               { return metrics.Upstream{RefusedLogins: v}.RefusedLogins }
+func _(v bool) bool                             { return metrics.Upstream{PullsDenied: v}.PullsDenied }
 
 var _ metrics.Warmed
 

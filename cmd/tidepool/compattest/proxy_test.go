@@ -70,6 +70,9 @@ func _(v func(client *access.Identity, repo content.Ref) bool) func(client *acce
 func _(v func(client *access.Identity, registry string) string) func(client *access.Identity, registry string) string {
 	return proxy.Handler{ShareOf: v}.ShareOf
 }
+func _(v func(registry string, site content.Requester) (left int, limit int, window time.Duration)) func(registry string, site content.Requester) (left int, limit int, window time.Duration) {
+	return proxy.Handler{PullsLeft: v}.PullsLeft
+}
 func _(v *access.Guard) *access.Guard { return proxy.Handler{Guard: v}.Guard }
 func _(v *proxy.Pushes) *proxy.Pushes { return proxy.Handler{Pushes: v}.Pushes }
 func _(v func(ctx context.Context, r *http.Request, blob content.Ref) string) func(ctx context.Context, r *http.Request, blob content.Ref) string {
@@ -204,3 +207,4 @@ func _(v bool) bool { return proxy.Upstream{Library: v}.Library }
 func _(v bool) bool { return proxy.Upstream{Prefix: v}.Prefix }
 func _(v bool) bool { return proxy.Upstream{Callers: v}.Callers }
 func _(v bool) bool { return proxy.Upstream{Virtual: v}.Virtual }
+func _(v bool) bool { return proxy.Upstream{CallersIfDown: v}.CallersIfDown }

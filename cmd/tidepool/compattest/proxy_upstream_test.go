@@ -139,6 +139,7 @@ func _(v *upstream.Hubs) func(ctx context.Context, tell func(limit string, word 
 	return v.TellLimits
 }
 func _(v *upstream.Hubs) func(registry string) http.RoundTripper { return v.Transport }
+func _(v *upstream.Hubs) func() any                              { return v.Wiring }
 
 var _ func(c upstream.Config) error = upstream.LacksLogin
 var _ upstream.LoginEnd
@@ -255,6 +256,7 @@ func _(v *upstream.Registries) func(ctx context.Context, tell func(limit string,
 	return v.TellLimits
 }
 func _(v *upstream.Registries) func(registry string) http.RoundTripper { return v.Transport }
+func _(v *upstream.Registries) func() any                              { return v.Wiring }
 
 var _ upstream.Secret
 var _ = string(upstream.Secret(""))
