@@ -1,0 +1,3 @@
+package command
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"
