@@ -37,7 +37,7 @@ func proxyHeader(r *http.Request) http.Header {
 
 // guarded returns the request as the Guard has to see it. Who sent a request in a tunnel, CONNECT says.
 func (h *Handler) guarded(a *response, action access.Action) access.Request {
-	r := access.Request{Request: a.r, Own: h.isOwnLogin(a), Action: action, Named: a.ask.name, Alias: h.Names.byRequestHost(a.r) != ""}
+	r := access.Request{Request: a.r, Own: h.isOwnLogin(a), Action: action, Named: a.parsed.name, Alias: h.Names.byRequestHost(a.r) != ""}
 	if !h.isProxied(a.r) {
 		return r
 	}
@@ -67,14 +67,14 @@ func (h *Handler) authorize(a *response, action access.Action) (err error) {
 	if a.identity, err = h.Guard.Identify(r.Request, r.Own); err != nil {
 		return accessError(unchallenged(r, err))
 	}
-	refs := a.ask.allRefs()
+	refs := a.parsed.allRefs()
 	for i, ref := range refs {
 		err := h.Guard.Check(r, a.identity, ref.Registry, ref.Repo)
 		if err != nil && i == 0 {
 			return accessError(err)
 		}
 		if err != nil {
-			a.ask.candidates, a.ask.refusal = refs[:i], accessError(err)
+			a.parsed.candidates, a.parsed.refusal = refs[:i], accessError(err)
 			break
 		}
 	}

@@ -55,7 +55,7 @@ func callerOf(registry string, l content.Login) content.Caller {
 //go:noinline
 func (h *Handler) identify(ctx context.Context, a *response) (context.Context, error) {
 	a.caller = sharedCredentials
-	registry := a.ask.ref.Registry
+	registry := a.parsed.ref.Registry
 	if !h.Names.Upstreams[registry].Callers {
 		return ctx, nil
 	}
@@ -68,7 +68,7 @@ func (h *Handler) identify(ctx context.Context, a *response) (context.Context, e
 	sentNothing := kind == anonymous && len(a.r.Header["Authorization"]) == 0
 	isSite := a.clientKind().has(chained) // it would take the 401 for a denial, and withdraw its own copies
 	a.challengeIfDown = h.Names.Upstreams[registry].CallersIfDown && sentNothing && !isSite
-	req := content.RequestOf(ctx, a.ask.ref)
+	req := content.RequestOf(ctx, a.parsed.ref)
 	req.Caller = callerOf(registry, l)
 	req.Login = l
 	return req.Context(ctx), nil
@@ -157,18 +157,18 @@ func (h *Handler) pingRegistries(a *response) (all []string) {
 // pingUpstream returns the upstream that a request for /v2/ means; "": it may be any.
 func (h *Handler) pingUpstream(a *response) string {
 	switch {
-	case a.ask.ns.given:
-		return strings.ToLower(a.ask.ns.text)
-	case a.ask.byHost == "" && a.ask.outer == "" && a.clientKind().library == mobyLibrary:
+	case a.parsed.ns.given:
+		return strings.ToLower(a.parsed.ns.text)
+	case a.parsed.byHost == "" && a.parsed.outer == "" && a.clientKind().library == mobyLibrary:
 		return h.Names.Default
 	}
-	return cmp.Or(a.ask.byHost, a.ask.outer)
+	return cmp.Or(a.parsed.byHost, a.parsed.outer)
 }
 
 // callerError changes r, the response for err, for an upstream that gets the client's own login. The upstream's own
 // message is only logged: it depends on how the registry was asked, and so would reveal what is stored here.
 func (a *response) callerError(r *httpError, err error) *httpError {
-	ref, registry := a.ask.ref.String(), a.ask.ref.Registry
+	ref, registry := a.parsed.ref.String(), a.parsed.ref.Registry
 	switch {
 	case a.goesOn:
 		r.message = ref + ": " + registry + " denies access to it"
@@ -184,7 +184,7 @@ func (a *response) callerError(r *httpError, err error) *httpError {
 			"check the name, and the credentials that were sent to this host")
 	case errors.Is(err, content.ErrNotFound):
 		r.message = ref + ": " + registry + " does not have it, or hides it from these credentials"
-	case a.challengeIfDown && isOutageOfPull(a.ask.ref, err):
+	case a.challengeIfDown && isOutageOfPull(a.parsed.ref, err):
 		// containerd sends a pull secret only after a 401. Every name gets one, so that it reveals nothing.
 		state := "unavailable"
 		if errors.Is(err, content.ErrLimited) {
@@ -212,7 +212,7 @@ func (a *response) loginAdvice() string {
 	if a.mapper == nil {
 		return how
 	}
-	if others := a.mapper.Advice(a.r, a.ask.ref.Registry, a.clientKind().name); others != "" {
+	if others := a.mapper.Advice(a.r, a.parsed.ref.Registry, a.clientKind().name); others != "" {
 		return others + "; or " + how
 	}
 	return how
@@ -220,7 +220,7 @@ func (a *response) loginAdvice() string {
 
 // ownLogin says how this client can send its own login.
 func (a *response) ownLogin() string {
-	host, registry := short(a.r.Host), a.ask.ref.Registry
+	host, registry := short(a.r.Host), a.parsed.ref.Registry
 	if tunnelOf(a.r) != nil {
 		return "log in to " + host + " itself: tidepool is the client's proxy and receives those credentials"
 	}

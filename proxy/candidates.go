@@ -24,20 +24,20 @@ type Memory interface {
 
 // resolveCandidates applies aliases and virtual upstreams to the parsed reference.
 func (h *Handler) resolveCandidates(a *response) error {
-	if h.Candidates == nil || a.ask.root {
+	if h.Candidates == nil || a.parsed.root {
 		return nil
 	}
-	refs, err := h.Candidates(a.ask.ref)
+	refs, err := h.Candidates(a.parsed.ref)
 	switch {
 	case err != nil:
 		return refuse(denied, "%v", err)
-	case len(refs) == 0 || len(refs) == 1 && refs[0] == a.ask.ref:
+	case len(refs) == 0 || len(refs) == 1 && refs[0] == a.parsed.ref:
 		return nil
 	}
-	a.ask.isVirtual = h.Names.Upstreams[a.ask.ref.Registry].Virtual
-	a.ask.called, a.ask.ref = repository(a.ask.ref), refs[0]
+	a.parsed.isVirtual = h.Names.Upstreams[a.parsed.ref.Registry].Virtual
+	a.parsed.called, a.parsed.ref = repository(a.parsed.ref), refs[0]
 	if len(refs) > 1 {
-		a.ask.candidates = refs
+		a.parsed.candidates = refs
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func (a *parsedRequest) allRefs() []content.Ref {
 
 // withTarget makes ref the current reference of a. The returned context has the client's login for ref's registry.
 func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) (context.Context, error) {
-	a.ask.ref = ref
+	a.parsed.ref = ref
 	if h.Exempt != nil && a.identity != nil && h.Exempt(a.identity, ref) {
 		ctx = content.WithExempt(ctx)
 		a.reuse = neverStored
@@ -87,7 +87,7 @@ func (h *Handler) route(ctx context.Context, a *response, places []content.Ref) 
 func (h *Handler) serveFirst(ctx context.Context, a *response) error {
 	h.migrateHint(ctx, a)
 	var torn error // once the response has begun, no other candidate can take over
-	place, err := h.route(ctx, a, a.ask.candidates).First(ctx, func(place content.Ref) error {
+	place, err := h.route(ctx, a, a.parsed.candidates).First(ctx, func(place content.Ref) error {
 		err := h.contentAt(ctx, a, place)
 		if a.status == 0 {
 			return err
@@ -95,7 +95,7 @@ func (h *Handler) serveFirst(ctx context.Context, a *response) error {
 		torn = err
 		return nil
 	})
-	a.ask.ref = place
+	a.parsed.ref = place
 	if content.IsUnreachable(err) { // the response may have to ask for that registry's credentials
 		_, _ = h.withTarget(ctx, a, place)
 	}
@@ -104,15 +104,15 @@ func (h *Handler) serveFirst(ctx context.Context, a *response) error {
 
 // migrateHint turns the hint of release 1.0.0, which names the candidate that served a tag at this member, into those of a route.
 func (h *Handler) migrateHint(ctx context.Context, a *response) {
-	if h.Memory == nil || a.ask.ref.Tag == "" || a.isDryRun {
+	if h.Memory == nil || a.parsed.ref.Tag == "" || a.isDryRun {
 		return
 	}
-	key := a.ask.called + ":" + a.ask.ref.Tag
+	key := a.parsed.called + ":" + a.parsed.ref.Tag
 	served := h.Memory.Hint(key)
 	if served == "" {
 		return
 	}
-	if route := (content.Route{Places: a.ask.candidates, Hints: h.Memory}); route.Last() == route.Places[0] {
+	if route := (content.Route{Places: a.parsed.candidates, Hints: h.Memory}); route.Last() == route.Places[0] {
 		_, _ = route.First(ctx, func(place content.Ref) error {
 			if repository(place) != served {
 				return content.ErrNotFound
@@ -142,7 +142,7 @@ func (h *Handler) byCaller(refs []content.Ref) bool {
 // selectSubject selects the candidate that has the manifest whose referrers are requested. A registry without the
 // manifest returns an empty list, which would look like a valid response.
 func (h *Handler) selectSubject(ctx context.Context, a *response) error {
-	subjects := slices.Clone(a.ask.candidates)
+	subjects := slices.Clone(a.parsed.candidates)
 	for i := range subjects {
 		subjects[i].Kind = content.KindManifest
 	}
@@ -154,7 +154,7 @@ func (h *Handler) selectSubject(ctx context.Context, a *response) error {
 		}
 		return err
 	})
-	a.ask.ref = place.Referrers(place.Digest)
+	a.parsed.ref = place.Referrers(place.Digest)
 	isWithheld := errors.Is(err, content.ErrNew) || errors.Is(err, content.ErrUnsigned) || errors.Is(err, content.ErrRecalled)
 	if isWithheld || route.IsMissing(place, err) {
 		return nil
@@ -164,7 +164,7 @@ func (h *Handler) selectSubject(ctx context.Context, a *response) error {
 
 // missing reports whether err says that the current candidate does not have the object.
 func (h *Handler) missing(a *response, err error) bool {
-	return a.status == 0 && content.Route{DeniedIsMissing: h.DeniedIsMissing}.IsMissing(a.ask.ref, err)
+	return a.status == 0 && content.Route{DeniedIsMissing: h.DeniedIsMissing}.IsMissing(a.parsed.ref, err)
 }
 
 // notFoundIn returns the error for a repository that no candidate has. err is that of the first one.
@@ -180,7 +180,7 @@ func notFoundIn(err error) error {
 func (h *Handler) allTags(ctx context.Context, a *response, last string, n int) (tags []string, found cache.Found, err error) {
 	var notFound error
 	var described content.Ref // the candidate that the response headers describe
-	for _, ref := range a.ask.allRefs() {
+	for _, ref := range a.parsed.allRefs() {
 		list, f, err := h.tagsAt(ctx, a, ref, last, n)
 		if h.missing(a, err) {
 			notFound = cmp.Or(notFound, notFoundIn(err))
@@ -200,10 +200,10 @@ func (h *Handler) allTags(ctx context.Context, a *response, last string, n int) 
 		found = weakest(found, f)
 	}
 	if described == (content.Ref{}) {
-		a.ask.ref = a.ask.allRefs()[0]
+		a.parsed.ref = a.parsed.allRefs()[0]
 		return nil, found, notFound
 	}
-	a.ask.ref = described
+	a.parsed.ref = described
 	return tags, found, nil
 }
 
@@ -226,11 +226,11 @@ func weakest(a, b cache.Found) cache.Found {
 
 // addCacheKey adds the name that was served to Cache-Status if it is not the requested one (RFC 9211, section 2.7).
 func (a *response) addCacheKey() {
-	if a.ask.requestedName() == "" || a.ask.ref.Kind == content.KindTags {
+	if a.parsed.requestedName() == "" || a.parsed.ref.Kind == content.KindTags {
 		return
 	}
 	status := a.w.Header()["Cache-Status"]
-	a.set("Cache-Status", status[0]+`; key="`+repository(a.ask.ref)+`"`)
+	a.set("Cache-Status", status[0]+`; key="`+repository(a.parsed.ref)+`"`)
 }
 
 // requestedName returns the repository as the client named it if another name was served, else "".

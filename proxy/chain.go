@@ -42,7 +42,7 @@ func isMarkedAsBulk(r *http.Request) bool {
 // reportPulls tells a site how many pulls it has left. That is computed just before the header is sent, so as to include this request.
 func (h *Handler) reportPulls(a *response, site content.Requester) {
 	a.beforeHeader = func() {
-		if left, limit, window := h.PullsLeft(a.ask.ref.Registry, site); limit > 0 {
+		if left, limit, window := h.PullsLeft(a.parsed.ref.Registry, site); limit > 0 {
 			a.set(chain.LimitHeader, fmt.Sprintf("%d;w=%d", limit, window/time.Second))
 			a.set(chain.RemainingHeader, strconv.Itoa(left))
 		}

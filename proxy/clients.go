@@ -99,7 +99,7 @@ func (a *response) withClientKind(ctx context.Context) context.Context {
 	if !kind.has(runs|builds) && !a.isDryRun {
 		return ctx
 	}
-	req := content.RequestOf(ctx, a.ask.ref)
+	req := content.RequestOf(ctx, a.parsed.ref)
 	req.Builder = kind.has(builds)
 	req.Runtime = !req.Builder
 	req.Attests = kind.has(attests)

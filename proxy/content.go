@@ -21,7 +21,7 @@ func (a *response) root() error {
 // content sends a manifest or a blob. It ignores the Accept header, because only the upstream's bytes and media type
 // are available.
 func (h *Handler) content(ctx context.Context, a *response) error {
-	if a.ask.isDelta {
+	if a.parsed.isDelta {
 		return h.delta(ctx, a)
 	}
 	if h.redirect(ctx, a) {
@@ -29,25 +29,25 @@ func (h *Handler) content(ctx context.Context, a *response) error {
 	}
 	ctx = a.withClientKind(ctx)
 	want, size := content.Whole, int64(-1)
-	if ranges := a.ranges(a.ask.digest); a.r.Method == http.MethodHead || len(a.r.Header["If-None-Match"]) > 0 ||
-		needSize(a.ask.ref.Kind, ranges) {
+	if ranges := a.ranges(a.parsed.digest); a.r.Method == http.MethodHead || len(a.r.Header["If-None-Match"]) > 0 ||
+		needSize(a.parsed.ref.Kind, ranges) {
 		var done bool
 		var err error
 		if size, done, err = h.respondFromStat(ctx, a); done || err != nil {
 			return err
 		}
-		if needSize(a.ask.ref.Kind, ranges) {
+		if needSize(a.parsed.ref.Kind, ranges) {
 			if ctx, want, err = wanted(ctx, ranges, size); err != nil {
 				return err
 			}
 		}
 	}
-	b, err := h.Store.Open(ctx, a.ask.ref, want)
+	b, err := h.Store.Open(ctx, a.parsed.ref, want)
 	if err != nil {
 		return err
 	}
 	defer b.Close() // only closes a file descriptor
-	if a.ask.ref.Kind == content.KindBlob && a.clientKind().has(needsLocation) {
+	if a.parsed.ref.Kind == content.KindBlob && a.clientKind().has(needsLocation) {
 		a.set("Location", a.r.URL.RequestURI())
 	}
 	if b.Size >= 0 {
@@ -58,11 +58,11 @@ func (h *Handler) content(ctx context.Context, a *response) error {
 
 // redirect sends the client to where it gets a blob itself, if there is such a place. Only a GET request can go there.
 func (h *Handler) redirect(ctx context.Context, a *response) bool {
-	if h.Direct == nil || a.ask.ref.Kind != content.KindBlob || a.r.Method != http.MethodGet || a.caller != sharedCredentials ||
+	if h.Direct == nil || a.parsed.ref.Kind != content.KindBlob || a.r.Method != http.MethodGet || a.caller != sharedCredentials ||
 		len(a.r.Header["If-None-Match"])+len(a.r.Header["If-Range"]) > 0 { // they have digests, which only this server knows
 		return false
 	}
-	url := h.Direct(ctx, a.r, a.ask.ref)
+	url := h.Direct(ctx, a.r, a.parsed.ref)
 	if url != "" {
 		a.set("Location", url)
 		a.w.Header()["Cache-Status"] = statusDirect
@@ -74,10 +74,10 @@ func (h *Handler) redirect(ctx context.Context, a *response) bool {
 // size is -1 if it is not known. It is not part of content, whose stack frame lives as long as a client reads its
 // response.
 func (h *Handler) respondFromStat(ctx context.Context, a *response) (size int64, done bool, err error) {
-	if a.ask.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead && h.mayImport(a) {
+	if a.parsed.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead && h.mayImport(a) {
 		ctx = content.WithKeep(ctx) // the layers of a recalled image count as here: files for this site leave them out
 	}
-	found, err := h.Store.Stat(ctx, a.ask.ref)
+	found, err := h.Store.Stat(ctx, a.parsed.ref)
 	switch {
 	case err != nil:
 		return 0, false, err

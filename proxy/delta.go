@@ -50,7 +50,7 @@ func (h *Handler) delta(ctx context.Context, a *response) error {
 	if len(query["from"]) != 1 {
 		return refuse(paramInvalid, "name the old layers once, as from=DIGEST,DIGEST")
 	}
-	d, err := content.ParseDelta(a.ask.ref, query.Get("from"))
+	d, err := content.ParseDelta(a.parsed.ref, query.Get("from"))
 	if err != nil {
 		return refuse(paramInvalid, "%v", err)
 	}
@@ -99,7 +99,7 @@ func (h *Handler) resolveHomes(a *response, d content.Delta) bool {
 
 // resolveBase returns where a request for a blob under another name would look first.
 func (h *Handler) resolveBase(a *response, name string, d content.Digest) (base content.Ref, ok bool) {
-	at := a.ask.place
+	at := a.parsed.place
 	at.name = name
 	registry, repo, err := h.Names.resolve(at)
 	base = content.Ref{Registry: registry, Repo: repo, Kind: content.KindBlob, Digest: d}
@@ -147,7 +147,7 @@ func (h *Handler) sendDelta(ctx context.Context, a *response, d content.Delta, f
 }
 
 func (a *response) describeDelta(status int, found content.Desc, length int64) {
-	a.status, a.ask.digest = status, found.Digest.String()
+	a.status, a.parsed.digest = status, found.Digest.String()
 	a.describe(cache.Found{Desc: found, From: cache.FromDisk})
 	a.w.Header()["Cache-Status"] = statusDelta
 	a.length(length)

@@ -1,19 +1,16 @@
-// Package proxy serves the OCI distribution API (version 1.1) to clients. A Store provides the content, and a PushStore takes what
+// Package proxy serves the OCI distribution API (version 1.1) to clients. A Store provides the content, and a PushStore accepts what
 // clients push.
 //
-// A request reaches an upstream registry only as a content.Ref that the parser in this package made. Besides it, only the
-// client's login, its Via header and its position in a long list of tags can be sent upstream. Nothing else of the request
-// selects other bytes or names a host to dial.
+// A request reaches an upstream registry only as a content.Ref built by this package's parser. Apart from that, only the client's
+// credentials, its Via header and its position in a long list of tags can be sent upstream. No other part of a request can select
+// content or a host to connect to.
 package proxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"runtime/debug"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -35,51 +32,50 @@ type Handler struct {
 	Store Store
 	Names Names
 
-	// Candidates returns the references under which to look for an object, in order. It applies aliases and virtual
-	// upstreams. An empty list means the reference itself. The text of an error is sent to the client. Optional.
+	// Candidates applies aliases and virtual upstreams: it returns the references under which to look for an object, in order. An empty
+	// list means the requested reference itself. The text of an error is sent to the client. Optional.
 	Candidates func(asked content.Ref) ([]content.Ref, error)
-	// DeniedIsMissing reports whether "denied" from this registry may mean "not found". Optional: no registry by
-	// default.
+	// DeniedIsMissing reports whether "denied" from this registry may mean "not found". Optional: by default, it never does.
 	DeniedIsMissing func(registry string) bool
-	Memory          Memory      // remembers which candidate had a tag; nil: all candidates are tried each time
+	Memory          Memory      // remembers which candidate had a tag; if nil, all candidates are tried each time
 	Tunnels         *Tunnels    // serves clients that use tidepool as their HTTP proxy; optional
-	Stead           LoginMapper // maps clients that send no login to an upstream login; optional
+	Stead           LoginMapper // provides upstream credentials for clients that send none; optional
 
-	// Frozen reports whether a tag keeps its first digest. Clients cannot have such a tag revalidated. Optional.
+	// Frozen reports whether a tag keeps its first digest. Clients cannot force such a tag to be revalidated. Optional.
 	Frozen func(tag content.Ref) bool
 
-	// Exempt reports whether a client gets what the rule for new images of a repository holds back. Optional.
+	// Exempt reports whether a client may pull a repository's new images while they are in quarantine. Optional.
 	Exempt func(client *access.Identity, repo content.Ref) bool
 
-	// ShareOf returns the name of the configured share of a registry's limits that a client spends from; "": none. Optional.
+	// ShareOf returns the name of the configured share of a registry's rate limits that a client is charged to, or "". Optional.
 	ShareOf func(client *access.Identity, registry string) string
 
-	// PullsLeft returns what a site is told about a registry's pull rate limit; a limit of 0: nothing. Optional.
+	// PullsLeft returns the state of a registry's pull rate limit, to be reported to a site. A limit of 0 is not reported. Optional.
 	PullsLeft func(registry string, site content.Requester) (left, limit int, window time.Duration)
 
-	// Guard decides who may do what. nil: everybody may pull.
+	// Guard authenticates and authorizes clients. If it is nil, everybody may pull.
 	Guard *access.Guard
 
-	// Pushes takes what clients push. nil: nothing can be pushed.
+	// Pushes accepts what clients push. If it is nil, pushes are rejected.
 	Pushes *Pushes
 
-	// Direct returns a URL from which the client of a request gets a blob itself; "": it gets the blob from here. It is not called for
-	// upstreams that get clients' own logins. Optional.
+	// Direct returns a URL to which a request for a blob is redirected, or "" to serve the blob from here. It is not called for upstreams
+	// that receive the clients' own credentials. Optional.
 	Direct func(ctx context.Context, r *http.Request, blob content.Ref) string
 
-	// Deltas has the differences of layers from older ones, for other tidepools. nil: there are none.
+	// Deltas provides deltas between layers to other instances. Optional.
 	Deltas content.DeltaSource
 
-	// CheckLogin asks an upstream registry whether it accepts the login in ctx (content.LoginOf). It returns
-	// content.ErrDenied if not. Optional: without it, a login is first checked when the client requests content.
+	// CheckLogin checks whether an upstream registry accepts the credentials in ctx (content.LoginOf), and returns content.ErrDenied if
+	// not. Optional: without it, credentials are first checked when the client requests content.
 	CheckLogin func(ctx context.Context, registry string) error
 
-	// ID identifies this instance in Via headers. It is a token without spaces or commas. A request whose Via header
-	// already contains it is in a loop and is refused. Empty: loops are not detected by name.
+	// ID identifies this instance in Via headers. It is a token without spaces or commas. A request whose Via header already contains it
+	// is in a loop and is rejected. If ID is empty, loops are detected only by their length.
 	ID string
 
-	// Hold is the maximum time that a request waits for the end of an upstream's rate limit. It only waits if that end
-	// is known and near enough. 0: requests do not wait.
+	// Hold is the longest that a request waits for an upstream's rate limit to expire. A request waits only if the limit is known to
+	// expire within that time. If Hold is 0, requests never wait.
 	Hold time.Duration
 
 	Log     *zap.Logger    // gets one line per request; optional
@@ -88,219 +84,86 @@ type Handler struct {
 	waiting atomic.Int32 // requests that wait for the end of a rate limit
 }
 
-// Exchange is the summary of one finished request, for logs and metrics.
-type Exchange struct {
-	Began     time.Time
-	Took      time.Duration
-	First     time.Duration // until the first byte of the response; 0: no response
-	Method    string
-	Ref       content.Ref // the reference that was served or tried last; zero if the request named none
-	Asked     string      // registry and repository as the client named them; "": as in Ref
-	Digest    string      // of the served content; "": none
-	MediaType string      // of that content
-	Status    int         // 499: the client left before the response
-	Sent      int64       // bytes of the body
-	Tier      string      // source of the content, from cache.Tier.String; "": none
-	Client    string      // IP address
-	UserAgent string
-	ID        string        // X-Request-Id
-	Err       error         // why the request failed or was cut off; nil: success
-	Limited   *Refused      // set if the request was refused because of an upstream's rate limit
-	Held      time.Duration // part of Took that was spent waiting for the end of a rate limit
-	Torn      bool          // the connection was cut during the response
-	Panicked  bool          // the handler panicked; Err has the recovered value
-
-	Request  *http.Request // as the client sent it. It may have a password, so it must not be logged
-	OwnLogin bool          // the upstream was shown the login in Request
-
-	Identity *access.Identity // who the client is, if Handler.Guard was asked; nil: it was not
-	Login    bool             // the request was a login to tidepool itself
-}
-
-// ServeHTTP serves one request. If a response must be cut off, it panics with http.ErrAbortHandler, so that the client
-// does not take a part for the whole.
+// ServeHTTP serves one request. If a response fails after its header was sent, ServeHTTP panics with http.ErrAbortHandler. That closes
+// the connection, so that the client does not mistake a truncated body for a complete one.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	a := newResponse(w, r)
-	defer h.finish(a)
-	a.err = h.serve(a)
+	resp := newResponse(w, r)
+	defer h.finish(resp)
+	resp.err = h.serve(resp)
 }
 
-// finish sends the error response if the header is not sent yet, and writes the request's log line.
-func (h *Handler) finish(a *response) {
-	if v := recover(); v != nil {
-		a.panicked = true
-		a.err = fmt.Errorf("panic: %v", v)
-		if h.Log != nil {
-			h.Log.Error("panic", zap.Any("value", v), zap.String("request_id", a.id),
-				zap.ByteString("stack", debug.Stack()))
-		}
-	}
-	a.finish()
-	h.record(a)
-	if a.aborted {
-		panic(http.ErrAbortHandler)
-	}
-}
-
-// serve parses the request and responds. It returns the reason if the request failed.
-func (h *Handler) serve(a *response) error {
-	if done, err := h.forward(a); done {
+// serve routes a request and responds to it. If it returns an error, finish turns that into the response.
+func (h *Handler) serve(resp *response) error {
+	if done, err := h.forward(resp); done { // the client uses tidepool as its HTTP proxy
 		return err
 	}
-	if h.isTokenRequest(a) {
-		return h.token(a)
+	switch {
+	case h.isTokenRequest(resp):
+		return h.token(resp)
+	case isWhyRequest(resp.r):
+		return h.why(resp)
+	case h.isPush(resp.r):
+		return h.push(resp)
 	}
-	if isWhyRequest(a.r) {
-		return h.why(a)
-	}
-	if h.isPush(a.r) {
-		return h.push(a)
-	}
-	if err := admit(a.r); err != nil {
-		return err
-	}
-	ctx, err := h.checkLoop(a.r)
+	ctx, err := h.readPull(resp) // the name, aliases and access rules
 	if err != nil {
 		return err
 	}
-	if err := h.read(a); err != nil {
-		return err
+	if done, err := h.readPushed(ctx, resp); done { // pushed content, which other members may have
+		return h.refuseIfNothingImported(resp, err)
 	}
-	ctx = a.withDryRun(h.withRevalidation(ctx, a))
-	if done, err := h.readPushed(ctx, a); done {
-		return h.nothingImported(a, err)
-	}
-	if err = h.reply(ctx, a); err == nil {
-		return nil
-	}
-	isMissingBlob := !a.ask.root && a.ask.ref.Kind == content.KindBlob && errors.Is(err, content.ErrNotFound)
-	mayForward := h.hasMembers(a) && a.ask.refusal == nil
-	if isMissingBlob && mayForward && h.isShared(a.ask.ref.Registry) {
-		err = h.readAmongMembers(ctx, a) // one of them may have it, and wait for its manifest
-	}
-	err = h.awaitBucket(ctx, a, h.asMissing(a, h.nothingImported(a, err)))
-	if a.ask.refusal != nil && errors.Is(err, content.ErrNotFound) {
-		return a.ask.refusal
-	}
-	if !errors.Is(err, content.ErrLimited) || errors.Is(err, content.ErrNotFound) {
-		return err
-	}
-	if again, err := h.waitForLimit(ctx, a, err); !again {
-		return err
-	}
-	return h.reply(ctx, a)
-}
-
-// reply sends the response for the parsed request.
-func (h *Handler) reply(ctx context.Context, a *response) error {
-	if a.ask.root { // also in a refusal: without it, docker takes this for no registry, and tries others
-		a.w.Header()["Docker-Distribution-Api-Version"] = apiVersion
-	}
-	switch {
-	case a.ask.root && h.isOwnLogin(a):
-		return h.ping(a)
-	case a.ask.root:
-		if err := h.challengePing(ctx, a); err != nil {
-			return err
-		}
-		return a.root()
-	case a.ask.ref.Kind == content.KindTags:
-		return h.tags(ctx, a)
-	case a.ask.ref.Kind == content.KindReferrers:
-		return h.referrers(ctx, a)
-	case len(a.ask.candidates) > 0:
-		return h.serveFirst(ctx, a)
-	default:
-		ctx, err := h.withTarget(ctx, a, a.ask.ref)
-		if err != nil {
-			return err
-		}
-		return h.content(ctx, a)
-	}
-}
-
-// read parses the request. It is not inlined into serve, whose stack frame lives as long as a client reads its
-// response.
-//
-//go:noinline
-func (h *Handler) read(a *response) (err error) {
-	if a.ask, err = h.Names.read(a.r); err != nil {
-		return err
-	}
-	if a.ask.ns.given && !a.ask.root { // it has chosen the registry (distribution-spec, "Registry Proxying")
-		a.set("Oci-Namespace", a.ask.ns.text)
-	}
-	if err = h.resolveCandidates(a); err != nil || a.ask.root {
-		return err
-	}
-	if err = a.applyAgent(); err != nil {
-		return err
-	}
-	if err = h.authorize(a, access.Pull); err == nil {
-		a.reuse = h.reuseOf(a)
-	}
-	return err
-}
-
-// admit refuses requests that are not pulls.
-func admit(r *http.Request) error {
-	switch {
-	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		return errMethod
-	case r.ContentLength != 0:
-		return errBody
+	if err := h.reply(ctx, resp); err != nil {
+		return h.afterFailure(ctx, resp, err) // other members, a push's probe, the bucket, a rate limit
 	}
 	return nil
 }
 
-// A longer chain of proxies is taken for a loop of proxies that do not detect it.
-const maxHops = 16
-
-// checkLoop adds the request's Via header to the context for upstream requests. It returns an error if the request is
-// in a loop.
-func (h *Handler) checkLoop(r *http.Request) (context.Context, error) {
-	lines := r.Header["Via"]
-	if len(lines) == 0 {
-		return r.Context(), nil
+// reply responds to a parsed and authorized pull from this instance's Store. It may be called again after a failure, as long as the
+// header has not been sent.
+func (h *Handler) reply(ctx context.Context, resp *response) error {
+	pull := &resp.parsed
+	switch {
+	case pull.root:
+		return h.replyToVersionCheck(ctx, resp)
+	case pull.ref.Kind == content.KindTags:
+		return h.tags(ctx, resp)
+	case pull.ref.Kind == content.KindReferrers:
+		return h.referrers(ctx, resp)
+	case len(pull.candidates) > 0: // an alias or a virtual upstream
+		return h.serveFirst(ctx, resp)
 	}
-	via := strings.Join(lines, ", ")
-	n := 0
-	for hop := range strings.SplitSeq(via, ",") {
-		by := strings.Fields(hop) // the protocol, then the name of the receiver (RFC 9110, section 7.6.3)
-		if n++; n > maxHops || len(by) > 1 && by[1] == h.ID {
-			return nil, refuse(looped, "the request came here in a loop, through %s: "+
-				"an upstream of this instance leads back to it", via)
+	ctx, err := h.withTarget(ctx, resp, pull.ref)
+	if err != nil {
+		return err
+	}
+	return h.content(ctx, resp)
+}
+
+// replyToVersionCheck responds to GET /v2/, which clients use to detect a registry and to learn how to authenticate.
+func (h *Handler) replyToVersionCheck(ctx context.Context, resp *response) error {
+	// Error responses need this header too. Without it, Docker concludes that this is not a registry and tries its other endpoints.
+	resp.w.Header()["Docker-Distribution-Api-Version"] = apiVersion
+	if h.isOwnLogin(resp) {
+		return h.ping(resp)
+	}
+	if err := h.challengePing(ctx, resp); err != nil {
+		return err
+	}
+	return resp.root()
+}
+
+// finish recovers from a panic, sends the error response if the header has not been sent yet, and logs the request.
+func (h *Handler) finish(resp *response) {
+	if v := recover(); v != nil {
+		resp.panicked = true
+		resp.err = fmt.Errorf("panic: %v", v)
+		if h.Log != nil {
+			h.Log.Error("panic", zap.Any("value", v), zap.String("request_id", resp.id), zap.ByteString("stack", debug.Stack()))
 		}
 	}
-	return content.WithHops(r.Context(), via), nil
-}
-
-// record writes the request's log line and calls Observe.
-func (h *Handler) record(a *response) {
-	if h.Log == nil && h.Observe == nil {
-		return
+	resp.finish()
+	h.record(resp)
+	if resp.aborted {
+		panic(http.ErrAbortHandler)
 	}
-	x := a.exchange()
-	if h.Observe != nil {
-		h.Observe(x)
-	}
-	if h.Log == nil {
-		return
-	}
-	level := zap.InfoLevel
-	if x.Status >= 500 {
-		level = zap.WarnLevel
-	}
-	if line := h.Log.Check(level, "request"); line != nil {
-		line.Write(zap.Inline(&accessLine{x, a.r.URL.Path}))
-	}
-}
-
-// peer returns the client's IP address without the port.
-func peer(r *http.Request) string {
-	host, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil {
-		return r.RemoteAddr
-	}
-	return host
 }

@@ -28,19 +28,19 @@ func (h *Handler) checkImport(a *response, action access.Action) error {
 	if a.r.Header.Get(content.ImportHeader) != "" {
 		return refuse(denied, "%q is not an upstream of this tidepool: "+
 			"add it under upstreams in its configuration, or switch tidepool offline while you import",
-			a.ask.ref.Registry)
+			a.parsed.ref.Registry)
 	}
-	return notUpstream(a.ask.ref.Registry)
+	return notUpstream(a.parsed.ref.Registry)
 }
 
 // mayImport reports whether a request is of an import that may fill its registry.
 func (h *Handler) mayImport(a *response) bool {
-	return a.r.Header.Get(content.ImportHeader) != "" && h.Pushes != nil && h.Pushes.Takes(a.ask.ref.Registry) == nil
+	return a.r.Header.Get(content.ImportHeader) != "" && h.Pushes != nil && h.Pushes.Takes(a.parsed.ref.Registry) == nil
 }
 
-// nothingImported returns err, or the refusal of a registry without an upstream of which no member has anything.
-func (h *Handler) nothingImported(a *response, err error) error {
-	registry := a.ask.ref.Registry
+// refuseIfNothingImported returns err, or the refusal of a registry without an upstream of which no member has anything.
+func (h *Handler) refuseIfNothingImported(a *response, err error) error {
+	registry := a.parsed.ref.Registry
 	if !errors.Is(err, content.ErrNotFound) || fromMember(a.r) || !h.hasNoUpstream(registry) || h.mayImport(a) {
 		return err
 	}

@@ -25,12 +25,12 @@ const (
 // limited changes r, the error for an upstream's rate limit, so that this client stops.
 func (a *response) limited(r *httpError) *httpError {
 	client := a.clientKind()
-	first, _, more := strings.Cut(a.ask.name, "/")
+	first, _, more := strings.Cut(a.parsed.name, "/")
 	a.refused = &Refused{Client: client.name, Fallback: client.fallback.other}
 	switch {
 	case tunnelOf(a.r) != nil:
 		a.refused.Fallback = FallbackNo // to the client, this is the registry itself
-	case a.ask.ns.given:
+	case a.parsed.ns.given:
 		a.refused.Fallback = client.fallback.mirrored
 	case more && looksLikeHost(first):
 		a.refused.Fallback = client.fallback.named

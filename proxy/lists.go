@@ -19,7 +19,7 @@ import (
 // tags sends a page of the tag list (distribution-spec, "Listing Tags"). Pages are cut from the complete list in the
 // Store, so that any page size works, even while the upstream is down. Longer lists are relayed (tagpages.go).
 func (h *Handler) tags(ctx context.Context, a *response) error {
-	n, err := a.ask.count()
+	n, err := a.parsed.count()
 	if err != nil {
 		return err
 	}
@@ -30,15 +30,15 @@ func (h *Handler) tags(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
-	page, more := paged(tags, n, a.ask.last.text)
+	page, more := paged(tags, n, a.parsed.last.text)
 	if more {
-		a.set("Link", a.ask.next(n, page[len(page)-1]))
+		a.set("Link", a.parsed.next(n, page[len(page)-1]))
 	}
 	return a.sendTags(found, page)
 }
 
 func (a *response) sendTags(found cache.Found, page []string) error {
-	body, err := json.Marshal(content.TagList{Name: a.ask.name, Tags: append([]string{}, page...)}) // an empty list must be [], not null
+	body, err := json.Marshal(content.TagList{Name: a.parsed.name, Tags: append([]string{}, page...)}) // an empty list must be [], not null
 	if err != nil {
 		return err
 	}
@@ -129,23 +129,23 @@ func (a *parsedRequest) next(n int, last string, more ...string) string {
 // referrers sends an index of the manifests that refer to a digest (distribution-spec, "Listing Referrers"). For an
 // unknown digest, the index is empty.
 func (h *Handler) referrers(ctx context.Context, a *response) error {
-	if len(a.ask.candidates) > 0 {
+	if len(a.parsed.candidates) > 0 {
 		if err := h.selectSubject(ctx, a); err != nil {
 			return err
 		}
 	}
-	ctx, err := h.withTarget(ctx, a, a.ask.ref)
+	ctx, err := h.withTarget(ctx, a, a.parsed.ref)
 	if err != nil {
 		return err
 	}
-	list, found, err := h.list(a.withClientKind(ctx), a.ask.ref)
-	if err == nil && h.isLocal(a.ask.ref.Registry) {
-		list, err = joined(list, h.askMembers(ctx, a.ask.ref, "", true))
+	list, found, err := h.list(a.withClientKind(ctx), a.parsed.ref)
+	if err == nil && h.isLocal(a.parsed.ref.Registry) {
+		list, err = joined(list, h.askMembers(ctx, a.parsed.ref, "", true))
 	}
 	if errors.Is(err, content.ErrNotFound) {
 		list, found, err = []byte(emptyIndex), cache.Found{From: cache.FromUpstream}, nil
 	}
-	types := slices.DeleteFunc(slices.Clone(a.ask.artifactTypes), func(one string) bool { return one == "" })
+	types := slices.DeleteFunc(slices.Clone(a.parsed.artifactTypes), func(one string) bool { return one == "" })
 	if err == nil && len(types) > 0 {
 		list, err = filter(list, types)
 		a.set("Oci-Filters-Applied", "artifactType")

@@ -74,7 +74,7 @@ func (h *Handler) push(a *response) error {
 	}
 	if full, ok := errors.AsType[*httpError](err); ok && full.errorKind == noRoom && h.Pushes.Members != nil {
 		self := h.Pushes.Members.Self()
-		if order := h.Pushes.Members.Order(a.ask.ref); len(order) == 0 || order[0] == self || a.r.Method == http.MethodHead {
+		if order := h.Pushes.Members.Order(a.parsed.ref); len(order) == 0 || order[0] == self || a.r.Method == http.MethodHead {
 			return refuse(noRoom, "at the member %s: %s", self, full.message)
 		}
 		err = fmt.Errorf("the disk of the member %s is full, and another member is taking over: %w", self, content.ErrUnavailable)
@@ -120,10 +120,10 @@ func (h *Handler) answerPush(a *response) error {
 
 // readPush parses a request that changes a repository, and checks whether its client may do that.
 func (h *Handler) readPush(a *response, action access.Action) (err error) {
-	if a.ask, err = h.Names.read(a.r); err != nil {
+	if a.parsed, err = h.Names.read(a.r); err != nil {
 		return err
 	}
-	if a.ask.root {
+	if a.parsed.root {
 		return refuse(routeUnknown, "name the repository to push to")
 	}
 	return h.selectTarget(a, action)
@@ -131,30 +131,30 @@ func (h *Handler) readPush(a *response, action access.Action) (err error) {
 
 // selectTarget finds the registry that takes the push, among those that the repository's name may mean.
 func (h *Handler) selectTarget(a *response, action access.Action) error {
-	if h.hasNoUpstream(a.ask.ref.Registry) {
+	if h.hasNoUpstream(a.parsed.ref.Registry) {
 		if err := h.checkImport(a, action); err != nil {
 			return err
 		}
 		return h.authorize(a, action)
 	}
-	if len(h.Pushes.Hosted) == 0 && h.Pushes.Takes(a.ask.ref.Registry) != nil {
+	if len(h.Pushes.Hosted) == 0 && h.Pushes.Takes(a.parsed.ref.Registry) != nil {
 		return errMethod
 	}
-	asked := a.ask.ref
+	asked := a.parsed.ref
 	if err := h.resolveCandidates(a); err != nil {
 		return err
 	}
-	refs := a.ask.allRefs()
+	refs := a.parsed.allRefs()
 	i := slices.IndexFunc(refs, func(ref content.Ref) bool { return h.Pushes.Takes(ref.Registry) == nil })
 	isOwn := h.isHosted(asked.Registry) || i == 0 && h.isHosted(refs[0].Registry) // then pulls of this name get what is pushed
-	if asked.Registry == h.Names.Default && !isOwn && !h.Names.namesRegistry(a.ask.place) {
-		a.ask.ref = asked
+	if asked.Registry == h.Names.Default && !isOwn && !h.Names.namesRegistry(a.parsed.place) {
+		a.parsed.ref = asked
 		return h.unnamedRegistry(a)
 	}
 	if i < 0 {
 		return refuse(readOnly, "%v", h.Pushes.Takes(refs[0].Registry)).with("Allow", "GET, HEAD")
 	}
-	a.ask.ref, a.ask.candidates, a.ask.behind = refs[i], nil, refs[i+1:]
+	a.parsed.ref, a.parsed.candidates, a.parsed.behind = refs[i], nil, refs[i+1:]
 	return h.authorize(a, action)
 }
 
@@ -173,11 +173,11 @@ func (h *Handler) isShared(registry string) bool {
 // unnamedRegistry returns the refusal of a push whose registry is only the default one. It would go to a registry that the
 // user does not mean: clients send no registry's name to a mirror.
 func (h *Handler) unnamedRegistry(a *response) error {
-	right := a.r.Host + "/" + repository(a.ask.ref)
+	right := a.r.Host + "/" + repository(a.parsed.ref)
 	if len(h.Pushes.Hosted) > 0 {
-		right = a.r.Host + "/" + h.Pushes.Hosted[0] + "/" + a.ask.name
+		right = a.r.Host + "/" + h.Pushes.Hosted[0] + "/" + a.parsed.name
 	}
-	return refuse(denied, "%q does not say which registry it is for: push it as %s", a.ask.name, right)
+	return refuse(denied, "%q does not say which registry it is for: push it as %s", a.parsed.name, right)
 }
 
 // pushManifest answers PUT NAME/manifests/REFERENCE.
@@ -185,12 +185,12 @@ func (h *Handler) pushManifest(ctx context.Context, a *response) error {
 	if err := h.readPush(a, access.Push); err != nil {
 		return err
 	}
-	if a.ask.ref.Kind != content.KindManifest {
+	if a.parsed.ref.Kind != content.KindManifest {
 		return refuse(routeUnknown, "only manifests can be sent directly to their URL: blob uploads begin with POST %s", uploadsPath)
 	}
 	tags := a.r.URL.Query()["tag"]
 	for _, tag := range tags {
-		if !content.ValidTag(tag) || a.ask.ref.Tag != "" {
+		if !content.ValidTag(tag) || a.parsed.ref.Tag != "" {
 			return refuse(tagInvalid, "the parameter tag is %q: it must be a valid tag, for a manifest that is pushed by its digest", tag)
 		}
 	}
@@ -199,20 +199,20 @@ func (h *Handler) pushManifest(ctx context.Context, a *response) error {
 		return err
 	}
 	sources := h.partSources(a)
-	if done, err := h.passOn(a, a.ask.ref); done {
+	if done, err := h.passOn(a, a.parsed.ref); done {
 		return err
 	}
 	data, err := readManifest(a)
 	if err != nil {
 		return err
 	}
-	pushed, err := h.pushWithParts(ctx, sources, cache.Push{Ref: a.ask.ref, Tags: tags, MediaType: a.r.Header.Get("Content-Type"),
-		Data: data, Gaps: h.Pushes.Gaps(a.ask.ref.Registry), Sparse: h.Pushes.Sparse, Over: over,
+	pushed, err := h.pushWithParts(ctx, sources, cache.Push{Ref: a.parsed.ref, Tags: tags, MediaType: a.r.Header.Get("Content-Type"),
+		Data: data, Gaps: h.Pushes.Gaps(a.parsed.ref.Registry), Sparse: h.Pushes.Sparse, Over: over,
 		Import: a.r.Header.Get(content.ImportHeader) != ""})
 	if err != nil {
 		return pushError(err)
 	}
-	if err := h.stored(ctx, a.ask.ref, tags); err != nil {
+	if err := h.stored(ctx, a.parsed.ref, tags); err != nil {
 		return err
 	}
 	if !pushed.Subject.IsZero() {
@@ -267,10 +267,10 @@ func (h *Handler) deletePushed(ctx context.Context, a *response) error {
 	if err := h.readPush(a, access.Delete); err != nil {
 		return err
 	}
-	if a.ask.ref.Kind != content.KindManifest && a.ask.ref.Kind != content.KindBlob {
+	if a.parsed.ref.Kind != content.KindManifest && a.parsed.ref.Kind != content.KindBlob {
 		return refuse(readOnly, "a list cannot be deleted: delete the manifests in it").with("Allow", "GET, HEAD")
 	}
-	if done, err := h.passOn(a, a.ask.ref); done {
+	if done, err := h.passOn(a, a.parsed.ref); done {
 		return err
 	}
 	if err := h.deleteEverywhere(ctx, a); errors.Is(err, content.ErrNoRoom) {
@@ -283,14 +283,14 @@ func (h *Handler) deletePushed(ctx context.Context, a *response) error {
 
 // keepForPush makes sure that a blob that a client has found stays until it has pushed the manifest.
 func (h *Handler) keepForPush(ctx context.Context, a *response) error {
-	if h.Pushes == nil || a.ask.ref.Kind != content.KindBlob || a.r.Method != http.MethodHead ||
-		h.Pushes.Takes(a.ask.ref.Registry) != nil {
+	if h.Pushes == nil || a.parsed.ref.Kind != content.KindBlob || a.r.Method != http.MethodHead ||
+		h.Pushes.Takes(a.parsed.ref.Registry) != nil {
 		return nil
 	}
-	if _, may := h.mayPush(a, a.ask.ref); !may {
+	if _, may := h.mayPush(a, a.parsed.ref); !may {
 		return nil
 	}
-	if err := h.Pushes.Store.KeepForPush(ctx, a.ask.ref); err != nil {
+	if err := h.Pushes.Store.KeepForPush(ctx, a.parsed.ref); err != nil {
 		return pushError(err)
 	}
 	return nil

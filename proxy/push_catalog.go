@@ -18,8 +18,8 @@ func (h *Handler) catalog(a *response) error {
 	if err != nil {
 		return err
 	}
-	a.ask = ask
-	n, err := a.ask.count()
+	a.parsed = ask
+	n, err := a.parsed.count()
 	if err != nil {
 		return err
 	}
@@ -33,16 +33,16 @@ func (h *Handler) catalog(a *response) error {
 			return accessError(err)
 		}
 	}
-	names, hidden, err := h.visible(a, only, a.ask.last.text, oneMore(n))
+	names, hidden, err := h.visible(a, only, a.parsed.last.text, oneMore(n))
 	if err != nil {
 		return err
 	}
-	if hidden && len(names) == 0 && a.ask.last.text == "" { // clients would not send their login after an empty list
+	if hidden && len(names) == 0 && a.parsed.last.text == "" { // clients would not send their login after an empty list
 		return accessError(h.Guard.WantLogin(h.guarded(a, access.Pull), "this list is empty for anonymous clients", "registry:catalog:*"))
 	}
-	page, more := paged(names, n, a.ask.last.text)
+	page, more := paged(names, n, a.parsed.last.text)
 	if more {
-		a.set("Link", a.ask.next(n, page[len(page)-1]))
+		a.set("Link", a.parsed.next(n, page[len(page)-1]))
 	}
 	body, err := json.Marshal(map[string][]string{"repositories": slices.Clip(page)})
 	if err != nil {

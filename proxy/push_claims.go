@@ -44,13 +44,13 @@ func (h *Handler) hasOnlyPushed(ref content.Ref) bool {
 
 // readPushed has other members answer a pull of pushed content. If done is false, this one does.
 func (h *Handler) readPushed(ctx context.Context, a *response) (done bool, err error) {
-	if a.ask.root || h.Pushes == nil || h.Pushes.Members == nil {
+	if a.parsed.root || h.Pushes == nil || h.Pushes.Members == nil {
 		return false, nil
 	}
-	refs := a.ask.allRefs()
+	refs := a.parsed.allRefs()
 	i := slices.IndexFunc(refs, h.hasOnlyPushed)
 	switch {
-	case i < 0, a.ask.refusal != nil: // another member would go on to the candidates that this client may not use
+	case i < 0, a.parsed.refusal != nil: // another member would go on to the candidates that this client may not use
 		return false, nil
 	case h.claims(refs[i].Registry) != nil:
 		if fromMember(a.r) || h.byCaller(refs) { // a login stays at this member
@@ -63,8 +63,8 @@ func (h *Handler) readPushed(ctx context.Context, a *response) (done bool, err e
 	if err := h.compared(ctx); err != nil {
 		return true, err
 	}
-	isList := a.ask.ref.Kind == content.KindTags || a.ask.ref.Kind == content.KindReferrers
-	if fromMember(a.r) || isList && h.isLocal(a.ask.ref.Registry) { // these lists are joined from all members that have a part
+	isList := a.parsed.ref.Kind == content.KindTags || a.parsed.ref.Kind == content.KindReferrers
+	if fromMember(a.r) || isList && h.isLocal(a.parsed.ref.Registry) { // these lists are joined from all members that have a part
 		return false, nil
 	}
 	return true, h.readAmongMembers(ctx, a)
@@ -80,7 +80,7 @@ func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err err
 	withheld := func(got int) bool {
 		status = got
 		return got == http.StatusServiceUnavailable && a.w.Header().Get("Cache-Status") == membersMissing ||
-			got == http.StatusNotFound && h.hasNoUpstream(repo.Registry) // nothingImported answers
+			got == http.StatusNotFound && h.hasNoUpstream(repo.Registry) // refuseIfNothingImported answers
 	}
 	for tried := map[string]bool{}; a.r.Context().Err() == nil; {
 		order := slices.DeleteFunc(h.Pushes.Members.Order(repo), func(name string) bool { return tried[name] })
@@ -91,7 +91,7 @@ func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err err
 		missed, err := h.passTo(a, order[0], withheld)
 		switch {
 		case missed && status == http.StatusNotFound:
-			return true, fmt.Errorf("%s: %w", a.ask.ref, content.ErrNotFound)
+			return true, fmt.Errorf("%s: %w", a.parsed.ref, content.ErrNotFound)
 		case missed:
 		case err == nil || a.headerSent:
 			return true, nil

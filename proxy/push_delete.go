@@ -22,7 +22,7 @@ type deletingMembers interface {
 // deleteEverywhere deletes pushed content here and at the other members of the cluster. Any of them may have a copy that this one
 // does not have yet.
 func (h *Handler) deleteEverywhere(ctx context.Context, a *response) error {
-	ref := a.ask.ref
+	ref := a.parsed.ref
 	store, canDelete := h.Pushes.Store.(copyDeleter)
 	if about := a.r.Header.Get(copyHeader); about != "" && fromMember(a.r) && canDelete {
 		if at, err := time.Parse(time.RFC3339Nano, about); err == nil {

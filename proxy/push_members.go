@@ -102,7 +102,7 @@ func notSent(err error) bool {
 // readAmongMembers answers a request for pushed content without claims. After a change of the members, others than the first may have it. If one
 // does not answer, it is not known that there is nothing. Only a client that is about to push a blob can go on then.
 func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error) {
-	order, self := h.Pushes.Members.Order(a.ask.ref), h.Pushes.Members.Self()
+	order, self := h.Pushes.Members.Order(a.parsed.ref), h.Pushes.Members.Self()
 	if !slices.Contains(order, self) {
 		order = append(order, self)
 	}
@@ -116,11 +116,11 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 			}
 			return err
 		}
-		goesOn := !last || h.hasNoUpstream(a.ask.ref.Registry) // nothingImported answers for all
+		goesOn := !last || h.hasNoUpstream(a.parsed.ref.Registry) // refuseIfNothingImported answers for all
 		missed, err := h.passTo(a, m, func(status int) bool { return goesOn && status == http.StatusNotFound })
 		switch {
 		case missed:
-			missing = fmt.Errorf("%s: %w", a.ask.ref, content.ErrNotFound)
+			missing = fmt.Errorf("%s: %w", a.parsed.ref, content.ErrNotFound)
 		case err == nil || a.headerSent:
 			return nil
 		case errors.Is(err, content.ErrRecalled):
@@ -129,10 +129,10 @@ func (h *Handler) readAmongMembers(ctx context.Context, a *response) (err error)
 			silent = err
 		}
 	}
-	if missing != nil && (silent == nil || a.ask.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead) {
+	if missing != nil && (silent == nil || a.parsed.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead) {
 		return missing
 	}
-	return fmt.Errorf("%s: a cluster member that may have it is not responding: %w: %w", a.ask.ref, silent, content.ErrUnavailable)
+	return fmt.Errorf("%s: a cluster member that may have it is not responding: %w: %w", a.parsed.ref, silent, content.ErrUnavailable)
 }
 
 // passTo has a member answer the request. An answer for whose status withheld returns true is not sent. It may be nil.
@@ -172,7 +172,7 @@ func (h *Handler) checkRecalled(a *response, status int) error {
 	if status >= http.StatusBadRequest || a.r.Method != http.MethodGet && a.r.Method != http.MethodHead {
 		return nil
 	}
-	ref := a.ask.ref
+	ref := a.parsed.ref
 	if d, err := content.ParseDigest(a.w.Header().Get("Docker-Content-Digest")); err == nil && ref.Tag != "" {
 		ref.Digest = d
 	}

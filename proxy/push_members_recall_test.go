@@ -38,7 +38,7 @@ func TestWrappedStoreStillChecksRecalls(t *testing.T) {
 	for name, s := range map[string]Store{"the cache": store, "a wrapper": struct{ Store }{store}} {
 		for _, d := range []content.Digest{recalled, other} {
 			for _, ref := range []content.Ref{tag, tag.At(d)} {
-				a := &response{w: httptest.NewRecorder(), r: httptest.NewRequest(http.MethodGet, "/", nil), ask: parsedRequest{ref: ref}}
+				a := &response{w: httptest.NewRecorder(), r: httptest.NewRequest(http.MethodGet, "/", nil), parsed: parsedRequest{ref: ref}}
 				a.w.Header().Set("Docker-Content-Digest", d.String())
 				err := (&Handler{Store: s}).checkRecalled(a, http.StatusOK)
 				if want := d == recalled; errors.Is(err, content.ErrRecalled) != want || (err != nil) != want {

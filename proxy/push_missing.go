@@ -17,9 +17,9 @@ import (
 // Before a client pushes something, it asks whether that exists. Only 404 makes it go on. But registries refuse to say anything
 // about a repository that they do not have, and may be down or limit requests.
 
-// asMissing returns err, or says that the object is missing, if a push would otherwise stop at an error of the registry whose name
+// asMissingForPush returns err, or says that the object is missing, if a push would otherwise stop at an error of the registry whose name
 // it uses. A pull gets to know that the registry is down or limits requests: to it, a missing image is one that was deleted.
-func (h *Handler) asMissing(a *response, err error) error {
+func (h *Handler) asMissingForPush(a *response, err error) error {
 	if err != nil && isStoreInDoubt(err) {
 		return storeInDoubt(err)
 	}
@@ -28,7 +28,7 @@ func (h *Handler) asMissing(a *response, err error) error {
 		errors.Is(err, content.ErrMembersMissing) {
 		return err
 	}
-	refs := a.ask.allRefs()
+	refs := a.parsed.allRefs()
 	i := slices.IndexFunc(refs, func(ref content.Ref) bool { return h.Pushes.Takes(ref.Registry) == nil })
 	if i < 0 || h.isShared(refs[i].Registry) && a.r.Method != http.MethodHead {
 		return err // nobody else has what is in the bucket, so a 404 would say that it was deleted
@@ -43,14 +43,14 @@ func (h *Handler) asMissing(a *response, err error) error {
 
 // isInPush reports whether a client that may push asks as a part of a push. Pulls do not ask for a blob by HEAD.
 func (h *Handler) isInPush(a *response, ref content.Ref, id *access.Identity) bool {
-	return a.ask.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead ||
-		id != nil && id.Pushes(a.ask.name) || h.Pushes.Recent.has(ref) || h.beginsPush(a, ref)
+	return a.parsed.ref.Kind == content.KindBlob && a.r.Method == http.MethodHead ||
+		id != nil && id.Pushes(a.parsed.name) || h.Pushes.Recent.has(ref) || h.beginsPush(a, ref)
 }
 
 // beginsPush reports whether a request is the first one of a push: oras and helm ask by HEAD whether the digest of their manifest exists.
 // They pull by GET. Container engines begin a pull by digest with such a request, and other programs may.
 func (h *Handler) beginsPush(a *response, ref content.Ref) bool {
-	if a.r.Method != http.MethodHead || ref.Kind != content.KindManifest || ref.Digest.IsZero() || a.ask.ns.given {
+	if a.r.Method != http.MethodHead || ref.Kind != content.KindManifest || ref.Digest.IsZero() || a.parsed.ns.given {
 		return false
 	}
 	switch a.clientKind().library {

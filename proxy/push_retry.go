@@ -41,11 +41,11 @@ var bucketPauses = retry.Backoff{First: time.Second, Longest: time.Second}
 // awaitBucket answers again while the bucket is away. err is the last result. crane begins a push with HEAD for the manifest, and gives up
 // after three errors in four seconds. To say that the image is missing would be wrong for those who only look.
 func (h *Handler) awaitBucket(ctx context.Context, a *response, err error) error {
-	if !errors.Is(err, content.ErrUnavailable) || a.r.Method != http.MethodHead || a.ask.ref.Kind != content.KindManifest ||
-		!h.isShared(a.ask.ref.Registry) || !usesCraneLibrary(a.r) {
+	if !errors.Is(err, content.ErrUnavailable) || a.r.Method != http.MethodHead || a.parsed.ref.Kind != content.KindManifest ||
+		!h.isShared(a.parsed.ref.Registry) || !usesCraneLibrary(a.r) {
 		return err
 	}
-	if _, may := h.mayPush(a, a.ask.ref); !may {
+	if _, may := h.mayPush(a, a.parsed.ref); !may {
 		return err
 	}
 	for n := range bucketPauses.TriesFor(ctx, bucketWait-time.Since(a.began)) {

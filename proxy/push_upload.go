@@ -38,19 +38,19 @@ func (h *Handler) startUpload(ctx context.Context, a *response, base string) (er
 	if a.r.Method != http.MethodPost {
 		return refuse(readOnly, "an upload begins with POST").with("Allow", "POST")
 	}
-	if a.ask, err = h.Names.readUpload(a.r, base); err != nil {
+	if a.parsed, err = h.Names.readUpload(a.r, base); err != nil {
 		return err
 	}
 	if err := h.selectTarget(a, access.Push); err != nil {
 		return err
 	}
-	h.Pushes.Recent.add(a.ask.ref)
+	h.Pushes.Recent.add(a.parsed.ref)
 	query := a.r.URL.Query()
 	var sources []content.Ref
 	if query.Has("mount") {
 		sources = h.mountSources(a, query.Get("from"))
 	}
-	if done, err := h.passOn(a, a.ask.ref); done {
+	if done, err := h.passOn(a, a.parsed.ref); done {
 		return err
 	}
 	if d, err := content.ParseDigest(query.Get("mount")); err == nil && h.mount(ctx, a, sources, query.Get("from") == "", d) {
@@ -79,9 +79,9 @@ func (h *Handler) newUpload(a *response, algorithm string) (*cache.Upload, error
 		StartUploadOf(client string, repo content.Ref, algorithm string) (*cache.Upload, error)
 	})
 	if !ok {
-		return h.Pushes.Store.StartUpload(a.ask.ref, algorithm)
+		return h.Pushes.Store.StartUpload(a.parsed.ref, algorithm)
 	}
-	return store.StartUploadOf(a.client(), a.ask.ref, algorithm)
+	return store.StartUploadOf(a.client(), a.parsed.ref, algorithm)
 }
 
 // client returns the client's login, or else its address.
@@ -105,8 +105,8 @@ func (h *Handler) mount(ctx context.Context, a *response, sources []content.Ref,
 	}
 	for _, source := range sources {
 		source.Kind, source.Digest = content.KindBlob, d
-		if h.Pushes.Store.Mount(ctx, source, a.ask.ref) == nil {
-			return h.blobStored(ctx, a.ask.ref.Repository().At(d)) == nil
+		if h.Pushes.Store.Mount(ctx, source, a.parsed.ref) == nil {
+			return h.blobStored(ctx, a.parsed.ref.Repository().At(d)) == nil
 		}
 	}
 	return false
@@ -136,10 +136,10 @@ func (h *Handler) mountSources(a *response, from string) (sources []content.Ref)
 			a.r.Header.Set(mountHeader, strings.TrimSpace(a.r.Header.Get(mountHeader)+" "+repository(source)))
 		}
 	}
-	if registry, repo, err := h.Names.resolve(place{byHost: a.ask.byHost, name: from}); err == nil {
+	if registry, repo, err := h.Names.resolve(place{byHost: a.parsed.byHost, name: from}); err == nil {
 		add(registry, repo)
 	}
-	add(a.ask.ref.Registry, from)
+	add(a.parsed.ref.Registry, from)
 	return sources
 }
 
@@ -159,8 +159,8 @@ func (h *Handler) continueUpload(ctx context.Context, a *response, base, id stri
 	if u == nil || u.HasEnded() && a.r.Method != http.MethodPut { // its end may be asked for again
 		return refuse(uploadUnknown, "there is no such upload: it was finished, canceled or idle for too long; begin a new one")
 	}
-	a.ask.ref = u.Repo()
-	a.ask.ref.Kind = content.KindBlob
+	a.parsed.ref = u.Repo()
+	a.parsed.ref.Kind = content.KindBlob
 	switch a.r.Method {
 	case http.MethodGet, http.MethodHead:
 		return h.uploadState(a, http.StatusNoContent, u, base)
@@ -193,7 +193,7 @@ func (h *Handler) finishUpload(ctx context.Context, a *response, u *cache.Upload
 	if err != nil {
 		return refuse(digestInvalid, "the parameter digest is %q: %v", text, err)
 	}
-	a.ask.ref.Digest = d
+	a.parsed.ref.Digest = d
 	at, err := firstByte(a.r)
 	if err != nil {
 		return h.uploadError(err, u, base)

@@ -21,7 +21,7 @@ func (h *Handler) partSources(a *response) (sources []content.Ref) {
 		return h.mountSources(a, "")
 	}
 	var names []string
-	for _, ref := range a.ask.behind {
+	for _, ref := range a.parsed.behind {
 		if h.mayPull(a, ref) {
 			sources, names = append(sources, ref.Repository()), append(names, repository(ref))
 		}

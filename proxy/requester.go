@@ -28,9 +28,9 @@ func (h *Handler) withRequester(ctx context.Context, a *response) context.Contex
 		r.Who = "network:" + r.Address
 	}
 	if h.ShareOf != nil && id != nil {
-		r.Share = h.ShareOf(id, a.ask.ref.Registry)
+		r.Share = h.ShareOf(id, a.parsed.ref.Registry)
 	}
-	if isSite && h.PullsLeft != nil && a.ask.ref.Kind == content.KindManifest {
+	if isSite && h.PullsLeft != nil && a.parsed.ref.Kind == content.KindManifest {
 		h.reportPulls(a, *r)
 	}
 	return content.WithRequester(ctx, r)
@@ -39,11 +39,11 @@ func (h *Handler) withRequester(ctx context.Context, a *response) context.Contex
 // purpose returns what a client wants from a manifest.
 func (a *response) purpose() content.Purpose {
 	switch {
-	case a.ask.ref.Kind != content.KindManifest:
+	case a.parsed.ref.Kind != content.KindManifest:
 		return content.ToPull
 	case field(a.r, content.InspectHeader) == "free", a.isDryRun:
 		return content.ToInspect
-	case a.r.Method == http.MethodHead && a.ask.ref.Tag != "" && a.clientKind().has(polls):
+	case a.r.Method == http.MethodHead && a.parsed.ref.Tag != "" && a.clientKind().has(polls):
 		return content.ToPoll
 	}
 	return content.ToPull

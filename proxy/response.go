@@ -37,7 +37,7 @@ type response struct {
 
 	began    time.Time
 	id       string
-	ask      parsedRequest
+	parsed   parsedRequest
 	caller   callerKind
 	mapper   LoginMapper      // maps this client to a login; optional
 	identity *access.Identity // who the client is; nil: the Guard was not asked
@@ -146,7 +146,7 @@ func (a *response) setOrigin(f cache.Found) {
 		a.set("Age", strconv.FormatInt(int64(max(0, a.began.Sub(f.AsOf)/time.Second)), 10))
 	}
 	a.reason, a.mediaType = f.Reason, f.MediaType
-	if f.Reason != nil || f.Stale() || a.ask.called != "" {
+	if f.Reason != nil || f.Stale() || a.parsed.called != "" {
 		a.warn(f)
 	}
 	// The manifest's author chooses the media type, so text/html must not be passed on as a page of this host.
@@ -168,8 +168,8 @@ func (a *response) describe(f cache.Found) {
 
 // textOf returns d as text. It reuses the request's text if that has the digest.
 func (a *response) textOf(d content.Digest) string {
-	if a.ask.digest != "" {
-		return a.ask.digest
+	if a.parsed.digest != "" {
+		return a.parsed.digest
 	}
 	return d.String()
 }
@@ -267,7 +267,7 @@ func (a *response) finish() {
 
 // failure returns what the client is told of a.err.
 func (a *response) failure() *httpError {
-	r := errorResponse(a.err, a.ask.ref.Kind)
+	r := errorResponse(a.err, a.parsed.ref.Kind)
 	if a.caller != sharedCredentials {
 		r = a.callerError(r, a.err)
 	}
@@ -275,7 +275,7 @@ func (a *response) failure() *httpError {
 		r = a.limited(r)
 	}
 	shared := *r // r may be a variable
-	shared.message = reasonFirst(r.message, a.ask.ref)
+	shared.message = reasonFirst(r.message, a.parsed.ref)
 	return &shared
 }
 
@@ -320,7 +320,7 @@ func (a *response) closeAfterResponse() {
 // exchange returns the summary of the request.
 func (a *response) exchange() Exchange {
 	x := Exchange{
-		Began: a.began, Took: time.Since(a.began), Method: a.r.Method, Ref: a.ask.ref, Asked: a.ask.requestedName(), Digest: a.digest,
+		Began: a.began, Took: time.Since(a.began), Method: a.r.Method, Ref: a.parsed.ref, Asked: a.parsed.requestedName(), Digest: a.digest,
 		MediaType: a.mediaType, Status: a.status, Sent: a.sent, Tier: a.tier, Client: peer(a.r), UserAgent: field(a.r, "User-Agent"), ID: a.id,
 		Err: a.err, Limited: a.refused, Held: a.waited, Torn: a.aborted, Panicked: a.panicked,
 		Request: a.r, OwnLogin: a.caller == known, Identity: a.identity, Login: a.login,

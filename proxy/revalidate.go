@@ -10,7 +10,7 @@ import (
 
 // withRevalidation returns ctx for a request that asks the registry although the answer is known, if the client wants that.
 func (h *Handler) withRevalidation(ctx context.Context, a *response) context.Context {
-	if len(a.r.Header[content.RevalidateHeader]) == 0 || h.isFrozen(a.ask.ref) || slices.ContainsFunc(a.ask.candidates, h.isFrozen) {
+	if len(a.r.Header[content.RevalidateHeader]) == 0 || h.isFrozen(a.parsed.ref) || slices.ContainsFunc(a.parsed.candidates, h.isFrozen) {
 		return ctx
 	}
 	return content.WithAsking(ctx)

@@ -29,20 +29,20 @@ var errListPending = errors.New("the whole list has not arrived yet")
 
 // cachedTags returns the tags of all candidates, unless they must be relayed.
 func (h *Handler) cachedTags(ctx context.Context, a *response, n int) (tags []string, found cache.Found, mustRelay bool, err error) {
-	if a.ask.part.given {
+	if a.parsed.part.given {
 		return nil, found, true, nil
 	}
 	patience := pagePatience
 	if n < 0 {
 		patience = listPatience
 	}
-	isFirst := a.ask.last.text == "" // a later page continues the sorted list
-	if isFirst && slices.ContainsFunc(a.ask.allRefs(), h.hasUpstreamList) {
+	isFirst := a.parsed.last.text == "" // a later page continues the sorted list
+	if isFirst && slices.ContainsFunc(a.parsed.allRefs(), h.hasUpstreamList) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, patience, errListPending)
 		defer cancel()
 	}
-	tags, found, err = h.allTags(ctx, a, a.ask.last.text, oneMore(n))
+	tags, found, err = h.allTags(ctx, a, a.parsed.last.text, oneMore(n))
 	return tags, found, errors.Is(err, content.ErrUnsupported) || err != nil && context.Cause(ctx) == errListPending, err
 }
 
@@ -52,15 +52,15 @@ func (h *Handler) hasUpstreamList(repo content.Ref) bool {
 
 // relayTags sends the next page that has tags, from the candidate that the request names or a later one.
 func (h *Handler) relayTags(ctx context.Context, a *response, n int) error {
-	refs, last := a.ask.allRefs(), a.ask.last.text
-	part, err := strconv.Atoi(cmp.Or(a.ask.part.text, "0"))
+	refs, last := a.parsed.allRefs(), a.parsed.last.text
+	part, err := strconv.Atoi(cmp.Or(a.parsed.part.text, "0"))
 	if err != nil || part < 0 || part >= len(refs) || last != "" && !content.ValidTag(last) {
 		return refuse(paramInvalid, "last and part do not name a page of this list: follow the Link header of the previous page")
 	}
 	var page content.TagList
 	var found cache.Found
 	var notFound error
-	exists := a.ask.part.given && last == "" // an earlier candidate had tags
+	exists := a.parsed.part.given && last == "" // an earlier candidate had tags
 	for ; part < len(refs) && len(page.Tags) == 0; part, last = part+1, "" {
 		page, found, err = h.pageAt(ctx, a, refs[part], last, n)
 		switch {
@@ -78,9 +78,9 @@ func (h *Handler) relayTags(ctx context.Context, a *response, n int) error {
 	case n == 0:
 		page.Tags = nil
 	case page.Next != "":
-		a.set("Link", a.ask.next(n, page.Next, "&part="+strconv.Itoa(part-1)))
+		a.set("Link", a.parsed.next(n, page.Next, "&part="+strconv.Itoa(part-1)))
 	case part < len(refs):
-		a.set("Link", a.ask.next(n, "", "&part="+strconv.Itoa(part)))
+		a.set("Link", a.parsed.next(n, "", "&part="+strconv.Itoa(part)))
 	}
 	return a.sendTags(found, page.Tags)
 }

@@ -22,9 +22,9 @@ const (
 func (a *response) warn(f cache.Found) {
 	var all []string
 	add := func(text string) { all = append(all, warningBegin+quotable(text)+warningEnd) }
-	ref := a.ask.ref
-	if a.ask.isAliased() {
-		add(a.ask.called + " was found by an alias, as " + repository(ref))
+	ref := a.parsed.ref
+	if a.parsed.isAliased() {
+		add(a.parsed.called + " was found by an alias, as " + repository(ref))
 	}
 	if text := explain(ref, f.Reason); text != "" {
 		add(text)

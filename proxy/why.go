@@ -30,7 +30,7 @@ const dryRunValue = "dry-run"
 
 // withDryRun returns ctx for a dry run if the request is one.
 func (a *response) withDryRun(ctx context.Context) context.Context {
-	isManifestHead := a.r.Method == http.MethodHead && a.ask.ref.Kind == content.KindManifest
+	isManifestHead := a.r.Method == http.MethodHead && a.parsed.ref.Kind == content.KindManifest
 	a.isDryRun = isManifestHead && slices.Contains(a.r.Header[content.InspectHeader], dryRunValue)
 	if !a.isDryRun {
 		return ctx
@@ -40,7 +40,7 @@ func (a *response) withDryRun(ctx context.Context) context.Context {
 
 // why sends the page. Its status is that of the pull.
 func (h *Handler) why(a *response) error {
-	if err := admit(a.r); err != nil {
+	if err := checkReadOnly(a.r); err != nil {
 		return err
 	}
 	image := strings.TrimSpace(a.r.URL.Query().Get("image"))
@@ -104,7 +104,7 @@ func (h *Handler) explainPull(a *response, image string) (status int, lines []st
 	a.identity = pull.identity
 	switch {
 	case errors.Is(pull.err, content.ErrNotHeld):
-		return http.StatusOK, []string{"Checking this image would spend a pull at " + pull.ask.ref.Registry + ", so only its first pull can tell."}
+		return http.StatusOK, []string{"Checking this image would spend a pull at " + pull.parsed.ref.Registry + ", so only its first pull can tell."}
 	case pull.err != nil:
 		failure := pull.failure()
 		pull.status = failure.status
@@ -117,7 +117,7 @@ func (h *Handler) explainPull(a *response, image string) (status int, lines []st
 	}
 	lines = h.explainAnswer(pull)
 	if tag != "" && !had.IsZero() && had.String() != answer.Header().Get("Docker-Content-Digest") {
-		lines = append(lines, h.explainEarlier(pull.ask.ref, had))
+		lines = append(lines, h.explainEarlier(pull.parsed.ref, had))
 	}
 	return http.StatusOK, lines
 }
@@ -133,7 +133,7 @@ func parseImage(text, host string) (name, tag string, d content.Digest, err erro
 
 // explainAnswer returns the digest of a pull that has succeeded, its warnings, and who has chosen it.
 func (h *Handler) explainAnswer(pull *response) []string {
-	header, ref := pull.w.Header(), pull.ask.ref
+	header, ref := pull.w.Header(), pull.parsed.ref
 	lines := []string{"A pull gets " + header.Get("Docker-Content-Digest") + "."}
 	for _, warning := range header["Warning"] {
 		lines = append(lines, strings.TrimSuffix(strings.TrimPrefix(warning, warningBegin), warningEnd)+".")
@@ -158,7 +158,7 @@ func (h *Handler) explainAnswer(pull *response) []string {
 // wasImported reports whether the tag of a pull has its digest from a push or an import, and not from its registry. In a cluster, another
 // member may have that record.
 func (h *Handler) wasImported(pull *response) bool {
-	tag, digest := pull.ask.ref, pull.w.Header().Get("Docker-Content-Digest")
+	tag, digest := pull.parsed.ref, pull.w.Header().Get("Docker-Content-Digest")
 	if h.hasNoUpstream(tag.Registry) || h.pushedDigest(tag) == digest {
 		return true
 	}
