@@ -5,7 +5,6 @@ package feature
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -86,14 +85,6 @@ func (r *Routes) Observe(do func(proxy.Exchange)) { r.Observers = append(r.Obser
 // ObserveUse is Observe without the requests of commands that only look at an image. do must neither change nor keep its argument.
 func (r *Routes) ObserveUse(do func(*Use)) { r.useObservers = append(r.useObservers, do) }
 
-// Use is a client's request. Its observers are many and run for every hit, so they share one copy and one reading of the clock.
-type Use struct {
-	proxy.Exchange
-	At time.Time // by Host.Now
-}
-
-var uses = sync.Pool{New: func() any { return new(Use) }}
-
 // Notify calls the observers of a request that has just ended.
 func (r *Routes) Notify(x *proxy.Exchange, now time.Time) {
 	for _, observe := range r.Observers {
@@ -103,7 +94,7 @@ func (r *Routes) Notify(x *proxy.Exchange, now time.Time) {
 		return
 	}
 	use := uses.Get().(*Use)
-	*use = Use{*x, now}
+	*use = Use{Exchange: *x, At: now, Pull: pullOf(x)}
 	for _, observe := range r.useObservers {
 		observe(use)
 	}

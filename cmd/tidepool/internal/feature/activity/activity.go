@@ -67,5 +67,7 @@ func (s *service) observe(x *feature.Use) {
 	}
 	s.history.Add(x.At, &c)
 	s.slow.add(&x.Exchange)
-	s.recent.add(&x.Exchange)
+	if x.Pull.Result != feature.NoPull {
+		s.recent.add(&x.Exchange)
+	}
 }

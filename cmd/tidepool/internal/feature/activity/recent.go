@@ -1,7 +1,6 @@
 package activity
 
 import (
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -36,9 +35,6 @@ type recentPulls struct {
 }
 
 func (p *recentPulls) add(x *proxy.Exchange) {
-	if x.Ref.Kind != content.KindManifest || x.Status >= http.StatusBadRequest {
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.ring[p.next] = manifestRequest{x.Ref, x.Began, x.Took, x.First, x.Held, x.Sent, x.ID, x.Client, x.Tier}

@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"net/http"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -94,10 +93,8 @@ func (s *service) serveBrowsing(r *feature.Routes, find feature.Find) {
 
 // markPulled records when a client has pulled a tag. A command may only look at it: tidepool delete does so with all tags of a repository.
 func (s *service) markPulled(x *feature.Use) {
-	if x.Ref.Tag == "" || x.Ref.Kind != content.KindManifest || x.Status != http.StatusOK {
-		return
-	}
-	if x.Request.Method != http.MethodHead || len(x.Request.Header[content.RevalidateHeader]) == 0 {
+	isLookup := x.Pull.IsRevalidation && x.Method == http.MethodHead
+	if x.Pull.Result == feature.Sent && x.Ref.Tag != "" && !isLookup {
 		s.Store.MarkPulled(x.Ref)
 	}
 }

@@ -126,8 +126,7 @@ func (p *recentPulls) since(start time.Time) (images []PulledImage, forgotten ti
 
 // recordPull records a client's request for a manifest. Those of tidepool's own commands do not count.
 func (s *service) recordPull(x *feature.Use) {
-	if x.Ref.Kind != content.KindManifest || x.Digest == "" || x.Status != http.StatusOK && x.Status != http.StatusNotModified ||
-		strings.HasPrefix(x.UserAgent, "tidepool/") && len(x.Request.Header["Via"]) == 0 {
+	if !x.Pull.IsResolved() || x.Pull.IsCommand || x.Digest == "" {
 		return
 	}
 	s.pulls.add(pullKey{x.Ref.Registry, x.Ref.Repo, x.Ref.Tag, x.Digest}, x.At)

@@ -3,7 +3,6 @@ package images
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -70,8 +69,7 @@ func (p *recentPullers) of(image pulledImage) []puller {
 }
 
 func (s *service) recordPuller(x *feature.Use) {
-	isRead := x.Method == http.MethodGet || x.Method == http.MethodHead
-	if x.Ref.Kind != content.KindManifest || x.Digest == "" || !isRead || x.Status != http.StatusOK && x.Status != http.StatusNotModified {
+	if !x.Pull.IsResolved() || x.Digest == "" {
 		return
 	}
 	var user string

@@ -5,7 +5,6 @@ package vanished
 import (
 	"context"
 	_ "embed"
-	"net/http"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -46,7 +45,7 @@ func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
 
 // recordPull records who has got a manifest. A command may only look at a tag.
 func (s *service) recordPull(x *feature.Use) {
-	if x.Ref.Kind != content.KindManifest || x.Status != http.StatusOK || len(x.Request.Header[content.RevalidateHeader]) > 0 {
+	if x.Pull.Result != feature.Sent || x.Pull.IsRevalidation {
 		return
 	}
 	p := cache.Pull{At: x.At, Address: x.Client}
