@@ -29,6 +29,6 @@ func (c *Cache) isBlocked(tag Ref) bool {
 	if !tag.Mutable() || c.o.Offline == nil || !c.hosted.IsPushed(tag) || !c.o.Offline(tag.Registry) {
 		return false
 	}
-	claims, ok := c.o.Claims.(interface{ Blocked(repo Ref) error })
+	claims, ok := c.o.Claims.(hosted.BlockingClaims)
 	return ok && claims.Blocked(tag.Repository()) != nil
 }

@@ -292,7 +292,7 @@ func (c *Copies) tellChange(ctx context.Context, m Member, p cache.Pin) error {
 
 // pushedAs returns the pins of pushed content that have a name.
 func (c *Copies) pushedAs(name content.Ref) []cache.Pin {
-	if s, ok := c.Store.(interface{ PushedAs(content.Ref) []cache.Pin }); ok {
+	if s, ok := c.Store.(pinIndex); ok {
 		return s.PushedAs(name)
 	}
 	return slices.DeleteFunc(c.Store.Pins(), func(p cache.Pin) bool { return p.Ref != name || !IsPushed(p.Owner) })

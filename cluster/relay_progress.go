@@ -56,7 +56,7 @@ func (s *Sharing) Rollouts() []Rollout {
 		return nil
 	}
 	self := s.View().Self
-	store, _ := s.Store.(interface{ Holds(content.Digest) bool })
+	store, _ := s.Store.(contentHolder)
 	r := &s.receivers
 	r.mu.Lock()
 	defer r.mu.Unlock()

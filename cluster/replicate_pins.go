@@ -52,7 +52,7 @@ func (c *Copies) pinLoop(ctx context.Context) {
 
 // pinsSince returns the pins that were set since a time.
 func (c *Copies) pinsSince(t time.Time) []cache.Pin {
-	if s, ok := c.Store.(interface{ PinsSince(time.Time) []cache.Pin }); ok {
+	if s, ok := c.Store.(recentPins); ok {
 		return s.PinsSince(t)
 	}
 	return c.Store.Pins()
@@ -152,7 +152,7 @@ func (c *Copies) pinHolders(v *View, ref content.Ref, home string) []Member {
 
 // forget removes a pin that other members have. It is not recorded as removed, because it may have to come back.
 func (c *Copies) forget(p cache.Pin) {
-	if s, ok := c.Store.(interface{ Forget(cache.Pin) }); ok {
+	if s, ok := c.Store.(pinForgetter); ok {
 		s.Forget(p)
 	}
 }

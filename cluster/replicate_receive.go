@@ -277,7 +277,7 @@ func (t *CopyReceiver) pin(ctx context.Context, body *json.Decoder, from string)
 
 // hasPin reports whether p or a later version of it is stored.
 func (t *CopyReceiver) hasPin(p cache.Pin) bool {
-	if s, ok := t.Store.(interface{ HasPin(cache.Pin) bool }); ok {
+	if s, ok := t.Store.(pinChecker); ok {
 		return s.HasPin(p)
 	}
 	return slices.ContainsFunc(t.Store.Pins(), func(q cache.Pin) bool { return q.Owner == p.Owner && q.Ref == p.Ref && !q.At.Before(p.At) })

@@ -38,7 +38,8 @@ func (h *Handler) reuseOf(a *response) reuse {
 	isRestricted := func(ref content.Ref) bool {
 		return h.Names.Upstreams[ref.Registry].Callers || store != nil && store.Restricts(ref)
 	}
-	if a.identity != nil || len(a.r.Header["Authorization"]) > 0 || isRestricted(a.parsed.ref) || slices.ContainsFunc(a.parsed.candidates, isRestricted) {
+	hasCredentials := a.identity != nil || len(a.r.Header["Authorization"]) > 0
+	if hasCredentials || isRestricted(a.parsed.ref) || slices.ContainsFunc(a.parsed.candidates, isRestricted) {
 		return perClient
 	}
 	return revalidated

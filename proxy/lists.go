@@ -158,9 +158,7 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 
 // askMembers returns the same list at the other members of the cluster. After a change of the members, each may have a part of it.
 func (h *Handler) askMembers(ctx context.Context, ref content.Ref, page string, whole bool) [][]byte {
-	m, ok := h.Pushes.Members.(interface {
-		Ask(ctx context.Context, repo content.Ref, path string) [][]byte
-	})
+	m, ok := h.Pushes.Members.(queryingMembers)
 	if !ok || ctx.Value(memberKey{}) != nil || h.claims(ref.Registry) != nil {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (h *Handler) compared(ctx context.Context) error {
 	if h.Pushes == nil {
 		return nil
 	}
-	if m, ok := h.Pushes.Members.(interface{ Compared(context.Context) error }); ok {
+	if m, ok := h.Pushes.Members.(comparingMembers); ok {
 		return m.Compared(ctx)
 	}
 	return nil

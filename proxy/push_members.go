@@ -179,7 +179,7 @@ func (h *Handler) checkRecalled(a *response, status int) error {
 	if ref.Kind != content.KindManifest && ref.Kind != content.KindBlob || ref.Digest.IsZero() {
 		return nil
 	}
-	if store, ok := h.Store.(interface{ Recalled(content.Ref) error }); ok {
+	if store, ok := h.Store.(recallChecker); ok {
 		return store.Recalled(ref)
 	}
 	// A wrapper hides that shortcut, but its Stat reports recalls too.

@@ -59,7 +59,7 @@ func (h *Handler) beginsPush(a *response, ref content.Ref) bool {
 	case mobyLibrary, buildKitLibrary, containerdLibrary, containersImageLibrary:
 		return false
 	}
-	store, ok := h.Store.(interface{ HasServed(repo content.Ref) bool })
+	store, ok := h.Store.(servedChecker)
 	return ok && !h.isHosted(ref.Registry) && !store.HasServed(ref)
 }
 
@@ -91,16 +91,7 @@ func (p *RecentPushes) has(ref content.Ref) bool {
 	return ok && time.Now().Before(until)
 }
 
-// isStoreInDoubt reports whether err means that the store may have pushed content that it cannot see.
-func isStoreInDoubt(err error) bool {
-	_, is := errors.AsType[interface {
-		error
-		StoreInDoubt()
-	}](err)
-	return is
-}
-
-// storeInDoubt returns the response for such an error. Nothing was changed.
+// storeInDoubt returns the response for an error that isStoreInDoubt recognizes. Nothing was changed.
 func storeInDoubt(err error) error {
 	return refuse(errorKind{503, "UNAVAILABLE", "tidepool; detail=store"}, "%s", sentence(err.Error(), "")).with("Retry-After", "30")
 }

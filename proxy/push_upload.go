@@ -75,9 +75,7 @@ const clientHeader = "Tidepool-Client"
 
 // newUpload begins an upload in the name of the client: its login, or else its address.
 func (h *Handler) newUpload(a *response, algorithm string) (*cache.Upload, error) {
-	store, ok := h.Pushes.Store.(interface {
-		StartUploadOf(client string, repo content.Ref, algorithm string) (*cache.Upload, error)
-	})
+	store, ok := h.Pushes.Store.(clientUploader)
 	if !ok {
 		return h.Pushes.Store.StartUpload(a.parsed.ref, algorithm)
 	}

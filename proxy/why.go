@@ -165,9 +165,7 @@ func (h *Handler) wasImported(pull *response) bool {
 	if h.Pushes == nil || h.Pushes.Takes(tag.Registry) != nil {
 		return false
 	}
-	members, ok := h.Pushes.Members.(interface {
-		Ask(ctx context.Context, repo content.Ref, path string) [][]byte
-	})
+	members, ok := h.Pushes.Members.(queryingMembers)
 	query := url.Values{"registry": {tag.Registry}, "repo": {tag.Repo}, "tag": {tag.Tag}}
 	return ok && slices.ContainsFunc(members.Ask(pull.r.Context(), tag, whyPath+"?"+query.Encode()), func(b []byte) bool { return string(b) == digest })
 }
@@ -181,9 +179,7 @@ func (h *Handler) tellPushed(a *response) error {
 
 // pushedDigest returns the digest that was pushed to a tag at this member, or "".
 func (h *Handler) pushedDigest(tag content.Ref) string {
-	if store, ok := h.Store.(interface {
-		FindPin(owner string, name content.Ref) (cache.Pin, bool)
-	}); ok {
+	if store, ok := h.Store.(pinFinder); ok {
 		if p, ok := store.FindPin(cache.PushOwner, tag); ok {
 			return p.Manifest().String()
 		}
@@ -193,16 +189,14 @@ func (h *Handler) pushedDigest(tag content.Ref) string {
 
 // isHeldBack reports whether pulls of a tag get an older image in order to stay within a pull rate limit.
 func (h *Handler) isHeldBack(tag content.Ref) bool {
-	store, ok := h.Store.(interface{ HeldBack() []cache.HeldBackTag })
+	store, ok := h.Store.(heldBackLister)
 	return ok && slices.ContainsFunc(store.HeldBack(), func(t cache.HeldBackTag) bool { return t.Image == tag.String() })
 }
 
 // explainEarlier says what is known of another digest that the reader has got for a tag.
 func (h *Handler) explainEarlier(tag content.Ref, had content.Digest) string {
 	var history []cache.TagVersion // the newest first
-	if store, ok := h.Store.(interface {
-		History(content.Ref) []cache.TagVersion
-	}); ok {
+	if store, ok := h.Store.(tagHistory); ok {
 		history = store.History(tag)
 	}
 	i := slices.IndexFunc(history, func(v cache.TagVersion) bool { return v.Digest == had })

@@ -97,7 +97,7 @@ func (c *cleaner) expiredTags(ctx context.Context, r *contents) (expired []*tag,
 
 // isListed reports whether a list of images in use has a tag or a digest. Other programs implement hosted.Local without that method.
 func (c *cleaner) isListed(name content.Ref) bool {
-	lists, ok := c.local.(interface{ IsListed(content.Ref) bool })
+	lists, ok := c.local.(hosted.Lists)
 	return ok && lists.IsListed(name)
 }
 

@@ -28,6 +28,8 @@ type urlSigner interface {
 	Sign(ctx context.Context, key string, valid time.Duration) (string, error)
 }
 
+var _ urlSigner = (*Client)(nil)
+
 // Sign returns a URL by which anybody can read an object for some time.
 func (c *Client) Sign(ctx context.Context, key string, valid time.Duration) (string, error) {
 	if c.google {

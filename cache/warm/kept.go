@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 )
 
 // On a full disk, each download evicts something, possibly an earlier part of the same order. An image that is to be pinned is protected
@@ -15,12 +16,6 @@ import (
 // protector is a Store that can exempt content from eviction for a while, as a cache.Cache does.
 type protector interface {
 	Protect(parts ...cache.Part) (release func(), err error)
-}
-
-// distributedStore is a Store whose content may be stored elsewhere, such as on other members of a cluster.
-type distributedStore interface {
-	// Lacking returns the refs whose content is known to be stored nowhere.
-	Lacking(ctx context.Context, refs []content.Ref) []content.Ref
 }
 
 // protect exempts parts of an image that is to be pinned from eviction, until release.
@@ -100,7 +95,7 @@ func (r *run) lacking(ctx context.Context) map[content.Digest]bool {
 			}
 		}
 	}
-	if store, ok := r.w.Store.(distributedStore); ok {
+	if store, ok := r.w.Store.(hosted.DistributedStore); ok {
 		absent = store.Lacking(ctx, absent)
 	} else {
 		absent = slices.DeleteFunc(absent, func(ref content.Ref) bool { return !r.w.Store.Keeps(ref) })

@@ -34,10 +34,14 @@ const (
 	ReserveRoom = 2 * reserveSize
 )
 
-// checkInterval returns the time between two checks of the disk. A test's file system that neither fills up nor fails may ask for
-// a longer one, so that months of virtual time pass quickly.
+// SteadyFS is a test's file system that neither fills up nor fails. It asks for fewer checks, so that months of virtual time pass quickly.
+type SteadyFS interface {
+	CheckInterval() time.Duration
+}
+
+// checkInterval returns the time between two checks of the disk.
 func (d *Store) checkInterval() time.Duration {
-	if fs, ok := d.FS.(interface{ CheckInterval() time.Duration }); ok {
+	if fs, ok := d.FS.(SteadyFS); ok {
 		return max(CheckInterval, fs.CheckInterval())
 	}
 	return CheckInterval

@@ -17,9 +17,6 @@ func (e *DoubtError) Error() string {
 // Unwrap hides the cause, which must not be taken for a full disk.
 func (e *DoubtError) Unwrap() error { return content.ErrUnavailable }
 
-// StoreInDoubt marks the error for packages that cannot import this one.
-func (e *DoubtError) StoreInDoubt() {}
-
 // Doubt returns a *DoubtError if the data directory is not in its place, or records of pushed content cannot be read. It looks at the
 // file system.
 func (s *Pins) Doubt() error {

@@ -118,7 +118,7 @@ func (u *Tracker) earlierThan(current Digest, req Request, record *Record) (earl
 // pinOf returns the pinned image of a tag, at whichever member; zero: there is none.
 func (u *Tracker) pinOf(req Request) Named {
 	pin := u.store.Pin(req)
-	if peers, ok := u.options.Peers.(interface{ PinnedAs(Ref) (Digest, time.Time) }); ok && pin.Digest.IsZero() {
+	if peers, ok := u.options.Peers.(pinFinder); ok && pin.Digest.IsZero() {
 		pin.Digest, pin.AsOf = peers.PinnedAs(req.Ref)
 	}
 	return pin

@@ -86,7 +86,7 @@ func (s Setting) Usage() string {
 	}
 	f, v, _ := lookup(defaults(), s.Key)
 	text := f.Tag.Get("doc")
-	if w, ok := v.Interface().(interface{ Words() []string }); ok {
+	if w, ok := v.Interface().(enumeration); ok {
 		text += ": " + strings.Join(w.Words(), ", ")
 	}
 	return text

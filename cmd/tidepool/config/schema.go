@@ -47,11 +47,11 @@ func schemaOf(v reflect.Value) map[string]any {
 
 // textSchema describes a value with a syntax of its own, which may look like a number.
 func textSchema(v reflect.Value) map[string]any {
-	if w, ok := v.Interface().(interface{ Words() []string }); ok {
+	if w, ok := v.Interface().(enumeration); ok {
 		return map[string]any{"enum": w.Words()}
 	}
 	s := map[string]any{"type": []string{"string", "integer"}}
-	if f, ok := v.Interface().(interface{ form() string }); ok {
+	if f, ok := v.Interface().(patterned); ok {
 		s["pattern"] = `^\s*(` + f.form() + `)\s*$`
 		s["minLength"] = 1
 	}

@@ -74,7 +74,7 @@ func (l *LogLevel) UnmarshalText(b []byte) error {
 
 func choose[W interface {
 	~string
-	Words() []string
+	enumeration
 }](w *W, b []byte) error {
 	text := strings.ToLower(string(b))
 	if all := (*w).Words(); !slices.Contains(all, text) {

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -100,6 +101,9 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Outage = part
 		case nodes.Assessment:
 			s.Nodes = part(s.Outage)
+		case nil: // the feature has nothing to report
+		default:
+			panic(fmt.Sprintf("the status has no section for %T: add one here", part))
 		}
 	}
 	return s

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // StoreWiring is the part of cache.Cache.Wiring that features use. Package cache describes the methods.
@@ -16,7 +17,15 @@ type StoreWiring interface {
 	PushRecalled(context.Context, cache.Push) (cache.Pushed, error)
 	ReplaceList(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int)
 	ListDigests(list string, digests []content.Digest, isComplete bool)
+	CheckPeers(peers any) error
+	CheckWarmStore(store any) error
 }
+
+// The compiler cannot see through Wiring, so a mismatch panics here when the program starts, rather than in the middle of a restore.
+var (
+	_ = (*cache.Cache)(nil).Wiring().(StoreWiring)
+	_ = (*upstream.Registries)(nil).Wiring().(RegistriesWiring)
+)
 
 // ListEntry is an image on a list, see cache/internal/inuse.
 type ListEntry = struct {

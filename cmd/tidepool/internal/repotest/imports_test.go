@@ -107,6 +107,7 @@ var importRules = []importRule{
 		"cache/internal/catalog",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it decides which digests are served and retained, and knows the cache only by an interface"},
+	{"cache/internal/contracttest", nil, nil, "it has only tests"},
 	{"cache/signature", []string{"cache/content"}, []string{"github.com/sigstore/"},
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache", []string{
@@ -123,7 +124,7 @@ var importRules = []importRule{
 	{"cache/bucket", []string{"cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest"},
 		[]string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
-	{"cache/warm", []string{"cache", "cache/content", "cache/system"}, []string{
+	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted"}, []string{
 		"go.uber.org/zap", "github.com/Masterminds/semver/v3", "github.com/bmatcuk/doublestar/v4", "github.com/containerd/platforms", "golang.org/x/",
 	},
 		"it uses the cache as a client does"},

@@ -43,6 +43,13 @@ type exporting struct {
 	keys      func() ([]ed25519.PublicKey, error)
 	out       bundle.Output
 	asJSON    *bool
+
+	source closingSource // of the images; set while the request is built
+}
+
+type closingSource interface {
+	content.Source
+	io.Closer
 }
 
 func exportCmd() *cobra.Command {
@@ -146,7 +153,8 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.Source.(io.Closer).Close() }()
+	defer func() { _ = x.source.Close() }()
+	r.Source = x.source
 	if x.self {
 		if err := x.addSelf(&r); err != nil {
 			return err
@@ -251,7 +259,7 @@ func (x *exporting) wanted(cfg config.Loaded) (r bundle.Request, err error) {
 		registries = append(registries, i.Name.Registry)
 	}
 	r.Images, r.Have = w.Images, w
-	r.Source, err = x.registry.Open(cfg, registries, false)
+	x.source, err = x.registry.Open(cfg, registries, false)
 	return r, err
 }
 
@@ -285,7 +293,9 @@ func (x *exporting) request(cmd *cobra.Command, cfg config.Loaded, images []stri
 			r.Absent = append(r.Absent, bundle.LeftOut{Image: c.Text, Error: c.Err.Error()})
 		}
 	}
-	r.Source, r.Images, r.Have = src, wantedOf(cmd, all), has.blobs
+	x.source = src
+	r.Images = wantedOf(cmd, all)
+	r.Have = has.blobs
 	if x.wantsDeltas(cmd, has) {
 		r.Deltas, r.Earlier, r.UnpackedDeltas = src, has.images(), has.unpacked
 	}

@@ -67,7 +67,7 @@ func (x *exporting) everythingPushed(cmd *cobra.Command, cfg config.Loaded) (r b
 	// A nightly backup must not count as use, or retention would never delete anything.
 	x.registry.Inspects = true
 	cmd.SetContext(content.WithRequester(cmd.Context(), &content.Requester{Purpose: content.ToInspect}))
-	r.Source, err = x.registry.Open(cfg, registries, false)
+	x.source, err = x.registry.Open(cfg, registries, false)
 	return r, err
 }
 
@@ -78,7 +78,7 @@ func (x *exporting) everything(ctx context.Context) (r bundle.Request, err error
 		return r, err
 	}
 	r, err = requestCatalog(ctx, t, backup.CatalogPath)
-	r.Source = forBackups(t)
+	x.source = forBackups(t)
 	return r, err
 }
 

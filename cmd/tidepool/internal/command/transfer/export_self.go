@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -140,6 +139,3 @@ func (o *ownImage) Resolve(ctx context.Context, ref content.Ref, want content.Wa
 func (o *ownImage) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	return o.of(ref).Open(ctx, ref, want)
 }
-
-// Close closes the source of the other images.
-func (o *ownImage) Close() error { return o.Source.(io.Closer).Close() }

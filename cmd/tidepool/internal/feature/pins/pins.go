@@ -52,6 +52,9 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 
 // Start shares the records of pins, and has this member follow what the others unpin and purge.
 func (s *service) Start() error {
+	if err := s.Wired().CheckWarmStore(warmStore{}); err != nil {
+		return err
+	}
 	s.keeper.start()
 	if s.Cluster == nil {
 		return nil

@@ -1,0 +1,5 @@
+package cache
+
+import "github.com/tidepool-oci/tidepool/cache/internal/disk"
+
+var _ disk.SteadyFS = steadyDisk{}

@@ -1,0 +1,57 @@
+package proxy
+
+import (
+	"context"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Store, PushStore and Members are released and cannot gain methods, so the Handler looks for further ones at run time, and has a
+// fallback for other programs' implementations. Some fallbacks are less safe, so ours must never need one: the declarations below check
+// that for the cache, and those in contracts_test.go for the cluster.
+
+// Optional methods of a Store.
+type (
+	recallChecker  interface{ Recalled(content.Ref) error }
+	servedChecker  interface{ HasServed(repo content.Ref) bool }
+	heldBackLister interface{ HeldBack() []cache.HeldBackTag }
+	tagHistory     interface {
+		History(tag content.Ref) []cache.TagVersion
+	}
+	pinFinder interface {
+		FindPin(owner string, name content.Ref) (cache.Pin, bool)
+	}
+)
+
+// clientUploader is a PushStore that limits the open uploads of each client.
+type clientUploader interface {
+	StartUploadOf(client string, repo content.Ref, algorithm string) (*cache.Upload, error)
+}
+
+// queryingMembers are Members that can send a GET request to all the others, and return the bodies of their responses.
+type queryingMembers interface {
+	Ask(ctx context.Context, repo content.Ref, path string) [][]byte
+}
+
+// comparingMembers are Members that can wait until this one has learned what was deleted while it was away.
+type comparingMembers interface {
+	Compared(context.Context) error
+}
+
+var _ interface {
+	restrictingStore
+	recallChecker
+	servedChecker
+	heldBackLister
+	tagHistory
+	pinFinder
+	clientUploader
+	copyDeleter
+	tagPager
+	repositoryPager
+} = (*cache.Cache)(nil)
+
+// isStoreInDoubt reports whether an error means that the store may have pushed content that it cannot see. The type of that error is
+// internal to the cache. If the method is missing, the program panics when it starts.
+var isStoreInDoubt = (*cache.Cache)(nil).Wiring().(interface{ IsStoreInDoubt(error) bool }).IsStoreInDoubt
