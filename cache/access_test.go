@@ -11,6 +11,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
 // Equal requests at the same time share one request to the registry.
@@ -152,7 +155,7 @@ func TestDenied(t *testing.T) {
 		if _, _, err := pull(t.Context(), c, blob, data); err != nil {
 			t.Errorf("before: %v", err)
 		}
-		time.Sleep(defaultFresh)
+		time.Sleep(policy.DefaultFresh)
 		for range 2 {
 			for _, ref := range []Ref{tag, tag.At(Sum(manifestOf(1))), blob} {
 				if b, err := c.Open(t.Context(), ref, Whole); !errors.Is(err, ErrDenied) {
@@ -195,7 +198,7 @@ func TestOutOfReach(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.set(func(h *fakeRegistry) { h.down = true })
-		for _, age := range []time.Duration{time.Hour, privateTTL} {
+		for _, age := range []time.Duration{time.Hour, policy.PrivateTTL} {
 			now = now.Add(age)
 			for _, ref := range refs {
 				if _, err := c.Open(t.Context(), ref, Whole); err != nil {
@@ -256,7 +259,7 @@ func TestPartialOfAnotherRegistry(t *testing.T) {
 		private := h.addBlob("registry.corp", "secret/a", secret)
 		claim := h.addContent("evil.example", "x/y", private.Digest, wrongContent(len(secret)))
 		c := open(t, h, Options{ScrubRate: -1, Private: func(r string) bool { return r == "" || r == "registry.corp" }})
-		if n, _, err := fetch(t.Context(), c, private, 1<<20, 1<<20, bytes.NewReader(secret)); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, private, 1<<20, 1<<20, bytes.NewReader(secret)); err != nil {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 		steal := func(when string) {
@@ -351,7 +354,7 @@ func TestFailedRegistryIsNotAskedAgain(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(defaultFresh)
+			time.Sleep(policy.DefaultFresh)
 			h.head = func(request) error { return x.err }
 			for range 600 {
 				for i, ref := range tags {
@@ -365,7 +368,7 @@ func TestFailedRegistryIsNotAskedAgain(t *testing.T) {
 				t.Errorf("%v: %d questions", x.err, heads)
 			}
 			h.head = nil
-			time.Sleep(maxBackoff)
+			time.Sleep(fetch.MaxBackoff)
 			if _, found, err := readTag(t, c, tags[0]); err != nil || found.Stale() {
 				t.Errorf("%v: after: %+v, %v", x.err, found, err)
 			}

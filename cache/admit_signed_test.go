@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 )
@@ -30,7 +31,7 @@ func TestSignedWhileStored(t *testing.T) {
 		for _, d := range []Digest{Sum(stored), Sum(gone)} {
 			c.LeaveHint(key(d), "yes")
 		}
-		time.Sleep(recordTTL + 2*maintainInterval)
+		time.Sleep(cleanup.RecordTTL + 2*cleanup.Interval)
 		if kept, lost := c.Hint(key(Sum(stored))), c.Hint(key(Sum(gone))); kept == "" || lost != "" {
 			t.Errorf("the hint of the stored image is %q, and that of the other one %q; want only the first", kept, lost)
 		}

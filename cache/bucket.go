@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/internal/tags"
 )
 
 // Pushes to some registries go to a bucket. For pulls, such a registry is like any other: the bucket is its Source, and the disk has
@@ -25,15 +28,15 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	if err != nil {
 		return Pushed{}, err
 	}
-	watches := map[Ref]tagWatch{}
+	watches := map[Ref]tags.Watch{}
 	for _, name := range p.Names(doc.Digest) {
-		watches[name] = c.tagWatches.begin(name)
-		defer watches[name].end()
+		watches[name] = c.tags.Watch(name)
+		defer watches[name].End()
 	}
 	err = c.o.Bucket.Push(ctx, p, &doc, cacheForBucket{c})
 	if errors.Is(err, content.ErrChanged) || errors.Is(err, ErrRemoved) { // the tag may be another one than is known here
 		for _, name := range p.Names(doc.Digest) {
-			c.setTag(Request{Ref: name}, nil)
+			c.permissions.Tags.Forget(Request{Ref: name})
 		}
 	}
 	if err != nil {
@@ -41,19 +44,19 @@ func (c *Cache) pushToBucket(ctx context.Context, p Push) (Pushed, error) {
 	}
 	at := c.o.Now()
 	repo := p.Ref.Repository()
-	c.forgetMissing(repo)
-	c.storeDocument(Request{Ref: repo.At(doc.Digest)}, &document{Document: doc})
+	c.fetcher.ForgetMissing(repo)
+	c.fetcher.Put(Request{Ref: repo.At(doc.Digest)}, &store.Document{Document: doc})
 	for _, k := range doc.Children {
 		waiting, ok := c.hosted.Unused(repo.At(k.Digest))
 		if ok && k.Kind == KindBlob {
-			c.recordProof(Request{Ref: repo.Blob(k.Digest)}, k.Size)
+			c.permissions.Prove(Request{Ref: repo.Blob(k.Digest)}, k.Size)
 			c.hosted.Drop(waiting)
 		}
 	}
 	for _, name := range p.Names(doc.Digest) {
 		if name.Tag != "" {
 			_ = cacheForHosted{c}.SetTag(name, doc.Desc, at, func() error {
-				c.recordChange(watches[name], name, &tagRecord{Desc: doc.Desc, AsOf: at})
+				c.tags.RecordPush(watches[name], &catalog.Tag{Desc: doc.Desc, AsOf: at})
 				return nil
 			})
 		}
@@ -93,18 +96,18 @@ func (c *Cache) deleteInBucket(ctx context.Context, ref Ref) error {
 // forgetDeleted makes the next request for what was deleted ask the bucket. It returns the known tags that went with a digest.
 func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 	if ref.Tag != "" {
-		c.forgetTag(ref)
+		c.tags.RecordDeletion(ref)
 		return nil
 	}
 	c.o.Bucket.Forget(ref)
-	c.metadata.Put(accessRecordKey(Request{Ref: ref}), nil)
-	c.catalog.EachTag(ref, func(tag Ref, n tagRecord) {
+	c.permissions.Access.Forget(ref)
+	c.catalog.EachTag(ref, func(tag Ref, n catalog.Tag) {
 		if n.Digest == ref.Digest && ref.Kind == KindManifest {
 			tags = append(tags, tag)
 		}
 	})
 	for _, tag := range tags {
-		c.forgetTag(tag)
+		c.tags.RecordDeletion(tag)
 	}
 	return tags
 }
@@ -112,7 +115,7 @@ func (c *Cache) forgetDeleted(ref Ref) (tags []Ref) {
 // cacheForBucket is the cache as the bucket needs it.
 type cacheForBucket struct{ c *Cache }
 
-func (l cacheForBucket) PushRule(tag Ref) PushRule { return l.c.tagRule(tag) }
+func (l cacheForBucket) PushRule(tag Ref) PushRule { return l.c.o.tagRule(tag) }
 
 // IsListed is optional for a Bucket: it keeps retention away from the images that a cluster runs.
 func (l cacheForBucket) IsListed(name Ref) bool { return l.c.isListed(name) }
@@ -130,7 +133,7 @@ func (l cacheForBucket) File(ctx context.Context, blob Ref) (hosted.LocalFile, i
 	if f, size := l.stored(blob); f != nil {
 		return f, size, nil
 	}
-	if l.c.o.Owns != nil { // another member may have it
+	if l.c.policy.Clustered() { // another member may have it
 		l.c.hosted.FetchPart(ctx, blob)
 		if f, size := l.stored(blob); f != nil {
 			return f, size, nil
@@ -140,10 +143,10 @@ func (l cacheForBucket) File(ctx context.Context, blob Ref) (hosted.LocalFile, i
 }
 
 func (l cacheForBucket) stored(blob Ref) (hosted.LocalFile, int64) {
-	if !l.c.hasAccess(Request{Ref: blob}) {
+	if !l.c.permissions.IsGranted(Request{Ref: blob}) {
 		return nil, 0
 	}
-	if doc, ok := l.c.memory.get(blob.Digest); ok {
+	if doc, ok := l.c.store.Memory.Get(blob.Digest); ok {
 		return inMemory{bytes.NewReader(doc.Data)}, doc.Size
 	}
 	if h, ok := l.c.disk.Open(blob.Digest); ok {
@@ -159,7 +162,7 @@ func (inMemory) Close() error { return nil }
 
 // PushedRepositories returns up to n repositories of a hosted registry that follow last, sorted; all of them if n is negative.
 func (c *Cache) PushedRepositories(ctx context.Context, registry, last string, n int) ([]string, error) {
-	if c.inBucket(registry) {
+	if c.policy.InBucket(registry) {
 		return c.o.Bucket.Repositories(ctx, registry, last, n)
 	}
 	return c.hosted.Repositories(registry, last, n), nil
@@ -171,7 +174,7 @@ func (c *Cache) mountInBucket(ctx context.Context, from, to Ref) error {
 	if size, ok := (cacheForBucket{c}).Uploaded(from); ok { // it may wait for its manifest
 		return c.hosted.PinUnused(ctx, to.Blob(from.Digest), Desc{Digest: from.Digest, Size: size})
 	}
-	if c.inBucket(from.Registry) {
+	if c.policy.InBucket(from.Registry) {
 		return c.o.Bucket.Mount(ctx, from, to)
 	}
 	return fmt.Errorf("%s is not in the bucket: %w", from, content.ErrNotHeld)
@@ -190,10 +193,10 @@ func (c *Cache) Stored(ref Ref) (f hosted.LocalFile, size int64, err error) {
 
 // Usable reports whether a tag may be served without its registry, which confirmed it at a time.
 func (c *Cache) Usable(tag Ref, asOf time.Time) bool {
-	return c.freshnessOf(Request{Ref: tag}, asOf) != unusable
+	return c.tags.Usable(Request{Ref: tag}, asOf)
 }
 
 // SizeInManifest returns the size of a blob, if a manifest that is known here has it.
 func (c *Cache) SizeInManifest(blob Ref) (size int64, ok bool) {
-	return c.sizeFromManifest(Request{Ref: blob})
+	return c.fetcher.SizeOf(Request{Ref: blob})
 }

@@ -41,7 +41,7 @@ func (c *Cache) moveToBucket(ctx context.Context) {
 	counted := map[Digest]bool{}
 	for ctx.Err() == nil {
 		changes := c.hosted.Changes()
-		old := slices.DeleteFunc(c.hosted.Manifests(), func(m hosted.PushedManifest) bool { return !c.inBucket(m.Ref.Registry) })
+		old := slices.DeleteFunc(c.hosted.Manifests(), func(m hosted.PushedManifest) bool { return !c.policy.InBucket(m.Ref.Registry) })
 		if len(old) == 0 {
 			c.moving.Store(nil)
 			if c.o.Owns == nil {
@@ -116,7 +116,7 @@ func (c *Cache) moveManifest(ctx context.Context, m hosted.PushedManifest, damag
 	}
 	manifests := slices.DeleteFunc(m.Contents(), func(x Part) bool { return x.Ref.Kind != KindManifest })
 	for i, x := range slices.Backward(manifests) { // an index comes before what it needs
-		doc, _ := c.storedDocument(x.Ref, x.Digest)
+		doc := c.store.Document(x.Ref.Kind, x.Digest)
 		if doc == nil {
 			return fmt.Errorf("%s is corrupt: %w", x.Ref, content.ErrNotHeld)
 		}
@@ -132,7 +132,7 @@ func (c *Cache) moveManifest(ctx context.Context, m hosted.PushedManifest, damag
 		}
 	}
 	for _, x := range m.Contents() { // they stay readable without the pin
-		c.recordProof(Request{Ref: x.Ref}, x.Size)
+		c.permissions.Prove(Request{Ref: x.Ref}, x.Size)
 	}
 	c.hosted.Drop(m.Pin)
 	return nil

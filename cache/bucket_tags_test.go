@@ -88,7 +88,7 @@ func TestLateAnswerOfBucket(t *testing.T) {
 			if steps[1] == "push" && found.Digest != content.Sum(index(2)) || steps[1] == "delete" && !errors.Is(err, ErrNotFound) {
 				t.Errorf("%v: the tag gives %s, %v", steps, found.Digest, err)
 			}
-			if n := len(c.tagWatches.byTag); n > 0 {
+			if n := c.tags.Watched(); n > 0 {
 				t.Errorf("%v: %d tags are still watched", steps, n)
 			}
 		})

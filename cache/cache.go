@@ -5,249 +5,138 @@
 // The package guarantees two things. A complete response never has other bytes than those its digest names. Content is
 // never stored before it was verified against its digest.
 //
-// Read package content first: it defines the types that all packages share.
+// Read package content first: it defines the types that all packages share. Then Open shows a whole pull. The work is done by the
+// internal packages that New wires together, each of which builds only on those before it.
 package cache
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"hash/maphash"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
+	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
-)
-
-// Options configures a Cache. Only Dir is required.
-type Options struct {
-	Dir    string // the data directory; created with mode 0700 if it is missing
-	Disk   int64  // budget of the disk tier in bytes; 0 means 80 % of the file system
-	Memory int64  // budget of the memory tier in bytes; 0 means 64 MiB
-
-	// Aging returns how long a tag or a list is fresh and how long it is served stale. Default: fresh for 5 minutes,
-	// then stale without limit.
-	Aging func(Ref) Aging
-	// Absence is how long a "not found" of the source is remembered, and its denial of an unknown repository. Default: 30 s.
-	Absence time.Duration
-	// DeniedIsMissing reports whether a registry denies what it does not have, so that a Route continues. Default: none does.
-	DeniedIsMissing func(registry string) bool
-	// LimitsPulls reports whether a registry counts GET requests for manifests against a limit. Default: none does.
-	LimitsPulls func(registry string) bool
-	// Keep returns whether content is stored after its last reader has finished. Default: all content is.
-	Keep func(Ref) disk.Keeping
-	// Owns reports whether the other members of the cluster request this content from this member. Default: none.
-	Owns func(Ref) bool
-	// Landed is called as soon as new content is stored, unless it is Passing. Optional.
-	Landed func(Ref, Desc, disk.Keeping)
-	// ReportCorrupt is called when a member of the cluster sent bytes that do not match their digest. Optional.
-	ReportCorrupt func(ref Ref, member string)
-	// Lied is the earlier name of ReportCorrupt.
-	//
-	// Deprecated: Use ReportCorrupt.
-	Lied func(ref Ref, member string)
-	// Named is called when a registry has confirmed the digest of a tag, with the time of that. Optional.
-	Named func(Ref, Desc, time.Time)
-	// Moved is called when the source says that a known tag has another digest as of a time, or a zero Digest if the
-	// tag is deleted. It must not block. Optional.
-	Moved func(Ref, Digest, time.Time)
-	// Replaced is called when a known tag has another digest, or the zero one if it was deleted. A new tag replaces nothing.
-	// It must not block. Optional.
-	Replaced func(Ref, Digest)
-	// Private reports whether an upstream registry is used with credentials. With "" it reports whether any is.
-	// Default: none.
-	Private func(registry string) bool
-	// Callers returns how long a registry's permission for a caller's own login is valid for a repository. With 0 or
-	// without this function, requests use tidepool's own credentials.
-	Callers func(registry string) time.Duration
-	// CallersIfDown returns how much longer such a permission is valid while the registry cannot be asked, also after a restart. It
-	// belongs to the request's Login, so callers with the same one share it. Default: no longer. For a registry without Callers, it
-	// is how much longer than 24 hours private content is served while the registry refuses everything.
-	CallersIfDown func(registry string) time.Duration
-	// Offline reports whether a registry is not asked now. Then its lists have only tags that can be served. Default:
-	// all registries are asked.
-	Offline func(registry string) bool
-	// ProvenRanges makes range requests for a blob that is still being downloaded wait until its digest is verified.
-	ProvenRanges bool
-	// Fill says whether a blob is downloaded completely if clients request only ranges of it.
-	Fill Fill
-	// Hosted reports whether a registry is tidepool's own: it has only what clients push, and no other registry is asked
-	// for it. Default: none is.
-	Hosted func(registry string) bool
-	// Imported reports whether a Hosted registry has copies of another one's images. If members of the cluster are missing, its stored
-	// tags are served as stale. Default: none has.
-	Imported func(registry string) bool
-	// Claims let one member of a cluster at a time decide about the pushed content of a repository. Optional.
-	Claims Claims
-	// Bucket keeps what is pushed to the registries for which InBucket returns true. These are not Hosted: for pulls, the Source has
-	// them like any registry. Optional.
-	Bucket   Bucket
-	InBucket func(registry string) bool
-	// PushRule returns how the pushed images of a repository are handled. Default: the zero rule.
-	PushRule func(repo Ref) PushRule
-	// TagRule is asked in place of PushRule, if it is set.
-	TagRule func(tag Ref) PushRule
-	// PulledElsewhere returns when clients have last pulled some tags at other members. Rules do not delete what is in use. Optional.
-	PulledElsewhere func(ctx context.Context, tags []Ref) ([]time.Time, error)
-	// Unpushed is called when a client or a rule has deleted pushed content. It must not block. Optional.
-	Unpushed func(Pin)
-	// Unused is how long pushed content is kept that no tag and no manifest uses. Default: a day, and 30 days for what a
-	// tag stood for before it was pushed again.
-	Unused time.Duration
-	// UnusedFor is asked in place of Unused, if it is set.
-	UnusedFor func(Unused) time.Duration
-	// UserElsewhere returns an image that needs a blob and is not recalled, as far as another member knows; zero: none. Optional.
-	UserElsewhere func(ctx context.Context, blob Digest) Digest
-	// Admit returns the rule for new images of a repository; nil: none. The same rule is returned as the same pointer. Optional.
-	Admit func(repo Ref) *AdmitRule
-	// AdmittedElsewhere reports whether another member serves a digest, see Admits. Optional.
-	AdmittedElsewhere func(ctx context.Context, content Ref) bool
-	// WithheldElsewhere reports whether another member holds a blob back, see Withholds. Optional.
-	WithheldElsewhere func(ctx context.Context, blob Ref) bool
-	// Held is called when a tag does not give what its registry names any more, and when a new image is refused that a client names by its
-	// digest alone. It must not block. Optional.
-	Held func(HeldTag)
-	// KeepVanished returns how long after its last pull a tag is checked with its registry, and its image is kept if that has deleted it.
-	// Default: neither is done.
-	KeepVanished func() time.Duration
-	// InUse keeps the images that clients run ready for an outage of their registries. Optional.
-	InUse *InUseOptions
-	// Listed reports whether lists that this cache does not have, or has not read yet, may have a tag or a digest. It is called before
-	// retention deletes a pushed image, and may wait for the network. Optional.
-	Listed func(name Ref) bool
-
-	// ScrubRate is how many bytes per second are read to find damaged files. 0 means 8 MiB/s. A negative value turns
-	// this off.
-	ScrubRate int64
-
-	FS  disk.FS          // default: the file system of the operating system
-	Now func() time.Time // the wall clock; default: time.Now
-	Log *zap.Logger      // default: no log
-}
-
-// Fill says when a blob is downloaded completely if clients request only ranges of it.
-type Fill = download.Fill
-
-// FillAuto downloads the rest once half of the blob is stored. FillAsked never downloads more than was requested.
-// FillWhole downloads the complete blob at once.
-const (
-	FillAuto  = download.FillAuto
-	FillAsked = download.FillAsked
-	FillWhole = download.FillWhole
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/internal/tags"
 )
 
 // Cache stores content and serves it. It is ready when New returns it. It must be closed.
 type Cache struct {
-	o             Options
-	source        Source
-	callers       *callerAnswers
-	saved         *savedPermissions
-	log           *zap.Logger
-	disk          *disk.Store
-	memory        *memory
-	metadata      *metadata.DB
-	catalog       *catalog.Catalog
-	hosted        *hosted.Store // what clients have pushed, and all pins
-	moving        atomic.Pointer[Moving]
-	resolver      *resolver.Resolver // decides which digests are served and retained
-	downloads     *download.Downloads
-	invalidations *invalidations
-	recentImages  recentImages
-	protections   protections
-	thrift        thrift
-	stats         counters
+	o      Options
+	source Source
+	log    *zap.Logger
 
-	tagWatches     tagWatches
-	tagLookups     Group[requestKey, answer]
-	documents      Group[requestKey, answer]
-	headRequests   Group[requestKey, Found]
-	proofs         Group[requestKey, struct{}]
-	accessRechecks Group[content.RequestKey, struct{}]
-	rehashes       Group[*disk.Entry, struct{}]
-	received       simplelru.LRUCache[receivedBlob, time.Time] // when a client last received a complete blob
-	clientImages   simplelru.LRUCache[clientRepo, Digest]      // the image manifest that a client received last from a repository
-	recent         [256]atomic.Pointer[recentManifest]         // by the hash of the request; the newer of two replaces the older
-	recentSeed     maphash.Seed
-	pulled         pauses // tags whose last pull was recorded recently
-	renewed        pauses // images whose parts had their permissions renewed a moment ago
-	missing        pauses // what the source does not have, as it said a moment ago
-	retryAfter     pauses // tags and registries that are not requested again yet, because the source failed
+	// The layers, from the bottom up.
+	policy      *policy.Policy          // what the configuration says
+	store       *store.Store            // bytes in memory and on disk
+	hosted      *hosted.Store           // what clients have pushed, and all pins
+	permissions *permission.Permissions // who may have which content
+	fetcher     *fetch.Fetcher          // content by digest, and all requests to the source
+	inUse       *inuse.Tracker          // the images that clients run; nil without Options.InUse
+	tags        *tags.Tags              // what registries name
+	resolver    *resolver.Resolver      // which digest a client gets
+	cleanup     *cleanup.Cleaner        // purges and pruning
 
-	revoking sync.Mutex // so that a permission is not renewed after it was revoked
+	// Parts of store.
+	disk    *disk.Store
+	catalog *catalog.Catalog
+
+	opened       [5]atomic.Uint64                       // responses by Tier
+	clientImages simplelru.LRUCache[clientRepo, Digest] // the manifest that a client last received from a repository
+	pulled       bounded.Cooldowns[Ref]                 // tags whose last pull was recorded a moment ago
+	moving       atomic.Pointer[Moving]
+	recentImages recentImages
+	protections  protections
 
 	stop       context.CancelFunc // stops the background work
 	background sync.WaitGroup
 	closed     atomic.Bool
 }
 
-// New opens the store in o.Dir and starts its background work. That work ends with ctx or with Close. Damaged files
+// New opens the store in o.Dir and starts its background work. That work ends with ctx or with Close. Corrupt files
 // never prevent a start: New moves them aside and logs a warning. It returns an error only if Dir cannot be used,
 // because it is not writable or another process uses it.
 func New(ctx context.Context, src Source, o Options) (*Cache, error) {
-	if o.Now == nil {
-		o.Now = time.Now
+	o = o.withDefaults()
+	c := &Cache{
+		o: o, source: src, log: o.Log, policy: o.policy(),
+		clientImages: bounded.NewLRU[clientRepo, Digest](maxClientImages), pulled: bounded.NewCooldowns[Ref](bounded.DefaultSize),
 	}
-	o.Log = cmp.Or(o.Log, zap.NewNop())
-	o.FS = cmp.Or[disk.FS](o.FS, disk.OS{})
-	o.Memory = cmp.Or(max(0, o.Memory), defaultMemory)
-	o.ScrubRate = cmp.Or(o.ScrubRate, defaultScrub)
-	o.Absence = cmp.Or(o.Absence, defaultAbsence)
-	d, err := disk.OpenStore(o.Dir, o.Disk, o.FS, o.Log)
+	var err error
+	c.store, err = store.Open(c.policy, store.Options{Dir: o.Dir, Disk: o.Disk, Memory: o.Memory, FS: o.FS, Log: o.Log, Landed: o.Landed})
 	if err != nil {
 		return nil, err
 	}
-	m, err := newMemory(o.Memory)
-	if err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
-	c := &Cache{
-		o: o, source: src, callers: newCallerAnswers(), log: o.Log, disk: d, memory: m,
-		invalidations: newInvalidations(), thrift: newThrift(), recentSeed: maphash.MakeSeed(),
-		retryAfter: newPauses(), missing: newPauses(), pulled: newPauses(), renewed: newPauses(),
-		received: newLRU[receivedBlob, time.Time](maxReceived), clientImages: newLRU[clientRepo, Digest](maxClientImages),
-		metadata: metadata.Open(d.In("facts.db"), o.Log),
-	}
-	c.catalog = c.openCatalog()
-	c.openSavedPermissions()
-	c.downloads = download.New(cacheForDownloads{c}, download.Options{
-		Source: cacheForDownloads{c}, Disk: d, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges,
-	})
-	c.resolver = c.openResolver()
-	c.hosted = c.openHosted()
-	ctx, c.stop = context.WithCancel(ctx)
-	c.resolver.Start(ctx, c.hosted, &c.background) // before anything is evicted
-	c.background.Go(func() { c.saveQueued(ctx) })
-	c.background.Go(func() { c.keepPermissionsSaved(ctx) })
-	c.background.Go(func() { c.disk.Commit(ctx) })
-	c.background.Go(func() { c.maintain(ctx) })
-	c.background.Go(func() { c.metadata.Run(ctx) })
-	c.background.Go(func() { c.hosted.CleanUp(ctx) })
-	if o.Bucket != nil {
-		c.background.Go(func() { c.moveToBucket(ctx) })
-		c.background.Go(func() { c.o.Bucket.CleanUp(ctx, cacheForBucket{c}) })
-	}
+	c.disk = c.store.Disk
+	c.catalog = c.store.Catalog
+	c.openLayers()
+	c.start(ctx)
 	return c, nil
 }
 
-// defaultMemory is enough for a few thousand manifests and configs. On most sites this is everything that is pulled
-// often.
-const defaultMemory = 64 << 20
+// openLayers opens everything above the store, and then connects the interfaces that point upward.
+func (c *Cache) openLayers() {
+	o := &c.o
+	c.hosted = c.openHosted()
+	c.permissions = permission.Open(c.policy, c.store, c.hosted, c.log)
+	c.fetcher = fetch.New(fetch.Options{
+		Policy: c.policy, Store: c.store, Permissions: c.permissions, Source: c.source, Log: c.log,
+		Fill: o.Fill, ProvenRanges: o.ProvenRanges, ReportCorrupt: o.ReportCorrupt,
+	})
+	planner := inuse.NewPlanner(c.disk, c.policy.Keeps)
+	if o.InUse != nil {
+		c.inUse = inuse.Open(inuse.Host{
+			Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, Planner: planner, Log: c.log,
+		}, *o.InUse)
+	}
+	c.tags = tags.Open(tags.Options{
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
+		Planner: planner, Named: o.Named, Moved: o.Moved, Replaced: o.Replaced, PulledElsewhere: o.PulledElsewhere,
+	})
+	c.resolver = resolver.New(resolver.Options{
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
+		Tags: c.tags, Admit: o.Admit, Held: o.Held,
+		UserElsewhere: o.UserElsewhere, AdmittedElsewhere: o.AdmittedElsewhere, WithheldElsewhere: o.WithheldElsewhere,
+	})
+	c.cleanup = cleanup.New(cleanup.Options{
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
+		Tags: c.tags,
+	})
+	c.permissions.Connect(c.tags.Vanished)
+	c.fetcher.Evidence = tags.NewEvidence(c.permissions, c.inUse)
+	c.tags.Connect(c.resolver)
+}
 
-// newLRU returns a map that forgets the entries that were not used for longest.
-func newLRU[K comparable, V any](most int) simplelru.LRUCache[K, V] {
-	all, _ := lru.New[K, V](most) // fails only for a size below 1
-	return all
+// start starts the background work. The layers that protect content come first, before anything can be evicted.
+func (c *Cache) start(ctx context.Context) {
+	ctx, c.stop = context.WithCancel(ctx)
+	if c.o.KeepVanished != nil {
+		c.tags.Vanished.Start(ctx, &c.background)
+	}
+	if c.inUse != nil {
+		c.inUse.Start(ctx, c.resolver, &c.background)
+	}
+	c.resolver.Start(ctx, &c.background)
+	c.permissions.Start(ctx, &c.background)
+	c.background.Go(func() { c.disk.Commit(ctx) })
+	c.background.Go(func() { c.cleanup.Run(ctx, c.o.ScrubRate) })
+	c.background.Go(func() { c.store.Metadata.Run(ctx) })
+	c.background.Go(func() { c.hosted.CleanUp(ctx) })
+	if c.o.Bucket != nil {
+		c.background.Go(func() { c.moveToBucket(ctx) })
+		c.background.Go(func() { c.o.Bucket.CleanUp(ctx, cacheForBucket{c}) })
+	}
 }
 
 // Close stops the downloads, writes the metadata to disk and releases the directory. Unfinished downloads are kept, so
@@ -256,24 +145,20 @@ func (c *Cache) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
-	c.downloads.Stop()
+	c.fetcher.Downloads.Stop()
 	c.resolver.Close()
-	c.tagLookups.Close()
-	c.documents.Close()
-	c.headRequests.Close()
-	c.proofs.Close()
-	c.accessRechecks.Close()
-	c.rehashes.Close()
-	c.downloads.Wait()
+	c.inUse.Close()
+	c.tags.Close()
+	c.fetcher.Close()
+	c.store.Stop()
+	c.fetcher.Downloads.Wait()
 	c.stop()
 	c.background.Wait()
 	for c.disk.CommitOnce(); c.disk.RemoveFiles(); {
 	}
 	c.hosted.Save(true)
-	c.flushPermissions()
-	c.metadata.Close()
-	c.memory.close()
-	return c.disk.Close()
+	c.permissions.Callers.Flush()
+	return c.store.Close()
 }
 
 // IsStore reports whether a data directory has stored content of a tidepool.

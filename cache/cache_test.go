@@ -6,6 +6,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/leaktest"
 )
 
@@ -24,7 +25,7 @@ func TestMain(m *testing.M) {
 
 func TestPull(t *testing.T) {
 	raceOnlyInShort(t)
-	for _, size := range []int{0, 1, 1000, smallBlob, smallBlob + 1, 3 << 20} {
+	for _, size := range []int{0, 1, 1000, store.SmallBlob, store.SmallBlob + 1, 3 << 20} {
 		for _, mode := range []string{"", "rigid", "blind", "rigid and blind"} {
 			h := newFakeRegistry()
 			h.noRanges, h.noSizes = mode[:min(5, len(mode))] == "rigid", len(mode) > 0 && mode[len(mode)-5:] == "blind"

@@ -14,7 +14,7 @@ func TestPullDoesNotWaitForHash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		s.who.set("alice", "carol", "dave")
-		s.saved.hashing <- struct{}{}
+		s.permissions.Callers.Hasher.Busy <- struct{}{}
 		began := time.Now()
 		for _, ref := range []Ref{s.tag.At(Sum(manifestOf(1))), s.tag} {
 			if _, err := s.Open(s.as("dave"), ref, Whole); err != nil {
@@ -27,7 +27,7 @@ func TestPullDoesNotWaitForHash(t *testing.T) {
 		if waited := time.Since(began); waited > time.Second {
 			t.Errorf("the requests took %v, want no wait", waited)
 		}
-		<-s.saved.hashing
+		<-s.permissions.Callers.Hasher.Busy
 		synctest.Wait()
 		for _, user := range []string{"alice", "carol", "dave"} {
 			if !s.allowsIfDown(user) {
@@ -41,12 +41,12 @@ func TestRefusalCancelsQueuedPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		s.who.set("dave")
-		s.saved.hashing <- struct{}{}
+		s.permissions.Callers.Hasher.Busy <- struct{}{}
 		if _, err := s.Open(s.as("dave"), s.tag, Whole); err != nil {
 			t.Fatal(err)
 		}
 		s.who.set()
-		time.AfterFunc(time.Second, func() { <-s.saved.hashing })
+		time.AfterFunc(time.Second, func() { <-s.permissions.Callers.Hasher.Busy })
 		if _, err := s.Open(content.WithAsking(s.as("dave")), s.tag, Whole); !errors.Is(err, ErrDenied) {
 			t.Fatal(err)
 		}

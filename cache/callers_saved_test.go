@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 )
 
@@ -46,7 +47,7 @@ func (s *savingCache) as(user string) context.Context {
 }
 
 func (s *savingCache) allowsIfDown(user string) bool {
-	return s.isAllowedIfDown(content.RequestOf(s.as(user), s.tag))
+	return s.permissions.Callers.HasSavedGrant(content.RequestOf(s.as(user), s.tag))
 }
 
 func (s *savingCache) refuseAlice() {
@@ -111,10 +112,10 @@ func TestRefusalOfLoginThatCannotBeHashed(t *testing.T) {
 	skipInShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
-		s.saved.hashes.Purge()
-		s.saved.hashing <- struct{}{}
+		s.permissions.Callers.Hasher.Known.Purge()
+		s.permissions.Callers.Hasher.Busy <- struct{}{}
 		s.refuseAlice()
-		<-s.saved.hashing
+		<-s.permissions.Callers.Hasher.Busy
 		if s.allowsIfDown("alice") {
 			t.Error("the permission has outlasted its refusal")
 		}
@@ -126,7 +127,7 @@ func TestSavedPermissionsArePruned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSavingCache(t)
 		for _, want := range []int{2, 0} {
-			s.prune(t.Context(), defaultHistory)
+			s.cleanup.Prune(t.Context(), cleanup.DefaultHistory)
 			if _, permissions, tags := s.onDisk(); permissions != want || tags != want || s.allowsIfDown("alice") != (want > 0) {
 				t.Errorf("%d permissions and %d tags, want %d", permissions, tags, want)
 			}
@@ -137,7 +138,7 @@ func TestSavedPermissionsArePruned(t *testing.T) {
 
 func TestHashesDifferBetweenDataDirectories(t *testing.T) {
 	req := Request{Ref: Ref{Registry: "reg.test"}, Caller: "alice", Login: content.Login{Username: "alice", Password: "password"}}
-	if one := open(t, newFakeRegistry(), withCallers()).hashLogin(req)[0]; one == open(t, newFakeRegistry(), withCallers()).hashLogin(req)[0] {
+	if one := open(t, newFakeRegistry(), withCallers()).permissions.Callers.Hash(req)[0]; one == open(t, newFakeRegistry(), withCallers()).permissions.Callers.Hash(req)[0] {
 		t.Errorf("both are %s", one)
 	}
 }
@@ -148,8 +149,8 @@ func TestOwnRequestsShareTheAnonymousPermission(t *testing.T) {
 		client := WithCaller(t.Context(), "nobody")
 		check := func(when string, want bool) {
 			t.Helper()
-			hasTag := s.lookupTag(content.RequestOf(client, s.tag)).exists()
-			if got := s.allowsAnonymousIfDown(s.tag); got != want || hasTag != want {
+			hasTag := s.permissions.Tags.Known(content.RequestOf(client, s.tag)).Exists()
+			if got := s.permissions.Callers.HasSavedGrant(Request{Ref: s.tag}); got != want || hasTag != want {
 				t.Errorf("%s: anonymous clients are permitted: %t, and have the tag: %t; want %t", when, got, hasTag, want)
 			}
 		}
@@ -175,7 +176,7 @@ func TestPurgeEndsSavedTags(t *testing.T) {
 		if _, err := s.Purge(t.Context(), s.tag, time.Now(), false); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * flushEvery)
+		time.Sleep(2 * permission.FlushEvery)
 		if _, permissions, tags := s.onDisk(); permissions != 2 || tags != 0 {
 			t.Errorf("%d permissions and %d tags are on the disk, want 2 and 0", permissions, tags)
 		}

@@ -91,50 +91,6 @@ func TestRefusalEndsAllPermissions(t *testing.T) {
 	})
 }
 
-func TestLatePermission(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newCallerAnswers()
-		allows := func(req Request) bool { return time.Since(p.allowed(req)) < permissionTTL }
-		req := Request{Ref: Ref{Registry: "reg.test", Repo: "a", Kind: KindManifest}, Caller: "alice"}
-		began := time.Now()
-		time.Sleep(time.Second)
-		p.record(req, time.Now(), ErrDenied)
-		time.Sleep(time.Second)
-		p.record(req, began, nil)
-		if allows(req) {
-			t.Error("an answer to an older question undid a refusal")
-		}
-		p.record(req, time.Now(), ErrUnchanged)
-		if !allows(req) {
-			t.Error("a new yes is none")
-		}
-		for kind, want := range map[Kind]bool{KindBlob: true, KindManifest: true, KindTags: false, KindReferrers: false} {
-			req.Ref.Kind = kind
-			if allows(req) != want {
-				t.Errorf("a yes to a manifest, asked for %s: %v", kind, !want)
-			}
-		}
-		time.Sleep(permissionTTL)
-		req.Ref.Kind = KindManifest
-		if allows(req) {
-			t.Error("it lasts for longer than it should")
-		}
-		req.Ref.Repo = "b"
-		p.record(req, time.Now(), ErrUnavailable)
-		if allows(req) {
-			t.Error("no answer is a yes")
-		}
-		for _, kind := range []Kind{KindBlob, KindTags, KindReferrers} {
-			req.Ref.Kind = kind
-			p.record(req, time.Now(), nil)
-		}
-		req.Ref.Kind = KindManifest
-		if allows(req) {
-			t.Error("lists and blobs are a yes to manifests")
-		}
-	})
-}
-
 // A running download may last longer than the permission of its readers. They get it to the end, but a new request
 // needs a new permission. The same is true for a blob that cannot be stored.
 func TestDownloadOutlivesPermission(t *testing.T) {
@@ -152,7 +108,7 @@ func TestDownloadOutlivesPermission(t *testing.T) {
 			var wg sync.WaitGroup
 			for _, caller := range []Caller{"alice", "bob"} {
 				wg.Go(func() {
-					if n, _, err := fetch(WithCaller(t.Context(), caller), c, ref, 0, -1, blob); err != nil {
+					if n, _, err := fetchRange(WithCaller(t.Context(), caller), c, ref, 0, -1, blob); err != nil {
 						t.Errorf("%s, %s: %d bytes, %v", name, caller, n, err)
 					}
 				})
@@ -261,7 +217,7 @@ func TestSharedLoginAfterCallers(t *testing.T) {
 			if found, err := c.Stat(ctx, ref); !errors.Is(err, ErrDenied) {
 				t.Errorf("%s: %+v, %v", ref, found, err)
 			}
-			if c.metadata.Get(catalog.TagKey(Request{Ref: tag, Caller: "alice"})) != nil {
+			if c.store.Metadata.Get(catalog.TagKey(Request{Ref: tag, Caller: "alice"})) != nil {
 				t.Error("what nobody can ask for any more was written down")
 			}
 			closeCache(t, c)

@@ -26,7 +26,7 @@ var byteSources = []struct {
 }{
 	{"disk", func(t *testing.T, h *fakeRegistry, ref Ref, data blobContent) *Cache {
 		c := open(t, h, Options{ScrubRate: -1})
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, data); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, data); err != nil {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 		return c
@@ -34,7 +34,7 @@ var byteSources = []struct {
 	{"disk, unproven", func(t *testing.T, h *fakeRegistry, ref Ref, data blobContent) *Cache {
 		dir := t.TempDir()
 		c := open(t, h, Options{Dir: dir, ScrubRate: -1})
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, data); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, data); err != nil {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 		time.Sleep(time.Second)
@@ -207,7 +207,7 @@ func (x unreadable) run(t *testing.T, late bool) {
 		return 0
 	}}
 	c := open(t, h, Options{Dir: dir, FS: disk, ScrubRate: -1})
-	if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+	if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 		t.Fatalf("%d bytes, %v", n, err)
 	}
 	time.Sleep(time.Second)
@@ -233,12 +233,12 @@ func (x unreadable) run(t *testing.T, late bool) {
 		}
 		return nil
 	})
-	n, _, err := fetch(t.Context(), c, ref, x.part.From, x.part.To-x.part.From, blob)
+	n, _, err := fetchRange(t.Context(), c, ref, x.part.From, x.part.To-x.part.From, blob)
 	if (err == nil) != x.ok || errors.Is(err, errDiffers) {
 		t.Errorf("%s, late: %t: %d bytes, %v", x.name, late, n, err)
 	}
 	disk.when(nil)
-	if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+	if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 		t.Errorf("%s, late: %t: after: %d bytes, %v", x.name, late, n, err)
 	}
 	if c.Stats().Corrupt != 1 {
@@ -254,7 +254,7 @@ func TestUnreadableAndWrong(t *testing.T) {
 		ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 		disk := &faulty{}
 		c := open(t, h, Options{FS: disk, ScrubRate: -1})
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 		time.Sleep(time.Second)
@@ -268,7 +268,7 @@ func TestUnreadableAndWrong(t *testing.T) {
 			}
 			return nil
 		})
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); !errors.Is(err, ErrCorrupt) || n > blob.size-unverifiedTail {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); !errors.Is(err, ErrCorrupt) || n > blob.size-unverifiedTail {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 	})

@@ -165,7 +165,7 @@ func TestSeveralConnections(t *testing.T) {
 				ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 				c := open(t, h, Options{ScrubRate: -1})
 				began := time.Now()
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("%d bytes, %v", n, err)
 				}
 				took := float64(time.Since(began)) / float64(2*farAway+time.Duration(blob.size)*time.Second/each)
@@ -202,12 +202,12 @@ func TestOneConnectionIsWrong(t *testing.T) {
 				ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 				h.fault = func(r request) fault { return spoil(h, ref, r) }
 				c := open(t, h, Options{ScrubRate: -1})
-				n, _, err := fetch(t.Context(), c, ref, 0, -1, blob)
+				n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob)
 				if err != nil && n == blob.size || err == nil && name != "another size" { // that is noticed before a byte of it is used
 					t.Errorf("%d bytes, %v", n, err)
 				}
 				h.addContent("docker.io", "library/a", blob.digest, blob)
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("afterwards: %d bytes, %v", n, err)
 				}
 			})

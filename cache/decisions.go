@@ -4,10 +4,12 @@ import (
 	"context"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
+	"github.com/tidepool-oci/tidepool/cache/internal/tags"
 )
 
-// Admit rules, recalls and vanished tags are decided in package resolver. This file has the names under which other packages use them.
+// Admit rules, recalls and vanished tags are decided in the internal packages. This file has the names under which other packages use them.
 
 type (
 	// AdmitRule says which images of a repository clients get.
@@ -27,22 +29,22 @@ type (
 	// RecalledTag is a tag that points to a recalled image.
 	RecalledTag = resolver.RecalledTag
 	// VanishedRecord says that a registry has deleted a tag.
-	VanishedRecord = resolver.VanishedRecord
+	VanishedRecord = tags.VanishedRecord
 	// VanishedTag is a tag that its registry has deleted.
-	VanishedTag = resolver.VanishedTag
+	VanishedTag = tags.VanishedTag
 	// VanishedState says whether the image of a vanished tag is safe from eviction.
-	VanishedState = resolver.VanishedState
+	VanishedState = tags.VanishedState
 	// Refusal is what a registry last answered for a tag, a repository or all of its content, if that was a refusal.
-	Refusal = resolver.Refusal
+	Refusal = permission.Refusal
 	// Pull says who has pulled a tag, and when.
-	Pull = resolver.Pull
+	Pull = tags.Pull
 )
 
 // The states of a vanished tag.
 const (
-	VanishedPinned    = resolver.VanishedPinned
-	VanishedKept      = resolver.VanishedKept      // it was listed or in regular use
-	VanishedEvictable = resolver.VanishedEvictable // it was not, or more important images take all the room
+	VanishedPinned    = tags.VanishedPinned
+	VanishedKept      = tags.VanishedKept      // it was listed or in regular use
+	VanishedEvictable = tags.VanishedEvictable // it was not, or more important images take all the room
 )
 
 // HasAdmissions reports whether records have all that others say.
@@ -55,7 +57,7 @@ func (c *Cache) Admits(ref Ref) bool { return c.resolver.Admits(ref) }
 
 // Explain finds out what a client gets that pulls an image. The error says that its registry has no such image, or cannot be asked.
 func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error) {
-	return c.resolver.Explain(ctx, ref)
+	return c.resolver.Explain(ctx, ref, c.Stat)
 }
 
 // Withholds reports whether this member knows a blob only as a part of images that are too new.
@@ -129,16 +131,16 @@ func (c *Cache) RecalledTags(records ...Recall) (tags []RecalledTag) {
 func (c *Cache) LearnRecalled(ctx context.Context, ref Ref) { c.resolver.LearnRecalled(ctx, ref) }
 
 // VanishedList returns the records, for other members.
-func (c *Cache) VanishedList() *KeyedList[VanishedRecord] { return c.resolver.VanishedList() }
+func (c *Cache) VanishedList() *KeyedList[VanishedRecord] { return c.tags.Vanished.List }
 
 // Vanished returns the vanished tags of which a copy is stored, the one that was pulled last first.
-func (c *Cache) Vanished() (all []VanishedTag) { return c.resolver.Vanished() }
+func (c *Cache) Vanished() (all []VanishedTag) { return c.tags.Vanished.All() }
 
 // RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
-func (c *Cache) RecordPull(ref Ref, p Pull) { c.resolver.RecordPull(ref, p) }
+func (c *Cache) RecordPull(ref Ref, p Pull) { c.tags.Vanished.RecordPull(ref, p) }
 
 // RefusalList returns what registries have refused, for other members.
-func (c *Cache) RefusalList() *KeyedList[Refusal] { return c.resolver.Refusals() }
+func (c *Cache) RefusalList() *KeyedList[Refusal] { return c.permissions.Refusals.List }
 
 // The types by which a server configures, connects and queries what is done for images in use.
 type (
@@ -152,20 +154,20 @@ type (
 
 // InUse returns what keeps the images in use ready for an outage; nil: Options.InUse is not set.
 func (c *Cache) InUse() inuse.Watcher {
-	if u := c.resolver.InUse(); u != nil {
-		return u
+	if c.inUse != nil {
+		return c.inUse
 	}
 	return nil
 }
 
 // ReplaceList is the method of InUse with that name, for entries that differ in more than their names. It needs Options.InUse.
 func (c wiring) ReplaceList(ctx context.Context, list string, entries []inuse.ListEntry, isComplete bool) (skipped, failed []error, left int) {
-	return c.resolver.InUse().ReplaceEntries(ctx, list, entries, isComplete)
+	return c.inUse.ReplaceEntries(ctx, list, entries, isComplete)
 }
 
 // ListDigests protects digests from retention under the name of a list, without fetching them. It needs Options.InUse.
 func (c wiring) ListDigests(list string, digests []Digest, isComplete bool) {
-	c.resolver.InUse().ListDigests(list, digests, isComplete)
+	c.inUse.ListDigests(list, digests, isComplete)
 }
 
 // Restricts reports whether a recall or an admit rule could decide what clients get for ref. A recall names digests, which any repository

@@ -5,15 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/earlier"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/receiver"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/sender"
-	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
 // A delta describes a layer by its difference from older layers. Package delta explains these types and functions.
@@ -117,7 +114,7 @@ func (c cacheForDeltas) OpenBase(ctx context.Context, d content.Delta, old Diges
 	if layer, open, ok := c.openRetained(ctx, req); ok {
 		return layer, open, nil
 	}
-	b, err := c.openStored(req.Context(ctx), req)
+	b, err := c.fetcher.FromStore(req.Context(ctx), req)
 	if err != nil {
 		return DeltaLayer{}, nil, err
 	}
@@ -129,32 +126,15 @@ func (c cacheForDeltas) OpenBase(ctx context.Context, d content.Delta, old Diges
 func (c cacheForDeltas) baseRequest(ctx context.Context, d content.Delta, old Digest) (Request, error) {
 	req := content.RequestOf(ctx, d.Base(old))
 	req.Exempt = req.Exempt && req.Ref.Repository() == d.Layer.Repository()
-	if req.Ref.Registry != d.Layer.Registry && (req.Caller != "" || c.byCaller(req.Ref.Registry)) {
+	if req.Ref.Registry != d.Layer.Registry && (req.Caller != "" || c.policy.ByCaller(req.Ref.Registry)) {
 		return req, ErrDenied
 	}
 	return req, req.Ref.Check()
 }
 
-// isRetainedBase reports whether a stored layer was in a repository that the client may still read. Its registry is not asked again,
-// because retention rules there delete old layers first. A refusal and a purge both delete the record that it was there.
+// isRetainedBase reports whether an old layer is stored, and the client may have a delta against it without its registry being asked.
 func (c cacheForDeltas) isRetainedBase(ctx context.Context, req Request) bool {
-	ref := req.Ref
-	return c.disk.Holds(ref.Digest) && !c.isHosted(ref.Registry) && !c.inBucket(ref.Registry) && c.wasInRepository(req) &&
-		c.provenBy(ref.Registry, ref.Digest) && c.isCallerAllowed(req) && c.hasValidAccess(req) && c.resolver.Check(ctx, req) == nil
-}
-
-// hasValidAccess reports whether a permission for anything in the repository of req is still valid.
-func (c cacheForDeltas) hasValidAccess(req Request) (has bool) {
-	if c.isInRepository(req) {
-		return true
-	}
-	c.metadata.Scan(repoAccessPrefix(req.Ref.Registry, req.Ref.Repo), func(key string, value []byte) bool {
-		_, caller, _ := parseAccessKey(key)
-		access, ok := decodeAccess(value)
-		has = ok && caller == c.accessKey(req).Caller && c.stillValid(req.Ref.Registry, access.at)
-		return !has
-	})
-	return has && !c.resolver.IsOverdue(req.Ref.Registry)
+	return c.disk.Holds(req.Ref.Digest) && c.permissions.MayUseAsBase(req) && c.resolver.Check(ctx, req) == nil
 }
 
 func (c cacheForDeltas) openRetained(ctx context.Context, req Request) (DeltaLayer, io.Closer, bool) {
@@ -192,29 +172,5 @@ func (c cacheForDeltas) layerOf(b *Blob) (DeltaLayer, io.Closer, error) {
 	return DeltaLayer{ReaderAt: file, Size: file.Size}, file, nil
 }
 
-// deltasHint begins the keys of the hints that list the stored deltas of a layer.
-const deltasHint = "deltas\x00"
-
-// maxDeltasOfLayer is how many of them are listed. Older ones are left to eviction.
-const maxDeltasOfLayer = 32
-
 // RecordDelta records that a delta of a layer is stored, so that a purge finds it.
-func (c cacheForDeltas) RecordDelta(layer, delta Digest) {
-	if all := strings.Fields(c.Hint(deltasHint + layer.Key())); !slices.Contains(all, delta.String()) {
-		c.LeaveHint(deltasHint+layer.Key(), strings.Join(append(all[max(0, len(all)+1-maxDeltasOfLayer):], delta.String()), " "))
-	}
-}
-
-// discardDeltas deletes the deltas of a layer, which have all of its new content.
-func (c *Cache) discardDeltas(layer Digest, registry string) {
-	all := c.Hint(deltasHint + layer.Key())
-	for text := range strings.FieldsSeq(all) {
-		if d, err := content.ParseDigest(text); err == nil {
-			c.disk.Remove(disk.Key{Digest: d})
-			c.disk.Remove(disk.Key{Digest: d, Partial: disk.RegistryMark(registry)})
-		}
-	}
-	if all != "" {
-		c.LeaveHint(deltasHint+layer.Key(), "")
-	}
-}
+func (c cacheForDeltas) RecordDelta(layer, delta Digest) { c.store.RecordDelta(layer, delta) }

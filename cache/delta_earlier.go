@@ -10,17 +10,20 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/earlier"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // EarlierLayers returns from which layers of earlier images a layer can be made, by the manifests and tags that this cache has.
 func (c *Cache) EarlierLayers(ctx context.Context, layer Ref) content.Earlier {
 	repo := c.earlierRepository(layer)
-	c.eachConfirmedManifest(repoAccessPrefix(layer.Registry, layer.Repo)+string(rune('0'+KindManifest)), func(ref Ref, at time.Time) {
-		repo.Seen[ref.Digest] = at
+	c.permissions.Access.EachManifest(layer, func(x permission.Confirmation) bool {
+		repo.Seen[x.Ref.Digest] = x.At
+		return true
 	})
-	c.catalog.EachTag(layer, func(tag Ref, n tagRecord) { repo.Tags[tag.Tag] = n.Digest })
+	c.catalog.EachTag(layer, func(tag Ref, n catalog.Tag) { repo.Tags[tag.Tag] = n.Digest })
 	stored := repo.Config
 	repo.Config = func(d Digest, isNew bool) []byte {
 		config := stored(d, isNew)
@@ -46,17 +49,9 @@ func (c *Cache) earlierRepository(repo Ref) earlier.Repository {
 			}
 			return all
 		},
-		Manifest: func(d Digest) *manifest.Document {
-			if doc, _, _ := c.lookup(Ref{Kind: KindManifest}, d, false); doc != nil {
-				return &doc.Document
-			}
-			return nil
-		},
+		Manifest: c.store.PeekManifest,
 		Config: func(d Digest, _ bool) []byte {
-			doc, large, _ := c.lookup(Ref{Kind: KindBlob}, d, false)
-			if large != nil {
-				_ = large.Close()
-			}
+			doc := c.store.PeekDocument(KindBlob, d)
 			if doc == nil {
 				return nil
 			}
@@ -67,7 +62,7 @@ func (c *Cache) earlierRepository(repo Ref) earlier.Repository {
 
 // fetchConfig returns a small blob, or nil.
 func (c *Cache) fetchConfig(ctx context.Context, ref Ref) []byte {
-	if size, ok := c.sizeFromManifest(content.RequestOf(ctx, ref)); !ok || size > smallBlob {
+	if size, ok := c.fetcher.SizeOf(content.RequestOf(ctx, ref)); !ok || size > store.SmallBlob {
 		return nil
 	}
 	b, err := c.Open(ctx, ref, Whole)
@@ -82,16 +77,6 @@ func (c *Cache) fetchConfig(ctx context.Context, ref Ref) []byte {
 	return config.Bytes()
 }
 
-func (c *Cache) eachConfirmedManifest(prefix string, fn func(ref Ref, at time.Time)) {
-	c.metadata.Scan(prefix, func(key string, value []byte) bool {
-		ref, _, isKey := parseAccessKey(key)
-		if access, ok := decodeAccess(value); ok && isKey && ref.Kind == KindManifest && ref.Repo != "" {
-			fn(ref, access.at)
-		}
-		return true
-	})
-}
-
 // The images of other repositories that are compared with a new one are the last few of the repositories that were used last.
 const maxRecentRepositories, maxRecentManifests = 256, 6
 
@@ -104,10 +89,11 @@ func (c *Cache) findRecentImages() (images []earlier.Image) {
 		return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.ref.Digest.Key(), b.ref.Digest.Key()), cmp.Compare(a.ref.Repo, b.ref.Repo))
 	}
 	byRepository := map[Ref][]confirmed{}
-	c.eachConfirmedManifest(accessPrefix, func(ref Ref, at time.Time) {
-		all := append(byRepository[ref.Repository()], confirmed{ref, at})
+	c.permissions.Access.EachManifest(Ref{}, func(x permission.Confirmation) bool {
+		all := append(byRepository[x.Ref.Repository()], confirmed{x.Ref, x.At})
 		content.SortBy(all, newestFirst)
-		byRepository[ref.Repository()] = all[:min(len(all), maxRecentManifests)]
+		byRepository[x.Ref.Repository()] = all[:min(len(all), maxRecentManifests)]
+		return true
 	})
 	repositories := slices.Collect(maps.Values(byRepository))
 	content.SortBy(repositories, func(a, b []confirmed) int { return newestFirst(a[0], b[0]) })

@@ -13,7 +13,10 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 const (
@@ -119,7 +122,7 @@ func TestCVE_2021_41190_ManifestTypes(t *testing.T) {
 				t.Errorf("%s #%d: %q, %+v, %v", x.name, i, got, found, err)
 			}
 		}
-		if doc, _ := c.storedDocument(ref, Sum([]byte(x.content))); doc != nil && len(doc.Children) != x.children {
+		if doc := c.store.Document(ref.Kind, Sum([]byte(x.content))); doc != nil && len(doc.Children) != x.children {
 			t.Errorf("%s: %d children", x.name, len(doc.Children))
 		}
 	}
@@ -188,7 +191,7 @@ func TestIncompleteManifest(t *testing.T) {
 				}
 			}
 			h.set(func(h *fakeRegistry) { h.fault = nil })
-			time.Sleep(maxBackoff)
+			time.Sleep(fetch.MaxBackoff)
 			if got, _, err := readTag(t, c, ref); err != nil || !bytes.Equal(got, manifestOf(1)) {
 				t.Errorf("%+v: after: %q, %v", bad, got, err)
 			}
@@ -314,27 +317,27 @@ func TestLists(t *testing.T) {
 		if gets, heads := h.requestCounts(); gets != 2 || heads != 0 {
 			t.Errorf("%q, %q", h.opens, h.heads)
 		}
-		time.Sleep(defaultFresh)
+		time.Sleep(policy.DefaultFresh)
 		h.set(func(h *fakeRegistry) { h.lists[tags] = []byte(`{"name":"library/a","tags":["1","2"]}`) })
 		read("moved", tags, false)
-		time.Sleep(defaultFresh)
+		time.Sleep(policy.DefaultFresh)
 		h.set(func(h *fakeRegistry) { h.down = true })
 		read("out of reach", tags, true)
 		h.set(func(h *fakeRegistry) { h.down = false })
-		c.memory.drop(Sum(h.lists[tags]))
+		c.store.Memory.Drop(Sum(h.lists[tags]))
 		h.lists[tags] = []byte(`[`)
-		time.Sleep(defaultFresh)
+		time.Sleep(policy.DefaultFresh)
 		if got, found, err := readTag(t, c, tags); err != nil || !found.Stale() {
 			t.Errorf("no JSON: %q, %+v, %v", got, found, err)
 		}
 		// If the content is no longer stored, the metadata of the list is not used.
 		h.lists[tags] = []byte(`{"name":"library/a","tags":["3"]}`)
-		time.Sleep(defaultFresh)
+		time.Sleep(policy.DefaultFresh)
 		read("content there", tags, false)
 		time.Sleep(time.Second)
 		h.lists[tags] = []byte(`{"name":"library/a","tags":["4"]}`)
 		d := Sum([]byte(`{"name":"library/a","tags":["3"]}`))
-		c.memory.drop(d)
+		c.store.Memory.Drop(d)
 		hd, ok := c.disk.Open(d)
 		if !ok {
 			t.Fatal("not on disk")
@@ -350,7 +353,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{`+v2+manifests+`}`), typeIndex)
 	f.Add([]byte(`{`+v2+layers+`,"manifestſ":[]}`), "")
 	f.Fuzz(func(t *testing.T, b []byte, called string) {
-		doc, err := parse(KindManifest, b)
+		doc, err := store.Parse(KindManifest, b)
 		if err != nil {
 			if !errors.Is(err, ErrUnsupported) {
 				t.Error(err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -31,7 +32,7 @@ func TestOneFetchBeforeDuringAfter(t *testing.T) {
 		for i > 50 && begun.Load() < int32(i)/2 { // some start when others have finished
 			_ = system.Sleep(t.Context(), readBatchDelay)
 		}
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 			t.Errorf("%d: %d bytes, %v", i, n, err)
 		}
 		begun.Add(1)
@@ -59,7 +60,7 @@ func TestRandomRangesEachByteOnce(t *testing.T) {
 	const part = 8 << 20
 	inParallel(readers, func(i int) {
 		off := rand.Int64N(blob.size - part)
-		if n, _, err := fetch(t.Context(), c, ref, off, part, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, off, part, blob); err != nil {
 			t.Errorf("%d+%d: %d bytes, %v", off, part, n, err)
 		}
 	})
@@ -159,7 +160,7 @@ func TestLazyReader(t *testing.T) {
 	const part = 50 << 10
 	for range blob.size / 20 / part {
 		off := rand.Int64N(blob.size - part)
-		if n, _, err := fetch(t.Context(), c, ref, off, part, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, off, part, blob); err != nil {
 			t.Fatalf("%d+%d: %d bytes, %v", off, part, n, err)
 		}
 	}
@@ -199,7 +200,7 @@ func TestFill(t *testing.T) {
 				t.Errorf("%+v: %+v", x, s)
 			}
 			sent := h.bytes(ref.Digest)
-			if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+			if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 				t.Errorf("%+v: %d bytes, %v", x, n, err)
 			}
 			if again := h.bytes(ref.Digest); again != size || x.landed && sent != size || !x.landed && sent != x.asked {
@@ -224,7 +225,7 @@ func TestSourcesWithoutRangesOrSizes(t *testing.T) {
 			if j%3 == 0 {
 				off, n = 0, -1
 			}
-			if got, _, err := fetch(t.Context(), c, ref, off, n, blob); err != nil {
+			if got, _, err := fetchRange(t.Context(), c, ref, off, n, blob); err != nil {
 				t.Errorf("rigid %t, blind %t: %d+%d: %d bytes, %v", h.noRanges, h.noSizes, off, n, got, err)
 			}
 		})
@@ -266,7 +267,7 @@ func TestRangeBeyondTheEnd(t *testing.T) {
 
 // A range must be inside the content, whatever its source is.
 func TestStoredRangeBeyondTheEnd(t *testing.T) {
-	for _, size := range []int{0, 100, smallBlob + 100} {
+	for _, size := range []int{0, 100, store.SmallBlob + 100} {
 		h := newFakeRegistry()
 		data := randomBytes(9, size)
 		ref := h.addBlob("docker.io", "library/a", data)

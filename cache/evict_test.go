@@ -122,7 +122,9 @@ func TestReadWhileEvicted(t *testing.T) {
 		if !c.disk.Holds(first.Digest) || c.Stats().Evicted != 2 {
 			t.Errorf("evicted while it is read: %+v", c.Stats())
 		}
-		b.content.File().DropDamaged(errors.New("said the test"))
+		file, _ := c.disk.Peek(first.Digest)
+		file.DropDamaged(errors.New("said the test"))
+		_ = file.Close()
 		time.Sleep(settleTime)
 		if got := c.disk.Sums().Used; got != 5<<20 {
 			t.Errorf("%d in use while a removed file is open", got)

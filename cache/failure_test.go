@@ -131,7 +131,7 @@ func TestStall(t *testing.T) {
 				if i > 0 {
 					off, n = int64(i)<<20, 1<<20+1 // i = 1: all but one byte is stored; i = 2: nothing is stored
 				}
-				if _, _, err := fetch(ctx, c, ref, off, n, bytes.NewReader(data)); !errors.Is(err, context.Canceled) {
+				if _, _, err := fetchRange(ctx, c, ref, off, n, bytes.NewReader(data)); !errors.Is(err, context.Canceled) {
 					t.Errorf("%d: %v", i, err)
 				}
 			})
@@ -171,7 +171,7 @@ func TestCloseDuringDownloads(t *testing.T) {
 					if off > 0 {
 						n = 4 << 20
 					}
-					if n, _, err := fetch(t.Context(), c, ref, off, n, blob); err != nil && !errors.Is(err, ErrClosed) {
+					if n, _, err := fetchRange(t.Context(), c, ref, off, n, blob); err != nil && !errors.Is(err, ErrClosed) {
 						t.Errorf("%d bytes from %d: %v", n, off, err)
 					}
 				})
@@ -185,7 +185,7 @@ func TestCloseDuringDownloads(t *testing.T) {
 		}
 		h.set(func(h *fakeRegistry) { h.readDelay = 0 })
 		c := open(t, h, Options{Dir: dir, ScrubRate: -1})
-		if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 		if sent := h.bytes(ref.Digest); sent > blob.size+disk.PieceSize*16 {
@@ -288,7 +288,7 @@ func TestJoinWithoutPermission(t *testing.T) {
 		c := open(t, h, Options{ScrubRate: -1, Private: func(string) bool { return true }})
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+			if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 				t.Errorf("%d bytes, %v", n, err)
 			}
 		})
@@ -374,7 +374,7 @@ func TestRangesFail(t *testing.T) {
 			return fault{}
 		}
 		c := open(t, h, Options{ScrubRate: -1})
-		if n, _, err := fetch(t.Context(), c, ref, 12<<20, 1000, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, ref, 12<<20, 1000, blob); err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 	})

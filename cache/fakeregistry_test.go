@@ -404,12 +404,12 @@ func (k *check) verdict(err error, want int64) error {
 
 // pull reads the complete ref and returns the number of received bytes.
 func pull(ctx context.Context, c *Cache, ref Ref, data []byte) (int, Tier, error) {
-	n, from, err := fetch(ctx, c, ref, 0, -1, bytes.NewReader(data))
+	n, from, err := fetchRange(ctx, c, ref, 0, -1, bytes.NewReader(data))
 	return int(n), from, err
 }
 
-// fetch reads n bytes of ref from off on, or up to the end if n < 0, and compares them.
-func fetch(ctx context.Context, c *Cache, ref Ref, off, n int64, want blobContent) (int64, Tier, error) {
+// fetchRange reads n bytes of ref from off on, or up to the end if n < 0, and compares them.
+func fetchRange(ctx context.Context, c *Cache, ref Ref, off, n int64, want blobContent) (int64, Tier, error) {
 	b, err := c.Open(ctx, ref, Want{Off: off, N: n})
 	if err != nil {
 		return 0, 0, err

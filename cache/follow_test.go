@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -202,7 +203,7 @@ func (p *plan) run(t *testing.T) {
 		t.Errorf("took %v", took)
 	}
 	p.registry.set(func(h *fakeRegistry) { h.fault = nil })
-	time.Sleep(maxBackoff)
+	time.Sleep(fetch.MaxBackoff)
 	ref := Ref{Registry: "docker.io", Repo: "library/a", Kind: KindBlob, Digest: Sum(p.data)}
 	n, _, err := pull(t.Context(), c, ref, p.data)
 	if p.wrong && errors.Is(err, ErrCorrupt) {

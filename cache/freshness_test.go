@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
 // tagTest has a registry with a tag that was pulled once, and a cache with a freshness policy for it. It must be used
@@ -167,7 +168,7 @@ func TestPrivateTagsForOneDay(t *testing.T) {
 		if found, err := c.Stat(t.Context(), ref); err != nil || found.Aged != Unconfirmed {
 			t.Errorf("an hour later: aged %d, %v", found.Aged, err)
 		}
-		time.Sleep(privateTTL)
+		time.Sleep(policy.PrivateTTL)
 		if found, err := c.Stat(t.Context(), ref); !errors.Is(err, ErrNotFound) {
 			t.Errorf("a day later: %v, %v", found.Digest, err)
 		}

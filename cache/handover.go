@@ -18,17 +18,17 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 		if isFirst {
 			registries = registries[:0]
 		}
-		if c.ifDown(ref.Registry) > 0 {
+		if c.policy.SavesGrants(ref.Registry) {
 			return true
 		}
-		if c.byCaller(ref.Registry) || c.inBucket(ref.Registry) {
-			return isFirst && c.stillValid(ref.Registry, confirmed)
+		if c.policy.ByCaller(ref.Registry) || c.policy.InBucket(ref.Registry) {
+			return isFirst && c.policy.Unexpired(ref.Registry, confirmed)
 		}
 		if slices.Contains(registries, ref.Registry) {
 			return false
 		}
-		isServable := c.hasAccess(Request{Ref: ref}) || c.resolver.MayServeIfDown(ref, confirmed)
-		if isServable && !c.private(ref.Registry) {
+		isServable := c.permissions.IsGranted(Request{Ref: ref}) || c.permissions.Refusals.WithinLimits(ref, confirmed)
+		if isServable && !c.policy.Private(ref.Registry) {
 			registries = append(registries, ref.Registry)
 		}
 		return isServable
@@ -37,10 +37,10 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 
 // Lacks reports whether this cache needs the bytes of an object, or a permission for it, to serve it in an outage.
 func (c wiring) Lacks(ref Ref) bool {
-	outlastsOutage := !c.byCaller(ref.Registry) || c.ifDown(ref.Registry) > 0
-	needsPermission := c.private(ref.Registry) && outlastsOutage && !c.wasInRepository(Request{Ref: ref})
-	isCached := !c.isHosted(ref.Registry) && !c.isPinned(Request{Ref: ref})
-	needsProof := isCached && outlastsOutage && !c.provenBy(ref.Registry, ref.Digest) // the bytes may have come from another registry
+	outlastsOutage := !c.policy.ByCaller(ref.Registry) || c.policy.SavesGrants(ref.Registry)
+	needsPermission := c.policy.Private(ref.Registry) && outlastsOutage && !c.permissions.Access.IsConfirmed(Request{Ref: ref})
+	isCached := !c.policy.Hosted(ref.Registry) && !c.permissions.IsPinned(Request{Ref: ref})
+	needsProof := isCached && outlastsOutage && !c.permissions.Access.IsProven(ref.Registry, ref.Digest) // the bytes may have come from another registry
 	return needsPermission || needsProof || !c.disk.Holds(ref.Digest)
 }
 
@@ -50,21 +50,14 @@ func (c wiring) Adopt(x StoredObject, fetch func() error) error {
 	if !c.disk.Holds(x.Ref.Digest) {
 		if done, ok := c.disk.EvictCopiesFor(x.Size); ok {
 			defer done()
-		} else if !c.resolver.InUse().MayDisplace(x.Ref.Digest) {
+		} else if !c.inUse.MayDisplace(x.Ref.Digest) {
 			return fmt.Errorf("%s: %w", x.Ref, content.ErrNoRoom)
 		}
 	}
-	req := Request{Ref: x.Ref}
-	earlier, _ := c.lastAccess(req)
+	earlier := c.permissions.Access.ConfirmedAt(Request{Ref: x.Ref})
 	if err := fetch(); err != nil || x.Confirmed.IsZero() {
 		return err
 	}
-	c.revoking.Lock()
-	defer c.revoking.Unlock()
-	confirmed := later(earlier.at, x.Confirmed)
-	if own, ok := c.lastAccess(req); ok && confirmed.Before(own.at) {
-		own.at = confirmed
-		c.metadata.Put(accessRecordKey(c.accessKey(req)), own.encode())
-	}
+	c.permissions.Access.Backdate(x.Ref, earlier, x.Confirmed)
 	return nil
 }

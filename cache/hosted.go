@@ -3,13 +3,14 @@ package cache
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // This file has what clients, operators and other members do with pushed and pinned content. Package hosted does it.
@@ -60,13 +61,16 @@ func (c *Cache) Forget(p Pin) { c.hosted.Drop(p) }
 
 // Unpin removes a pin, and reports whether it existed. Its content can be evicted from now on.
 func (c *Cache) Unpin(owner string, ref Ref) (bool, error) {
-	old, _ := c.hosted.Find(owner, ref)
-	return c.UnpinOlder(owner, ref, later(c.o.Now(), old.At)) // the clock may have been set back
+	at := c.o.Now()
+	if old, _ := c.hosted.Find(owner, ref); old.At.After(at) { // the clock was set back
+		at = old.At
+	}
+	return c.UnpinOlder(owner, ref, at)
 }
 
 // UnpinOlder removes a pin unless it was set after at. Copies of it that other members offer later are refused.
 func (c *Cache) UnpinOlder(owner string, ref Ref, at time.Time) (bool, error) {
-	if owner == PushOwner && c.inBucket(ref.Registry) {
+	if owner == PushOwner && c.policy.InBucket(ref.Registry) {
 		c.forgetDeleted(ref)
 	}
 	return c.hosted.UnpinOlder(owner, ref, at)
@@ -127,7 +131,7 @@ func (c *Cache) Push(ctx context.Context, p Push) (Pushed, error) {
 
 // PushRecalled is Push for an image that may be recalled. Clients get it only after the recall is undone.
 func (c wiring) PushRecalled(ctx context.Context, p Push) (Pushed, error) {
-	if c.inBucket(p.Ref.Registry) {
+	if c.policy.InBucket(p.Ref.Registry) {
 		if err := c.moveFirst(ctx, p.Names(p.Ref.Digest)...); err != nil {
 			return Pushed{}, err
 		}
@@ -135,7 +139,7 @@ func (c wiring) PushRecalled(ctx context.Context, p Push) (Pushed, error) {
 	}
 	pushed, err := c.hosted.Push(ctx, p)
 	if err == nil {
-		c.forgetMissing(p.Ref.Repository())
+		c.fetcher.ForgetMissing(p.Ref.Repository())
 	}
 	return pushed, err
 }
@@ -143,7 +147,7 @@ func (c wiring) PushRecalled(ctx context.Context, p Push) (Pushed, error) {
 // DeletePushed deletes a tag, a manifest with all its tags, or a blob. What only they used is kept for a time, because a push
 // may be about to use it. The error is ErrNotFound if there is no such pushed content.
 func (c *Cache) DeletePushed(ctx context.Context, ref Ref) error {
-	if c.inBucket(ref.Registry) {
+	if c.policy.InBucket(ref.Registry) {
 		return c.deleteInBucket(ctx, ref)
 	}
 	return c.hosted.WithRoom(func() error { return c.hosted.DeletePushed(ctx, ref) })
@@ -155,13 +159,13 @@ func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
 	if err := c.resolver.CheckMount(ctx, content.RequestOf(ctx, from)); err != nil {
 		return err
 	}
-	if c.inBucket(to.Registry) {
+	if c.policy.InBucket(to.Registry) {
 		return c.mountInBucket(ctx, from, to)
 	}
-	b, err := c.openStored(ctx, content.RequestOf(ctx, from))
-	if err != nil && c.o.Owns != nil && c.isHosted(from.Registry) { // another member may have it
+	b, err := c.fetcher.FromStore(ctx, content.RequestOf(ctx, from))
+	if err != nil && c.policy.Clustered() && c.policy.Hosted(from.Registry) { // another member may have it
 		_ = c.hosted.FetchPart(ctx, from) // then it is still not stored
-		b, err = c.openStored(ctx, content.RequestOf(ctx, from))
+		b, err = c.fetcher.FromStore(ctx, content.RequestOf(ctx, from))
 	}
 	if err != nil {
 		return err
@@ -177,7 +181,7 @@ func (c *Cache) KeepForPush(ctx context.Context, blob Ref) error {
 	if content.RequestOf(ctx, blob).Exempt {
 		return nil // it would count as pushed here, and all clients would get it
 	}
-	if c.inBucket(blob.Registry) {
+	if c.policy.InBucket(blob.Registry) {
 		c.o.Bucket.Keep(blob, cacheForBucket{c})
 		return nil
 	}
@@ -196,7 +200,7 @@ func (c *Cache) Retag(ctx context.Context, tag Ref, d Digest) (Desc, error) {
 		return Desc{}, err
 	}
 	p := Push{Ref: at, Tags: []string{tag.Tag}, Data: b.Bytes(), Gaps: true}
-	if c.isHosted(tag.Registry) || c.inBucket(tag.Registry) {
+	if c.policy.HostedOrInBucket(tag.Registry) {
 		pushed, err := c.Push(ctx, p)
 		return pushed.Desc, err
 	}
@@ -209,7 +213,7 @@ func (c *Cache) Release(tag Ref) error { return c.ReleaseContext(context.Backgro
 // ReleaseContext is Release with a limit for the time that other members of the cluster take.
 func (c *Cache) ReleaseContext(ctx context.Context, tag Ref) error {
 	if _, overridden := c.hosted.Override(tag); overridden {
-		c.setTag(Request{Ref: tag}, nil) // the next pull asks the registry
+		c.permissions.Tags.Forget(Request{Ref: tag}) // the next pull asks the registry
 	}
 	return c.hosted.Release(ctx, tag)
 }
@@ -220,9 +224,9 @@ const maxHaving = 100
 // Having returns some repositories of hosted registries that have a blob.
 func (c *Cache) Having(d Digest) []Ref {
 	if c.o.Bucket == nil {
-		return c.hosted.Copies(d, maxHaving, c.isHosted)
+		return c.hosted.Copies(d, maxHaving, c.policy.Hosted)
 	}
-	return append(c.hosted.Copies(d, maxHaving, c.inBucket), c.o.Bucket.Having(d)...)
+	return append(c.hosted.Copies(d, maxHaving, c.policy.InBucket), c.o.Bucket.Having(d)...)
 }
 
 // Repositories returns the repositories of a hosted registry that have a tag or a manifest, sorted.
@@ -254,7 +258,7 @@ func (c *Cache) HearPushChange(x PushChange) (bool, error) { return c.hosted.Hea
 
 // DeleteCopy deletes what was pushed under a name up to a time, because another member of the cluster has deleted it.
 func (c *Cache) DeleteCopy(name Ref, at time.Time) (bool, error) {
-	if c.inBucket(name.Registry) {
+	if c.policy.InBucket(name.Registry) {
 		c.forgetDeleted(name)
 	}
 	return c.hosted.DeleteCopy(name, at)
@@ -289,12 +293,13 @@ const (
 // openHosted opens the pushed and pinned content. It must be called before any content can be evicted.
 func (c *Cache) openHosted() *hosted.Store {
 	o := hosted.Options{
-		Now: c.o.Now, Clustered: c.o.Owns != nil, Hosted: c.isHosted, TagRule: c.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
-		Pulled: c.pulledAnywhere, Claims: c.o.Claims, Listed: c.isListed,
+		Now: c.o.Now, Clustered: c.policy.Clustered(), Hosted: c.policy.Hosted, TagRule: c.o.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
+		Claims: c.o.Claims, Listed: c.isListed,
+		Pulled: func(ctx context.Context, names []Ref) ([]time.Time, error) { return c.tags.Pulls.Anywhere(ctx, names) },
 	}
 	if c.o.Bucket != nil {
 		o.Uploaded = func(blob Ref, size int64) {
-			if c.inBucket(blob.Registry) {
+			if c.policy.InBucket(blob.Registry) {
 				c.o.Bucket.Send(cacheForBucket{c}, blob, size)
 			}
 		}
@@ -313,45 +318,12 @@ func (c *Cache) openHosted() *hosted.Store {
 	return hosted.Open(c.disk, cacheForHosted{c}, o)
 }
 
-// isPinned reports whether the requested content is pinned. Pins apply only to requests with tidepool's own credentials.
-// Other members may fetch the content of a sealed copy too.
-func (c *Cache) isPinned(req Request) bool {
-	return req.Caller == "" && (c.hosted.Has(req.Ref) || req.HeldOnly && c.hosted.IsSealed(req.Ref))
-}
-
-// pinnedName returns what a pinned tag or list stood for when the registry last confirmed it.
-func (c *Cache) pinnedName(req Request) (n tagRecord, ok bool) {
-	if req.Caller != "" {
-		return n, false
-	}
-	x, ok := c.hosted.Name(req.Ref)
-	return tagRecord{Desc: x.Desc, AsOf: x.AsOf}, ok
-}
-
-// checkHosted returns ErrNotFound for an object of a hosted registry that was not pushed. Nobody else is asked for it, unless it
-// is to be kept: then a manifest needs it that is being pushed, or another member of the cluster offers it.
-func (c *Cache) checkHosted(req Request) error {
-	if !c.isHosted(req.Ref.Registry) || req.Keep || req.Ref.Kind == KindTags || req.Ref.Kind == KindReferrers {
-		return nil
-	}
-	if req.Ref.Tag == "" && c.hosted.Has(req.Ref) {
-		return nil
-	}
-	if _, known := c.hosted.Name(req.Ref); req.Ref.Tag != "" && known {
-		return nil
-	}
-	if err := c.hosted.Doubt(); err != nil {
-		return fmt.Errorf("%s: %w", req.Ref, err)
-	}
-	return fmt.Errorf("%s: nothing was pushed under this name: %w", req.Ref, ErrNotFound)
-}
-
 // keepPulled keeps an image longer that was pulled by its digest, see hosted.Store.KeepPulled.
 func (c *Cache) keepPulled(ctx context.Context, req Request) {
 	switch {
 	case req.Caller != "":
 	case content.RequesterOf(ctx).Purpose == content.ToInspect: // such as a backup, which would otherwise keep everything forever
-	case c.inBucket(req.Ref.Registry):
+	case c.policy.InBucket(req.Ref.Registry):
 		if req.Ref.Kind == KindManifest && !req.Ref.Digest.IsZero() {
 			c.o.Bucket.KeepPulled(req.Ref, cacheForBucket{c})
 		}
@@ -364,14 +336,14 @@ func (c *Cache) keepPulled(ctx context.Context, req Request) {
 type cacheForHosted struct{ c *Cache }
 
 func (h cacheForHosted) Manifest(ref Ref) *manifest.Document {
-	doc, _ := h.c.storedDocument(ref, ref.Digest)
+	doc := h.c.store.Document(ref.Kind, ref.Digest)
 	if doc == nil {
 		return nil
 	}
 	return &doc.Document
 }
 
-func (h cacheForHosted) HasAccess(ref Ref) bool { return h.c.hasAccess(Request{Ref: ref}) }
+func (h cacheForHosted) HasAccess(ref Ref) bool { return h.c.permissions.IsGranted(Request{Ref: ref}) }
 
 func (h cacheForHosted) Fetch(ctx context.Context, ref Ref) (Desc, error) {
 	b, err := h.c.Open(content.WithKeep(ctx), ref, Whole)
@@ -384,35 +356,34 @@ func (h cacheForHosted) Fetch(ctx context.Context, ref Ref) (Desc, error) {
 }
 
 func (h cacheForHosted) Persist(d Digest) error {
-	if doc, ok := h.c.memory.get(d); ok && !h.c.disk.Holds(d) {
+	if doc, ok := h.c.store.Memory.Get(d); ok && !h.c.disk.Holds(d) {
 		return h.c.disk.StoreBytes(d, doc.Data, disk.Kept)
 	}
 	return nil
 }
 
 func (h cacheForHosted) Add(doc manifest.Document) {
-	o := &document{Document: doc}
-	h.c.memory.put(o)
-	h.c.catalog.RecordParts(&o.Document)
+	h.c.store.Memory.Put(&store.Document{Document: doc})
+	h.c.catalog.RecordParts(&doc)
 }
 
 func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) error {
 	req := Request{Ref: tag}
-	known := h.c.lookupTag(req)
+	known := h.c.permissions.Tags.Known(req)
 	if err := set(); err != nil {
 		return err
 	}
-	h.c.recordHistory(req, tagRecord{Desc: d, AsOf: at})
-	h.c.notifyTagChanged(req, known.Digest, d.Digest, at)
+	h.c.tags.AddToHistory(req, catalog.Tag{Desc: d, AsOf: at})
+	h.c.tags.AnnounceMove(req, known.Digest, d.Digest, at)
 	return nil
 }
 
 func (h cacheForHosted) Changed(repo Ref) {
-	if !h.c.isHosted(repo.Registry) { // otherwise no source is asked
-		h.c.forgetMissing(repo.Repository())
+	if !h.c.policy.Hosted(repo.Registry) { // otherwise no source is asked
+		h.c.fetcher.ForgetMissing(repo.Repository())
 	}
 }
 
 func (h cacheForHosted) Delete(ctx context.Context, gone map[Ref][]Digest) {
-	_, _ = h.c.dropContent(ctx, gone, h.c.o.Now()) // fails only if ctx has ended; then it is evicted some time
+	_, _ = h.c.cleanup.Drop(ctx, gone, h.c.o.Now()) // fails only if ctx has ended; then it is evicted some time
 }

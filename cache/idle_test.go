@@ -108,7 +108,7 @@ func TestMemoryOfWaitingClients(t *testing.T) {
 			data := staticContent()[i : i+size]
 			ref := h.addBlob("docker.io", "library/a", data)
 			wg.Go(func() {
-				if _, _, err := fetch(ctx, c, ref, size/2, part, bytes.NewReader(data)); !errors.Is(err, context.Canceled) {
+				if _, _, err := fetchRange(ctx, c, ref, size/2, part, bytes.NewReader(data)); !errors.Is(err, context.Canceled) {
 					t.Errorf("%v", err)
 				}
 			})

@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // StoredObject is a stored object, with one of its names at the registry.
@@ -26,7 +29,7 @@ type StoredObject struct {
 // credentials, so there may be fewer than n. more reports whether there are objects after them.
 func (c *Cache) Inventory(skip, n int) (objects []StoredObject, more bool) {
 	return c.inventory(skip, n, func(ref Ref, confirmed time.Time, isFirst bool) bool {
-		return isFirst && c.stillValid(ref.Registry, confirmed)
+		return isFirst && c.policy.Unexpired(ref.Registry, confirmed)
 	})
 }
 
@@ -37,15 +40,9 @@ func (c *Cache) inventory(skip, n int, include func(ref Ref, confirmed time.Time
 	for _, e := range entries {
 		names[e.Digest] = nil
 	}
-	c.metadata.Scan(accessPrefix, func(key string, value []byte) bool {
-		ref, caller, ok := parseAccessKey(key)
-		access, isSound := decodeAccess(value)
-		known, isListed := names[ref.Digest]
-		isContent := ref.Repo != "" && (ref.Kind == KindBlob || ref.Kind == KindManifest)
-		isShared := caller == "" || caller == anyCaller
-		isPermission := ok && isSound && isShared
-		if isListed && isContent && isPermission {
-			names[ref.Digest] = append(known, StoredObject{Ref: ref, Size: access.size, Confirmed: access.at})
+	c.permissions.Access.Each(Ref{}, func(x permission.Confirmation) bool {
+		if known, isListed := names[x.Ref.Digest]; isListed && store.IsContent(x.Ref) && x.IsShared() {
+			names[x.Ref.Digest] = append(known, StoredObject{Ref: x.Ref, Size: x.Size, Confirmed: x.At})
 		}
 		return true
 	})
@@ -58,7 +55,7 @@ func (c *Cache) inventory(skip, n int, include func(ref Ref, confirmed time.Time
 				objects = append(objects, x)
 			}
 		}
-		if kept := c.resolver.KeptAs(e.Digest); kept.Repo != "" && len(objects) == first {
+		if kept := c.tags.Vanished.KeptAs(e.Digest); kept.Repo != "" && len(objects) == first {
 			objects = append(objects, StoredObject{Ref: kept, Size: e.Size, HotCopy: isCopy})
 		}
 	}
@@ -76,35 +73,12 @@ func (c *Cache) Room() float64 {
 
 // Names calls fn for all known tags, with their digest and the time when the registry last confirmed it.
 func (c *Cache) Names(fn func(ref Ref, d Desc, asOf time.Time)) {
-	c.catalog.EachTag(Ref{}, func(ref Ref, n tagRecord) {
-		if c.isKnown(ref, n) {
+	c.catalog.EachTag(Ref{}, func(ref Ref, n catalog.Tag) {
+		if c.permissions.IsListable(ref, n.AsOf) {
 			fn(ref, n.Desc, n.AsOf)
 		}
 	})
 }
-
-// isKnown reports whether the record of a tag still counts. That of a private tag stops to when its registry withdraws access.
-func (c *Cache) isKnown(tag Ref, n tagRecord) bool {
-	return c.stillValid(tag.Registry, n.AsOf) || c.resolver.MayServeIfDown(tag, n.AsOf)
-}
-
-// Learn records what a tag stood for at a time, as another member has heard it from the registry. It ignores this if
-// there is a later record.
-func (c *Cache) Learn(ref Ref, d Desc, asOf time.Time) {
-	req := Request{Ref: ref}
-	if !c.isShared(req) || d.Digest.IsZero() || asOf.After(c.o.Now().Add(skew)) {
-		return
-	}
-	if !asOf.After(c.invalidations.of(ref).purged) {
-		return // purged here; the other member does not know this yet
-	}
-	if r := c.lookupTag(req); !r.exists() || r.AsOf.Before(asOf) {
-		c.storeTag(req, tagRecord{Desc: d, AsOf: asOf})
-	}
-}
-
-// skew is how far the clock of another member may be ahead. With NTP the difference is a thousandth of that.
-const skew = time.Minute
 
 // Image is a tag whose manifest is stored.
 type Image struct {
@@ -167,7 +141,7 @@ func (c *Cache) imagesByName(match func(Ref) bool) map[string]*Image {
 		tags[p.Ref.String()] = i
 	}
 	c.Names(func(ref Ref, d Desc, _ time.Time) {
-		if pinned[ref] == nil && c.holds(d.Digest) && match(ref) {
+		if pinned[ref] == nil && c.store.Holds(d.Digest) && match(ref) {
 			tags[ref.String()] = &Image{Ref: ref, Digest: d.Digest}
 		}
 	})
@@ -176,12 +150,7 @@ func (c *Cache) imagesByName(match func(Ref) bool) map[string]*Image {
 
 // measure fills in how much of an image is stored here, and reports whether its manifest is.
 func (c *Cache) measure(ctx context.Context, i *Image) bool {
-	extent, ok := inuse.Measure(ctx, i.Ref.At(i.Digest), c.holds, func(ref Ref) *manifest.Document {
-		if a, err := c.peekManifest(ref); err == nil {
-			return &a.doc.Document
-		}
-		return nil
-	})
+	extent, ok := inuse.Measure(ctx, i.Ref.At(i.Digest), c.store.Holds, func(ref Ref) *manifest.Document { return c.store.PeekManifest(ref.Digest) })
 	for _, part := range extent.Missing {
 		i.Missing = append(i.Missing, Missing{part.Digest, part.Size, part.Platform, part.Kind == KindManifest})
 	}

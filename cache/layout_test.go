@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 )
 
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be
@@ -59,7 +60,7 @@ func TestBadState(t *testing.T) {
 						time.Sleep(settleTime)
 					}
 					// A lost permission is restored with a sample. The content is not downloaded again.
-					if sent := w.sentBytes(w.refs[1].Digest); sent != 100<<10 && sent != 100<<10+sampleSize {
+					if sent := w.sentBytes(w.refs[1].Digest); sent != 100<<10 && sent != 100<<10+fetch.SampleSize {
 						t.Errorf("%d bytes fetched of what was held", sent)
 					}
 					mustClose(t, c)
@@ -90,7 +91,7 @@ func TestNewerFormat(t *testing.T) {
 			if err := w.pullAll(t.Context(), c); err != nil {
 				t.Error(err)
 			}
-			if sent := w.sentBytes(w.refs[1].Digest); sent > 100<<10+int64(n+1)*sampleSize {
+			if sent := w.sentBytes(w.refs[1].Digest); sent > 100<<10+int64(n+1)*fetch.SampleSize {
 				t.Errorf("%d bytes fetched of what was held", sent)
 			}
 			if c.disk.Clean {

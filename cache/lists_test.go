@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 )
 
 // listed reads a list of tags.
@@ -99,15 +100,15 @@ func TestHints(t *testing.T) {
 		if a, b := c.Hint("a"), c.Hint("b"); a != "x/y" || b != "" {
 			t.Errorf("%q, %q", a, b)
 		}
-		later.Store(int64(recordTTL - time.Hour))
+		later.Store(int64(cleanup.RecordTTL - time.Hour))
 		c.LeaveHint("new", "n")
-		c.metadata.Flush()
-		c.prune(t.Context(), defaultHistory)
+		c.store.Metadata.Flush()
+		c.cleanup.Prune(t.Context(), cleanup.DefaultHistory)
 		if c.Hint("a") == "" {
 			t.Error("forgotten early")
 		}
 		later.Add(int64(2 * time.Hour))
-		c.prune(t.Context(), defaultHistory)
+		c.cleanup.Prune(t.Context(), cleanup.DefaultHistory)
 		if c.Hint("a") != "" || c.Hint("new") != "n" {
 			t.Error("kept for ever, or not at all")
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // memberCache is the cache of a cluster member. keeping is used for the next content that it fetches.
@@ -15,16 +16,24 @@ type memberCache struct {
 	h       *fakeRegistry
 	keeping disk.Keeping
 	seed    uint64
+	landed  func(Ref, Desc, disk.Keeping) // optional
 }
 
 const (
 	memoryBudget = 2 << 20
-	blobSize     = 4<<10 - overhead // with this overhead it uses 4 KiB
+	blobSize     = 4<<10 - store.EntryOverhead // with this overhead it uses 4 KiB
 )
 
 func newMemberCache(t *testing.T) *memberCache {
 	s := &memberCache{h: newFakeRegistry()}
-	s.Cache = open(t, s.h, Options{ScrubRate: -1, Memory: memoryBudget, Keep: func(Ref) disk.Keeping { return s.keeping }})
+	s.Cache = open(t, s.h, Options{
+		ScrubRate: -1, Memory: memoryBudget, Keep: func(Ref) disk.Keeping { return s.keeping },
+		Landed: func(ref Ref, d Desc, k disk.Keeping) {
+			if s.landed != nil {
+				s.landed(ref, d, k)
+			}
+		},
+	})
 	return s
 }
 
@@ -49,9 +58,9 @@ func (s *memberCache) fetch(t *testing.T, k disk.Keeping, n, often int) (refs []
 
 // inMemory returns how many of refs are in memory, after all changes were applied.
 func (s *memberCache) inMemory(refs []Ref) (n int) {
-	s.memory.tier.Wait()
+	s.store.Memory.Wait()
 	for _, ref := range refs {
-		if _, ok := s.memory.get(ref.Digest); ok {
+		if _, ok := s.store.Memory.Get(ref.Digest); ok {
 			n++
 		}
 	}
@@ -81,7 +90,7 @@ func TestCopiesShareTheMemory(t *testing.T) {
 func TestMemoryBudget(t *testing.T) {
 	for budget, want := range map[int64]int64{memoryBudget: memoryBudget, 0: defaultMemory, 1: 1} {
 		c := open(t, newFakeRegistry(), Options{Memory: budget})
-		if got := c.memory.tier.MaxCost(); got != want {
+		if got := c.store.Memory.Budget(); got != want {
 			t.Errorf("a budget of %d gives %d bytes, want %d", budget, got, want)
 		}
 	}

@@ -51,7 +51,7 @@ func TestLargerThanTheDisk(t *testing.T) {
 					if !ranges {
 						off, n = 0, -1
 					}
-					if _, _, err := fetch(t.Context(), c, ref, off, n, large); err != nil {
+					if _, _, err := fetchRange(t.Context(), c, ref, off, n, large); err != nil {
 						t.Errorf("%q, %d+%d: %v", name, off, n, err)
 					}
 				}

@@ -56,7 +56,7 @@ func TestManyClientsWithoutSpace(t *testing.T) {
 			x.o.ScrubRate = -1
 			c := open(t, h, x.o)
 			inParallel(20, func(i int) {
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("%s: %d: %d bytes, %v", x.name, i, n, err)
 				}
 			})
@@ -157,7 +157,7 @@ func TestLateComers(t *testing.T) {
 				case i >= 10:
 					time.Sleep(300 * time.Millisecond)
 				}
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("%d: %d bytes, %v", i, n, err)
 				}
 			})
@@ -183,7 +183,7 @@ func TestRangesWithoutSpace(t *testing.T) {
 			}
 		}
 	})
-	if n, _, err := fetch(t.Context(), c, ref, 1000, -1, blob); err != nil {
+	if n, _, err := fetchRange(t.Context(), c, ref, 1000, -1, blob); err != nil {
 		t.Errorf("%d bytes, %v", n, err)
 	}
 }
@@ -348,7 +348,7 @@ func TestPassthroughWithoutPermission(t *testing.T) {
 		c := open(t, h, Options{FS: fullDisk(0), ScrubRate: -1, Private: func(string) bool { return true }})
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); err != nil {
+			if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 				t.Errorf("%d bytes, %v", n, err)
 			}
 		})
@@ -374,7 +374,7 @@ func TestPassthroughWithoutPermission(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		third := h.addContent("docker.io", "acme/mine", blob.digest, blob)
-		if n, _, err := fetch(t.Context(), c, third, 0, -1, blob); err != nil {
+		if n, _, err := fetchRange(t.Context(), c, third, 0, -1, blob); err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 		wg.Wait()
@@ -394,14 +394,14 @@ func TestCloseDuringPassthrough(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 3 {
 			wg.Go(func() {
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, blob); !errors.Is(err, ErrClosed) {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); !errors.Is(err, ErrClosed) {
 					t.Errorf("%d bytes, %v", n, err)
 				}
 			})
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		wg.Go(func() {
-			if n, _, err := fetch(ctx, c, ref, 0, -1, blob); !errors.Is(err, context.Canceled) {
+			if n, _, err := fetchRange(ctx, c, ref, 0, -1, blob); !errors.Is(err, context.Canceled) {
 				t.Errorf("%d bytes, %v", n, err)
 			}
 		})
@@ -537,7 +537,7 @@ func TestWrongBytesWithoutSpaceAreCounted(t *testing.T) {
 			source.doubts = nil
 			ref := h.addContent("docker.io", "library/a", Sum(data), x.sent)
 			for range 2 {
-				if n, _, err := fetch(t.Context(), c, ref, 0, -1, x.sent); !errors.Is(err, ErrCorrupt) {
+				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, x.sent); !errors.Is(err, ErrCorrupt) {
 					t.Errorf("%s: %d bytes, %v", x.name, n, err)
 				}
 			}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 )
 
 // The methods in this file look at the store without using it. They send no request, count no hit, and do not affect what is evicted.
@@ -15,15 +15,19 @@ import (
 func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	req := Request{Ref: ref}
 	if ref.Kind == KindReferrers {
-		return c.peekReferrers(req)
+		list, err := c.tags.PeekReferrers(ref)
+		if err != nil {
+			return Desc{}, nil, err
+		}
+		return list.Desc, list.Doc.Data, nil
 	}
 	if ref.Tag != "" {
 		req = req.At(c.resolver.LastNamed(ref))
 	}
-	if !c.isPinned(req) && (c.isHosted(ref.Registry) || c.byCaller(ref.Registry) || !c.wasInRepository(req)) {
+	if !c.permissions.MayInspect(req.Ref) {
 		return Desc{}, nil, ErrNotHeld
 	}
-	doc, file, _ := c.lookup(req.Ref, req.Ref.Digest, false)
+	doc, file, _ := c.store.Peek(ref.Kind, req.Ref.Digest)
 	switch {
 	case doc != nil:
 		return doc.Desc, doc.Data[:min(doc.Size, limit)], nil
@@ -33,30 +37,6 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	data := make([]byte, min(file.Size, limit))
 	_, err := io.ReadFull(file, data)
 	return Desc{Digest: req.Ref.Digest, Size: file.Size}, data, cmp.Or(err, file.Close())
-}
-
-func (c *Cache) peekReferrers(req Request) (Desc, []byte, error) {
-	list := content.NewReferrerList()
-	known, ok := c.catalog.Tag(req)
-	if !ok {
-		known, ok = c.pinnedName(req)
-	}
-	if ok {
-		if doc, _, _ := c.lookup(req.Ref, known.Digest, false); doc != nil {
-			_ = list.Join(doc.Data) // a list that cannot be read has no entries
-		}
-	}
-	for _, doc := range c.pushedReferrers(req.Ref) {
-		list.Add(doc.AsReferrer())
-	}
-	if len(list.Manifests) == 0 {
-		return Desc{}, nil, ErrNotHeld
-	}
-	a, err := ownList(Found{}, req.Ref, list)
-	if err != nil {
-		return Desc{}, nil, err
-	}
-	return a.Desc, a.doc.Data, nil
 }
 
 // EachTag calls fn for every known tag, in no particular order. Unlike Images it reads no manifests, so it sets only Ref, Digest, Pinned,
@@ -73,13 +53,13 @@ func (c *Cache) EachTag(fn func(Image)) {
 			pins[key] = pinned{d, owner == PushOwner}
 		}
 	})
-	c.catalog.EachTag(Ref{}, func(tag Ref, n tagRecord) {
+	c.catalog.EachTag(Ref{}, func(tag Ref, n catalog.Tag) {
 		key := [3]string{tag.Registry, tag.Repo, tag.Tag}
 		pin, isPinned := pins[key]
 		if isPinned {
 			delete(pins, key)
 			n.Digest = c.resolver.LastNamed(tag)
-		} else if !c.isKnown(tag, n) {
+		} else if !c.permissions.IsListable(tag, n.AsOf) {
 			return
 		}
 		fn(Image{Ref: tag, Digest: n.Digest, Pinned: isPinned, Pushed: pin.isPushed, Pulled: pulled[tag.String()]})

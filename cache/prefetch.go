@@ -26,10 +26,10 @@ type clientRepo struct{ client, registry, repo string }
 
 // prefetchLayers begins to download the layers of an image after one that a client has requested completely.
 func (c *Cache) prefetchLayers(ctx context.Context, req Request, image Digest) {
-	if req.Urgency() != Interactive || c.o.Fill == FillAsked || c.isHosted(req.Ref.Registry) {
+	if req.Urgency() != Interactive || c.o.Fill == FillAsked || c.policy.Hosted(req.Ref.Registry) {
 		return
 	}
-	doc, _ := c.storedDocument(req.Ref.Repository().At(image), image)
+	doc := c.store.Document(KindManifest, image)
 	if doc == nil {
 		return
 	}
@@ -48,19 +48,19 @@ func (c *Cache) prefetchLayers(ctx context.Context, req Request, image Digest) {
 // prefetch downloads a blob in the background, unless it is stored or being downloaded.
 func (c *Cache) prefetch(ctx context.Context, req Request) {
 	req.Client = ""
-	c.downloads.GoUnlessStored(req.Ref, func() {
+	c.fetcher.Downloads.GoUnlessStored(req.Ref, func() {
 		requested := ctx
 		ctx, cancel := context.WithCancel(req.WithUrgency(Warming).Context(context.WithoutCancel(ctx)))
 		defer cancel()
 		defer context.AfterFunc(requested, func() { time.AfterFunc(prefetchGrace, cancel) })()
-		c.thrift.prepaid.Add(req.Ref.Digest, struct{}{}) // first, because the client may join before Open returns
+		c.fetcher.MarkPrefetched(req.Ref.Digest) // first, because the client may join before Open returns
 		b, err := c.Open(ctx, req.Ref, Whole)
 		if err == nil {
 			err = b.Prove(ctx)
 			_ = b.Close()
 		}
 		if err != nil || b.From != FromUpstream {
-			c.thrift.prepaid.Remove(req.Ref.Digest)
+			c.fetcher.TakePrefetched(req.Ref.Digest)
 		}
 		if err != nil {
 			c.log.Debug("cannot prefetch a layer", zap.Stringer("ref", req.Ref), zap.Error(err))

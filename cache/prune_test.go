@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -27,7 +28,7 @@ type build struct {
 	digest     Digest
 }
 
-var shortHistory = historyLimits{tags: 6, permissions: 12}
+var shortHistory = cleanup.HistoryLimits{Tags: 6, Permissions: 12}
 
 func newChurn(t *testing.T, o Options) *churn {
 	o.Dir = t.TempDir()
@@ -75,7 +76,7 @@ func (x *churn) pull(b build) build {
 func (x *churn) evict(digests ...Digest) {
 	for _, d := range digests {
 		x.disk.Remove(disk.Key{Digest: d})
-		x.memory.drop(d)
+		x.store.Memory.Drop(d)
 	}
 }
 
@@ -85,8 +86,8 @@ func (x *churn) passOneOffs(n int) (records int) {
 		b := x.pull(x.publish("ci", fmt.Sprint(x.builds)))
 		x.evict(b.digest, b.layer.Digest)
 	}
-	x.prune(x.t.Context(), shortHistory)
-	x.metadata.Scan("", func(string, []byte) bool { records++; return true })
+	x.cleanup.Prune(x.t.Context(), shortHistory)
+	x.store.Metadata.Scan("", func(string, []byte) bool { records++; return true })
 	return records
 }
 
@@ -148,7 +149,7 @@ func TestEvictionForgetsNoDecision(t *testing.T) {
 
 		x.registry.set(func(r *fakeRegistry) { r.head = nil })
 		x.publish("frozen", "1")
-		restart(recordTTL)
+		restart(cleanup.RecordTTL)
 		if found, err := x.Stat(t.Context(), images["frozen"].tag); found.Digest != images["frozen"].digest {
 			t.Errorf("the frozen tag resolves to %v (%v), want its first digest", found.Digest, err)
 		}

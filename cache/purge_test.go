@@ -70,7 +70,7 @@ func (s *site) purge(t *testing.T, ref Ref) Purged {
 // holds returns the names of the layers that are stored.
 func (s *site) holds(names ...string) (held []string) {
 	for _, name := range names {
-		if s.c.holds(s.refs[name].Digest) {
+		if s.c.store.Holds(s.refs[name].Digest) {
 			held = append(held, name)
 		}
 	}
@@ -198,7 +198,7 @@ func TestDrop(t *testing.T) {
 		time.Sleep(time.Second)
 		// The state of a member that never had the manifests.
 		for _, relations := range []string{"c", "p"} {
-			s.c.metadata.Each(relations, func(key string, _ []byte) { s.c.metadata.Put(key, nil) })
+			s.c.store.Metadata.Each(relations, func(key string, _ []byte) { s.c.store.Metadata.Put(key, nil) })
 		}
 		p, err := s.c.Drop(t.Context(), s.refs["a:1"], all, time.Now())
 		if got := strings.Join(s.holds(layersOfSite...), " "); err != nil || p.Things != 3 || got != "a/both b/both" {

@@ -169,7 +169,7 @@ func TestDamagedPullKeepsPushed(t *testing.T) {
 			t.Fatalf("%q, %v", files, err)
 		}
 		damage(t, files[0], 0)
-		c.memory.drop(pulled.Digest)
+		c.store.Memory.Drop(pulled.Digest)
 		if err := read(t.Context(), c, pushed, 0, -1, data); err != nil || c.disk.Damaged.Load() != 1 {
 			t.Errorf("%v, %d damaged", err, c.disk.Damaged.Load())
 		}

@@ -17,7 +17,7 @@ func TestReadErrorsKeepPushed(t *testing.T) {
 		for how, use := range map[string]func(context.Context, *Cache, Ref, []byte){
 			"pull":  func(ctx context.Context, c *Cache, ref Ref, data []byte) { _ = read(ctx, c, ref, 0, -1, data) },
 			"range": func(ctx context.Context, c *Cache, ref Ref, data []byte) { _ = read(ctx, c, ref, 10, 20, data) },
-			"scrub": func(ctx context.Context, c *Cache, _ Ref, _ []byte) { c.scrub(ctx) },
+			"scrub": func(ctx context.Context, c *Cache, _ Ref, _ []byte) { c.store.Scrub(ctx, c.o.ScrubRate) },
 			"pin": func(ctx context.Context, c *Cache, ref Ref, _ []byte) {
 				_ = c.Mount(ctx, ref, Ref{Registry: ownRegistry, Repo: "other", Kind: KindBlob})
 			},
@@ -34,7 +34,7 @@ func TestReadErrorsKeepPushed(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					c.memory.drop(ref.Digest)
+					c.store.Memory.Drop(ref.Digest)
 					files.when(func(a operation) error {
 						if a.verb == "read" {
 							return unix.EIO

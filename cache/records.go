@@ -6,52 +6,84 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
-	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
+	"github.com/tidepool-oci/tidepool/cache/internal/tags"
 )
 
-// This file connects the cache with package catalog.
+// This file has the methods that read or set what the cache knows about tags and content, without a request to the source.
 
-// tagRecord is what a tag or a list resolves to.
-type tagRecord = catalog.Tag
+// Forever is longer than any process runs.
+const Forever = policy.Forever
+
+// Aging says how long a tag or a list may be served without asking the source. With the zero value the source is always
+// asked, and no stale record is served.
+type Aging = policy.Aging
 
 // TagVersion is an earlier digest of a tag. Since is when the registry first reported it to this cache. The tag may have
 // changed before that.
 type TagVersion = catalog.Version
 
-func (c *Cache) openCatalog() *catalog.Catalog {
-	return catalog.New(c.metadata, c.o.Now, func(d Digest) *manifest.Document {
-		if doc, _, _ := c.lookup(Ref{Kind: KindManifest}, d, false); doc != nil {
-			return &doc.Document
-		}
-		return nil
-	})
-}
+// HeldBackTag is a tag that has moved upstream, and whose stored image clients get in order to save a pull.
+type HeldBackTag = tags.HeldBackTag
 
-// sizeFromManifest returns the size of a blob according to a manifest of the repository. This saves a request to the
-// registry.
-func (c *Cache) sizeFromManifest(req Request) (size int64, ok bool) {
-	return c.catalog.SizeOf(req.Ref.Digest, func(parent Digest) bool { return c.hasAccess(req.For(req.Ref.Repository().At(parent))) })
+// Member is the caller of requests from other members of the cluster, for registries that are accessed with each client's own
+// credentials. The other member asks the registry itself, with the credentials of its client. A request that comes through the client
+// listener never has this caller.
+const Member = permission.Member
+
+// Holds reports whether content is stored. It does not check permissions.
+func (c *Cache) Holds(d Digest) bool { return c.disk.Holds(d) }
+
+// Keeps reports whether this member stores the content of ref after it was fetched.
+func (c *Cache) Keeps(ref Ref) bool { return c.policy.Keeps(ref) }
+
+// Rank marks stored content as a hot copy or as this member's own content.
+func (c *Cache) Rank(d Digest, hotCopy bool) {
+	keeping := disk.Kept
+	if hotCopy {
+		keeping = disk.HotCopy
+	}
+	c.disk.SetRetention(d, keeping)
 }
 
 // ParentsOf returns the manifests that need a manifest or a blob, as far as that is known.
 func (c *Cache) ParentsOf(d Digest) (all []Digest) { return c.catalog.ParentsOf(d) }
 
-// History returns the known digests of a tag, the newest first. It has nothing for registries that are asked with their
-// callers' own logins.
-func (c *Cache) History(ref Ref) []TagVersion { return c.catalog.History(ref) }
+// HasServed reports whether a registry is known to have content in a repository.
+func (c *Cache) HasServed(repo Ref) (has bool) { return c.permissions.Access.HasServed(repo) }
+
+// Sure reports whether the repository is known to have the object, so that no request is necessary. This is so for a
+// tag or a list that is fresh. It is also so for content that this caller may read, or that a manifest of the
+// repository contains.
+func (c *Cache) Sure(ctx context.Context, ref Ref) bool {
+	return c.resolver.IsKnownToExist(content.RequestOf(ctx, ref))
+}
+
+// Knows reports whether there is metadata for a tag, however old. It makes no request.
+func (c *Cache) Knows(ref Ref) bool { return c.permissions.Tags.Known(Request{Ref: ref}).Exists() }
 
 // AsOf returns when the registry last confirmed a tag or a list. It is zero if nothing is known.
-func (c *Cache) AsOf(ref Ref) time.Time {
-	return c.lookupTag(Request{Ref: ref}).AsOf
-}
+func (c *Cache) AsOf(ref Ref) time.Time { return c.permissions.Tags.Known(Request{Ref: ref}).AsOf }
 
-// recordHistory records the digest of a tag if it has changed.
-func (c *Cache) recordHistory(req Request, n tagRecord) {
-	if c.isShared(req) {
-		c.catalog.AddVersion(req.Ref, TagVersion{Digest: n.Digest, Since: n.AsOf})
-	}
-}
+// History returns the known digests of a tag, the newest first. It has nothing for registries that are accessed with each client's own
+// credentials.
+func (c *Cache) History(ref Ref) []TagVersion { return c.catalog.History(ref) }
+
+// HeldBack returns the tags that this cache has held back within the last half hour and not updated since, sorted by name. The reasons
+// name no client.
+func (c *Cache) HeldBack() (all []HeldBackTag) { return c.tags.HeldBack() }
+
+// Learn records what a tag pointed to at a time, as another member has heard it from the registry. It ignores this if
+// there is a later record.
+func (c *Cache) Learn(ref Ref, d Desc, asOf time.Time) { c.tags.Learn(ref, d, asOf) }
+
+// Outdate records that the registry told another member at a time that a tag has the digest d, or was deleted if d is
+// zero. This is only a hint. The next request for the tag asks the source, and uses the known digest only if the source
+// cannot be asked. Outdate reports whether the known digest is older and different.
+func (c *Cache) Outdate(ref Ref, d Digest, asOf time.Time) bool { return c.tags.Outdate(ref, d, asOf) }
 
 // Hint returns the text for key, or "" if there is none. A hint is a short text that another package stores here for its own later
 // use. It may be lost at any time, and is deleted like other metadata unless it is set again. The hints of a content.Route last
@@ -61,30 +93,15 @@ func (c *Cache) Hint(key string) string { return c.resolver.Hint(key) }
 // LeaveHint sets the text for key. An empty text deletes the hint.
 func (c *Cache) LeaveHint(key, word string) { c.resolver.LeaveHint(key, word) }
 
-// Sure reports whether the repository is known to have the object, so that no request is necessary. This is so for a
-// tag or a list that is fresh. It is also so for content that this caller may read, or that a manifest of the
-// repository contains.
-func (c *Cache) Sure(ctx context.Context, ref Ref) bool {
-	req := content.RequestOf(ctx, ref)
-	if ref.Mutable() {
-		known := c.lookupTag(req)
-		return known.exists() && c.freshnessOf(req, known.AsOf) == fresh
-	}
-	if c.hasAccess(req) {
-		return true
-	}
-	_, ok := c.sizeFromManifest(req)
-	return ok
-}
-
 // Route returns the route through the places of a name, as a client without credentials of its own takes it.
 func (c *Cache) Route(ctx context.Context, places []Ref) content.Route {
-	return content.Route{
-		Places: places, Hints: c, DeniedIsMissing: c.o.DeniedIsMissing,
-		IsHosted: func(registry string) bool { return c.isHosted(registry) || c.inBucket(registry) },
-		IsSure:   func(place Ref) bool { return c.Sure(ctx, place) },
-	}
+	return c.resolver.Route(ctx, places)
 }
 
 // RouteList returns the hints of routes, for other members.
 func (c *Cache) RouteList() *KeyedList[*resolver.RouteHint] { return c.resolver.Routes() }
+
+// PermissionList returns the permissions that Options.CallersIfDown saves, for other members. It has only salted hashes of credentials.
+func (c *Cache) PermissionList() *KeyedList[permission.Record] {
+	return c.permissions.Callers.Saved.Shared
+}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -37,30 +38,30 @@ func TestPrune(t *testing.T) {
 			}
 		}
 		count := func() (n int) {
-			c.metadata.Scan("", func(string, []byte) bool { n++; return true })
+			c.store.Metadata.Scan("", func(string, []byte) bool { n++; return true })
 			return n
 		}
 		before := count()
 		families := func() (n int) {
-			c.metadata.Scan("p", func(string, []byte) bool { n++; return true })
-			c.metadata.Scan("c", func(string, []byte) bool { n++; return true })
+			c.store.Metadata.Scan("p", func(string, []byte) bool { n++; return true })
+			c.store.Metadata.Scan("c", func(string, []byte) bool { n++; return true })
 			return n
 		}
 		if families() != 4 {
 			t.Errorf("%d families", families())
 		}
-		time.Sleep(maintainInterval + time.Hour)
+		time.Sleep(cleanup.Interval + time.Hour)
 		if got := families(); got != 2 {
 			t.Errorf("%d families left", got)
 		}
 		if got := count(); got != before-2 {
 			t.Errorf("%d facts left of %d after a day", got, before)
 		}
-		later.Store(int64(recordTTL))
-		time.Sleep(maintainInterval)
+		later.Store(int64(cleanup.RecordTTL))
+		time.Sleep(cleanup.Interval)
 		var left []string
-		c.metadata.Scan("", func(k string, v []byte) bool {
-			if d, _, ok := subject(k, v); !ok || !c.disk.Holds(d) {
+		c.store.Metadata.Scan("", func(k string, v []byte) bool {
+			if d, _, ok := cleanup.Subject(k, v); !ok || !c.disk.Holds(d) {
 				left = append(left, k)
 			}
 			return true

@@ -51,9 +51,9 @@ func (c *Cache) storePart(ctx context.Context, x Part, open func(Part) (io.ReadC
 	if err := errors.Join(c.hosted.StoreFrom(ctx, x, body), body.Close()); err != nil {
 		return err
 	}
-	c.recordProof(Request{Ref: x.Content()}, x.Size)
+	c.permissions.Prove(Request{Ref: x.Content()}, x.Size)
 	if x.Ref.Kind == KindManifest {
-		if doc, _ := c.storedDocument(x.Ref, x.Digest); doc != nil {
+		if doc := c.store.Document(x.Ref.Kind, x.Digest); doc != nil {
 			c.catalog.RecordParts(&doc.Document)
 		}
 	}
@@ -62,5 +62,5 @@ func (c *Cache) storePart(ctx context.Context, x Part, open func(Part) (io.ReadC
 
 // isListed reports whether retention must keep a tag or a digest. Options.Listed comes first, because it may bring the lists up to date.
 func (c *Cache) isListed(name Ref) bool {
-	return c.o.Listed != nil && c.o.Listed(name) || c.resolver.InUse().IsListed(name)
+	return c.o.Listed != nil && c.o.Listed(name) || c.inUse.IsListed(name)
 }

@@ -85,7 +85,7 @@ func TestKeptForAReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newMemberCache(t)
 		var landed []Ref
-		s.o.Landed = func(ref Ref, _ Desc, k disk.Keeping) {
+		s.landed = func(ref Ref, _ Desc, k disk.Keeping) {
 			if k == disk.Kept {
 				landed = append(landed, ref)
 			}

@@ -26,7 +26,7 @@ func TestScrubOfSmallFiles(t *testing.T) {
 		time.Sleep(time.Hour)
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		c.scrub(t.Context())
+		c.store.Scrub(t.Context(), c.o.ScrubRate)
 		runtime.ReadMemStats(&after)
 		each := (after.TotalAlloc - before.TotalAlloc) / files
 		t.Logf("%d files opened in a second, %d bytes allocated for each", perSecond, each)

@@ -3,21 +3,14 @@ package cache
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 )
 
-// counters are the values that Stats reads.
-type counters struct {
-	opened                                             [5]atomic.Uint64
-	sent, fetched, stored, corrupt, revalidated, stale atomic.Uint64
-}
-
 // Served returns how many responses did not come from another member of the cluster.
 func (c *Cache) Served() (n uint64) {
-	for tier := range c.stats.opened {
+	for tier := range c.opened {
 		if Tier(tier) != FromPeer {
-			n += c.stats.opened[tier].Load()
+			n += c.opened[tier].Load()
 		}
 	}
 	return n
@@ -25,15 +18,16 @@ func (c *Cache) Served() (n uint64) {
 
 // Stats returns the current counters.
 func (c *Cache) Stats() Stats {
+	downloads := c.fetcher.Downloads
 	s := Stats{
-		Sent: c.stats.sent.Load(), Fetched: c.stats.fetched.Load() + c.downloads.Fetched.Load(),
-		Landed:      c.stats.stored.Load() + c.downloads.Stored.Load(),
-		Corrupt:     c.stats.corrupt.Load() + c.downloads.Corrupt.Load() + c.disk.Damaged.Load(),
-		Revalidated: c.stats.revalidated.Load(), Stale: c.stats.stale.Load(),
-		Scanned: c.disk.Scanned.Load(), DiskFailed: c.disk.Health() != nil, MemoryBytes: c.memory.bytes(),
+		Sent: c.fetcher.Sent.Load(), Fetched: c.fetcher.Fetched.Load() + downloads.Fetched.Load(),
+		Landed:      c.fetcher.Landed.Load() + downloads.Stored.Load(),
+		Corrupt:     c.fetcher.Corrupt.Load() + downloads.Corrupt.Load() + c.disk.Damaged.Load(),
+		Revalidated: c.tags.Revalidated.Load(), Stale: c.tags.ServedStale.Load(),
+		Scanned: c.disk.Scanned.Load(), DiskFailed: c.disk.Health() != nil, MemoryBytes: c.store.Memory.Bytes(),
 	}
 	for i := range s.Opened {
-		s.Opened[i] = c.stats.opened[i].Load()
+		s.Opened[i] = c.opened[i].Load()
 	}
 	s.RefusedNew, s.RefusedUnsigned = c.resolver.CountRefused()
 	s.HeldTags, s.RefusedTags = c.resolver.CountWithheld()
@@ -41,7 +35,7 @@ func (c *Cache) Stats() Stats {
 	s.DiskBytes, s.DiskBudget, s.DiskEntries, s.Evicted = d.Used, d.Budget, d.Entries, d.Evicted
 	s.PinnedBytes, s.HotCopyBytes = d.Pinned, d.HotCopies
 	s.Refetched = uint64(d.RefetchedBytes)
-	s.Flights, s.DiskFailedSince = c.downloads.Running(), c.disk.FailedSince()
+	s.Flights, s.DiskFailedSince = downloads.Running(), c.disk.FailedSince()
 	return s
 }
 
@@ -54,11 +48,11 @@ const lostMetadataTime = 24 * time.Hour
 // Warning returns the problems that need an operator although the disk works: metadata that is lost or cannot be saved, and a clock that
 // has jumped.
 func (c *Cache) Warning() error {
-	if err := c.metadata.Unsaved(); err != nil {
+	if err := c.store.Metadata.Unsaved(); err != nil {
 		return fmt.Errorf("the metadata in %s cannot be saved: %w; after a restart, cached images are served only while their registries "+
 			"respond: use a file system that supports mmap and locks", c.disk.In("facts.db"), err)
 	}
-	if c.disk.Existed && c.metadata.IsNew() && time.Since(c.disk.Opened) < lostMetadataTime {
+	if c.disk.Existed && c.store.Metadata.IsNew() && time.Since(c.disk.Opened) < lostMetadataTime {
 		return fmt.Errorf("the metadata in %s was lost or corrupt: cached images are not served in an outage until they have been pulled "+
 			"or warmed again", c.disk.In("facts.db"))
 	}

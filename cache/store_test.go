@@ -17,7 +17,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/sys/unix"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // stored returns a data directory with the files of an earlier process. It must be used inside a synctest bubble.
@@ -411,7 +413,7 @@ func TestScrub(t *testing.T) {
 		}
 		time.Sleep(settleTime)
 		damage(t, blobPath(dir, victim.Digest), 17)
-		time.Sleep(maintainInterval)
+		time.Sleep(cleanup.Interval)
 		if s := c.Stats(); s.Corrupt != 2 {
 			t.Errorf("the next day: %+v", s)
 		}
@@ -482,7 +484,7 @@ func TestDamaged(t *testing.T) {
 	for i, kind := range kinds {
 		for j, size := range []int{1000, 100 << 10, 2 << 20} {
 			for k, when := range []string{"clean", "unclean", "running"} {
-				if kind.trusted && when != "unclean" && size > smallBlob {
+				if kind.trusted && when != "unclean" && size > store.SmallBlob {
 					continue
 				}
 				if !longTests && !kind.trusted && (i+j+k)%3 != 0 { // each kind still meets each size and each moment

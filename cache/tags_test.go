@@ -9,6 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 const image = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","layers":[],"annotations":{"n":"%d"}}`
@@ -121,7 +124,7 @@ func wrongContent(size int) blobContent { return bytes.NewReader(make([]byte, si
 func TestHostileUpstream(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
-	for _, size := range []int{100, smallBlob, 1 << 20} {
+	for _, size := range []int{100, store.SmallBlob, 1 << 20} {
 		h := newFakeRegistry()
 		secret := randomBytes(7, size)
 		private := h.addBlob("registry.corp", "secret/a", secret)
@@ -165,7 +168,7 @@ func TestPossession(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if sent := h.bytes(one.Digest); sent > int64(len(data))+sampleSize {
+	if sent := h.bytes(one.Digest); sent > int64(len(data))+fetch.SampleSize {
 		t.Errorf("%d bytes were sent for %d and a sample", sent, len(data))
 	}
 }
@@ -215,7 +218,7 @@ func TestPrivatePermissionsExpire(t *testing.T) {
 	}
 	h.set(func(h *fakeRegistry) { h.down = false })
 	h.remove(ref)
-	c.retryAfter.until.Purge() // these pauses go by the real clock
+	c.fetcher.EndBackoff(Request{Ref: ref.Repository()}) // it goes by the real clock
 	if _, _, err := pull(t.Context(), c, ref, data); !errors.Is(err, ErrNotFound) {
 		t.Errorf("after a day, revoked: %v", err)
 	}

@@ -112,7 +112,7 @@ func (a *allotment) judge(c class, n need) verdict {
 	case !fits:
 		return noRoom
 	case len(n.missing) > 0:
-		return fetch
+		return toFetch
 	}
 	return keep
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // reported returns the records that this member counts. Listed images that could not even be looked up are among them.
@@ -56,11 +57,11 @@ func (u *Tracker) resolveInOutage(ctx context.Context, x *Record) (Digest, Probl
 		return Digest{}, Problem{Reason: x.obstacle()}
 	case u.isOnlyForCallers(x.Registry):
 		return Digest{}, Problem{Reason: CallerOnly}
-	case x.Tag != "" && u.store.Route(ctx, nil).DependsOnCaller(x.Ref()):
+	case x.Tag != "" && u.client.Route(ctx, nil).DependsOnCaller(x.Ref()):
 		return Digest{}, Problem{CallerOnly, "clients with credentials reach it through a virtual upstream whose earlier member has access: caller"}
 	}
 	isBuilt := u.now().Sub(x.Built) <= Period
-	a, err := u.rules.Preview(ctx, Request{Ref: x.Ref(), Runtime: !isBuilt, Attests: u.needsAttestations(x), DryRun: content.InOutage})
+	a, err := u.client.Preview(ctx, Request{Ref: x.Ref(), Runtime: !isBuilt, Attests: u.needsAttestations(x), DryRun: content.InOutage})
 	switch {
 	case errors.Is(err, content.ErrNotHeld): // its signature has yet to be verified
 		return Digest{}, u.whyIncomplete(x, x.Newest().Digest, state{})
@@ -93,7 +94,7 @@ func (u *Tracker) whyIncomplete(x *Record, version Digest, s state) Problem {
 // refine returns the reason whose remedy works for an image.
 func (u *Tracker) refine(x *Record, problem Problem) Problem {
 	switch {
-	case u.rules.Upstream(x.Registry).ByCaller && slices.Contains([]Reason{Denied, Withdrawn, Expired}, problem.Reason):
+	case u.policy.ByCaller(x.Registry) && slices.Contains([]Reason{Denied, Withdrawn, Expired}, problem.Reason):
 		return Problem{Reason: CallerOnly}
 	case problem.Reason == Denied && (x.WasRequested(u.now()) || !x.Stored.Complete.IsZero()):
 		problem.Reason = Withdrawn
@@ -103,12 +104,12 @@ func (u *Tracker) refine(x *Record, problem Problem) Problem {
 
 // CheckRest finishes a dry run that has resolved a name to a: it returns an error if the client needs a part that neither the cluster has
 // nor the registry supplies.
-func (u *Tracker) CheckRest(ctx context.Context, req Request, a Named) error {
+func (u *Tracker) CheckRest(ctx context.Context, req Request, a store.Found) error {
 	isCredentialed := req.Login != (content.Login{}) // members only say what they would serve to anonymous clients
-	if u == nil || isCredentialed || u.rules.Upstream(req.Ref.Registry).Hosted {
+	if u == nil || isCredentialed || u.policy.HostedOrInBucket(req.Ref.Registry) {
 		return nil
 	}
-	isSuspect := a.Stale || req.DryRun == content.InOutage || u.rules.IsDown(req.Ref.Registry)
+	isSuspect := a.Stale() || req.DryRun == content.InOutage || u.permissions.Refusals.IsDown(req.Ref.Registry)
 	if !isSuspect && u.records.Find(req.Ref) == nil { // looking at an image that nobody uses should not fetch its manifests
 		return nil
 	}

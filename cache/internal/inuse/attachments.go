@@ -42,14 +42,14 @@ func (u *Tracker) attachments(image int, x subject, s *state) (all []wanted) {
 
 // referrers returns the list of a manifest, if clients have fetched it or are going to.
 func (u *Tracker) referrers(x subject, m Entry, s *state) []content.Descriptor {
-	if u.rules.Upstream(x.image.Registry).ByCaller { // each caller has lists of its own, which are not served in an outage
+	if u.policy.ByCaller(x.image.Registry) { // each caller has lists of its own, which are not served in an outage
 		return nil
 	}
-	list := u.store.Referrers(x.image.At(m.Digest))
+	list := u.lastReferrers(x.image.Referrers(m.Digest))
 	wasFetched := !list.Digest.IsZero() && (u.disk.Holds(list.Digest) || slices.Contains(x.record.Stored.Parts, list.Digest))
 	if wasFetched {
 		s.lists = append(s.lists, Entry{Digest: list.Digest, Size: list.Size})
-		if doc := u.store.Peek(x.image.Referrers(list.Digest)); doc != nil {
+		if doc := u.store.PeekDocument(content.KindReferrers, list.Digest); doc != nil {
 			return doc.Fields().Manifests
 		}
 	}
@@ -57,4 +57,12 @@ func (u *Tracker) referrers(x subject, m Entry, s *state) []content.Descriptor {
 		s.missing = append(s.missing, Entry{Digest: m.Digest, Kind: content.KindReferrers})
 	}
 	return nil
+}
+
+// lastReferrers describes the last known list of referrers, even if its content was evicted. It is zero if there is none.
+func (u *Tracker) lastReferrers(list Ref) content.Desc {
+	if record, ok := u.catalog.Tag(Request{Ref: list}); ok {
+		return record.Desc
+	}
+	return u.permissions.Tags.Known(Request{Ref: list}).Desc
 }

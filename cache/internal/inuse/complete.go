@@ -102,7 +102,7 @@ func (u *Tracker) complete(ctx context.Context, images []*Record) {
 
 // finish notes the result of a task. The next check removes it if nothing is left to do.
 func (u *Tracker) finish(x *Record, problem Problem) {
-	isExpected := u.rules.Upstream(x.Registry).ByCaller || x.isOnlyObserved(u.now()) // a private image, or a digest from elsewhere
+	isExpected := u.policy.ByCaller(x.Registry) || x.isOnlyObserved(u.now()) // a private image, or a digest from elsewhere
 	u.mu.Lock()
 	t, known := u.tasks[x.Ref()]
 	isNews := problem.Reason != t.problem.Reason
@@ -135,7 +135,7 @@ func (u *Tracker) finish(x *Record, problem Problem) {
 }
 
 func (u *Tracker) work(ctx context.Context, x *Record) Problem {
-	if err := u.rules.LastRefusal(x.Ref().Repository()); err != nil && !u.isEvicted(x) {
+	if err := u.permissions.Refusals.Last(x.Ref().Repository()); err != nil && !u.isEvicted(x) {
 		return ProblemOf(err) // the repository's confirmation finds out when the denial ends
 	}
 	unverified := u.verify(ctx, x)
@@ -143,7 +143,7 @@ func (u *Tracker) work(ctx context.Context, x *Record) Problem {
 		return unverified
 	}
 	problem := u.fetchImage(ctx, x, x.Newest().Digest)
-	isDeleted := problem.isRefusal() && u.rules.LastRefusal(x.Ref().Repository()) == nil && !u.rules.Upstream(x.Registry).ByCaller
+	isDeleted := problem.isRefusal() && u.permissions.Refusals.Last(x.Ref().Repository()) == nil && !u.policy.ByCaller(x.Registry)
 	if problem.Reason == NoRoom || isDeleted {
 		u.retire(x)
 	} else if d, _ := u.current(ctx, x); u.prefetches(x, d) && problem.Reason != Unavailable {
@@ -165,10 +165,10 @@ func (u *Tracker) verify(ctx context.Context, x *Record) Problem {
 	}
 	_ = system.Sleep(ctx, fetchPause) // the request reports a cancellation
 	if d.IsZero() {
-		_, err := u.store.Find(ctx, background(x.Ref()))
+		_, err := u.client.Find(ctx, background(x.Ref()))
 		return ProblemOf(err)
 	}
-	return ProblemOf(u.rules.Check(ctx, background(x.Ref().At(d))))
+	return ProblemOf(u.client.Check(ctx, background(x.Ref().At(d))))
 }
 
 // retire ends all work on an image until its next use, unless it ranks above ordinary.
@@ -218,7 +218,7 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 		case slices.ContainsFunc(s.missing, func(e Entry) bool { return fetched[e.in(at.image)] }):
 			return Problem{NoRoom, "what was fetched could not be stored"}
 		}
-		if err := u.rules.Check(ctx, background(at.image)); err != nil {
+		if err := u.client.Check(ctx, background(at.image)); err != nil {
 			return ProblemOf(err)
 		}
 		if slices.ContainsFunc(s.missing, isDocument) {
@@ -280,11 +280,11 @@ func (u *Tracker) fetch(ctx context.Context, o Order) Problem {
 		return Problem{Reason: Pending}
 	}
 	if o.Part.Kind == content.KindBlob {
-		return ProblemOf(u.store.Download(ctx, background(o.Part)))
+		return ProblemOf(u.fetcher.Download(ctx, background(o.Part)))
 	}
 	req := background(o.Part)
 	req.Reads = true
-	_, err := u.store.Find(ctx, req)
+	_, err := u.client.Find(ctx, req)
 	return ProblemOf(err)
 }
 
@@ -298,11 +298,11 @@ func (u *Tracker) admit(o Order) verdict {
 	case o.WasEvicted && p.budget.isFull, o.Size > sums.Budget-sums.Pinned:
 		return noRoom
 	case o.Part.Kind != content.KindBlob:
-		return fetch
+		return toFetch
 	case !u.disk.Scanned.Load():
 		return unplanned
 	case planned == unplanned && o.Size <= sums.Budget/2-sums.Used: // with so much free space there is no need to wait for the next plan
-		return fetch
+		return toFetch
 	}
 	return planned
 }

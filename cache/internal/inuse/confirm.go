@@ -37,10 +37,10 @@ func (u *Tracker) needsConfirmation(repo Ref) bool {
 	switch {
 	case content.IsHuggingFace(repo.Registry) || !u.owns(repo): // Hugging Face serves no manifest by digest
 		return false
-	case !u.rules.Upstream(repo.Registry).Private:
-		return u.rules.IsRefused(repo) && u.options.Complete()
+	case !u.policy.Private(repo.Registry):
+		return u.permissions.Refusals.IsRefused(repo) && u.options.Complete()
 	}
-	return u.rules.IsRefused(repo) || u.now().Sub(u.records.lastConfirmation(repo).At).Abs() >= confirmRepoEvery
+	return u.permissions.Refusals.IsRefused(repo) || u.now().Sub(u.records.lastConfirmation(repo).At).Abs() >= confirmRepoEvery
 }
 
 // dueConfirmations returns the images of the repositories that are due, the most important first.
@@ -51,7 +51,7 @@ func (u *Tracker) dueConfirmations() (due []*Record, wait time.Duration) {
 		if _, known := needs[repo]; !known {
 			needs[repo] = u.needsConfirmation(repo)
 		}
-		isPrivate := u.rules.Upstream(x.Registry).ByCaller && x.Stored.Complete.IsZero() // only anonymous access can be confirmed
+		isPrivate := u.policy.ByCaller(x.Registry) && x.Stored.Complete.IsZero() // only anonymous access can be confirmed
 		if needs[repo] && !isPrivate && !u.isEvicted(x) {
 			due = append(due, x)
 		}
@@ -123,11 +123,11 @@ func (u *Tracker) confirm(ctx context.Context, repo Ref, images []*Record) (err 
 			}
 			continue
 		}
-		if err != nil || !u.rules.Upstream(repo.Registry).Private {
+		if err != nil || !u.policy.Private(repo.Registry) {
 			return err
 		}
 		if result.At.IsZero() {
-			result.Public = u.rules.Upstream(repo.Registry).ByCaller || u.isPublic(ctx, x.Ref().At(x.Newest().Digest))
+			result.Public = u.policy.ByCaller(repo.Registry) || u.isPublic(ctx, x.Ref().At(x.Newest().Digest))
 		}
 		result.At = at
 		u.amend(x, func(next *Record) { next.Confirmed = result })
@@ -158,7 +158,7 @@ func (u *Tracker) head(ctx context.Context, req Request) error {
 	if err := system.Sleep(ctx, confirmPause); err != nil {
 		return err
 	}
-	got, err := u.store.Resolve(req.WithDirect().Context(ctx), req.Ref, content.Whole)
+	got, err := u.fetcher.Resolve(ctx, req.WithDirect(), content.Whole)
 	if err == nil && got.Body != nil {
 		_ = got.Body.Close() // it is not needed
 	}
@@ -171,17 +171,17 @@ func (u *Tracker) head(ctx context.Context, req Request) error {
 // renew extends this member's permissions for the parts of an image that its owner has had confirmed. A replica arrives with the
 // permission of one repository only, so for others that share the layer, the layer's owner is asked.
 func (u *Tracker) renew(ctx context.Context, x *Record) {
-	if x == nil || u.rules.Upstream(x.Registry).ByCaller {
+	if x == nil || u.policy.ByCaller(x.Registry) {
 		return
 	}
 	if at := x.Confirmed.At; !at.IsZero() && !at.After(u.now().Add(time.Minute)) {
-		u.store.Renew(x.Ref(), x.Stored.Parts, at)
+		u.permissions.Access.Renew(x.Ref(), x.Stored.Parts, at)
 	}
 	for _, d := range x.Stored.Parts[x.Stored.Manifests:][:x.Stored.Blobs] {
 		blob := x.Ref().Blob(d)
 		isReplica := !u.owns(blob) && u.planner.roleFor(blob) != bystander && u.disk.Holds(d)
-		if isReplica && !u.store.WasInRepository(blob) {
-			_ = u.store.Download(ctx, background(blob)) // the next confirmation tries again
+		if isReplica && !u.permissions.Access.IsConfirmed(Request{Ref: blob}) {
+			_ = u.fetcher.Download(ctx, background(blob)) // the next confirmation tries again
 		}
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // A tag may have moved to an image that the registry cannot supply now. Container runtimes then get the newest complete one, so that new
@@ -18,7 +22,7 @@ import (
 // was given a digest, only a client whose own pull of it has just failed gets an earlier one.
 
 // Available returns the digest of a, or an earlier image of its tag if a is neither complete here nor supplied by the registry.
-func (u *Tracker) Available(ctx context.Context, req Request, a Named) Digest {
+func (u *Tracker) Available(ctx context.Context, req Request, a store.Found) Digest {
 	if !u.MayFallBack(req, a.Digest) {
 		return a.Digest
 	}
@@ -26,7 +30,7 @@ func (u *Tracker) Available(ctx context.Context, req Request, a Named) Digest {
 	earlier := u.earlierThan(a.Digest, req, record)
 	failure, _ := u.failures.Get(failureOf(req).Key())
 	failed := failure.Current(u.now())
-	earlier = slices.DeleteFunc(earlier, func(d Digest) bool { return u.rules.Check(ctx, req.At(d)) != nil })
+	earlier = slices.DeleteFunc(earlier, func(d Digest) bool { return u.client.Check(ctx, req.At(d)) != nil })
 	clients := u.audienceFor(req, "") // a request for a tag does not reveal its platform
 	stateOf := func(d Digest) state {
 		if record == nil && d == u.pinOf(req).Digest { // the pin's platforms are a better guess than the site's
@@ -44,7 +48,7 @@ func (u *Tracker) Available(ctx context.Context, req Request, a Named) Digest {
 		isOnlyBuilt := record.IndexOf(d) >= 0 && !record.mayRun(d)
 		mayRun := func() bool { return i > 0 && !isOnlyBuilt || req.Runtime && u.mayRun(ctx, req.Ref.At(d)) }
 		// mayRun is asked again after the registry, because another request may have been given the digest in the meantime.
-		if s.isComplete() || !hasFailed && mayRun() || u.isSupplied(ctx, req.At(d), clients, a.Stale || hasFailed) || !hasFailed && mayRun() {
+		if s.isComplete() || !hasFailed && mayRun() || u.isSupplied(ctx, req.At(d), clients, a.Stale() || hasFailed) || !hasFailed && mayRun() {
 			if len(failed) > 0 && s.isComplete() && req.DryRun == 0 {
 				_, _ = u.failures.Merge(failure.Without(lacking)) // the client has had its retry
 			}
@@ -67,7 +71,7 @@ func (u *Tracker) MayFallBack(req Request, current Digest) bool {
 		return false
 	}
 	// What another caller got says nothing about this one.
-	return !u.rules.Upstream(req.Ref.Registry).ByCaller && len(u.earlierThan(current, req, record)) > 0
+	return !u.policy.ByCaller(req.Ref.Registry) && len(u.earlierThan(current, req, record)) > 0
 }
 
 // hasFailed reports whether a client's pull from a repository has just failed.
@@ -97,12 +101,13 @@ func (u *Tracker) earlierThan(current Digest, req Request, record *Record) (earl
 	if len(versions) == 0 && !isPinned {
 		return nil
 	}
-	policy, now := u.rules.Policy(req.Ref), u.now()
+	rule := u.policy.Aging(req.Ref)
+	now := u.now()
 	for _, v := range versions {
 		if isPinned && (v.Digest == pin.Digest || v.Named.Before(pin.AsOf)) {
 			earlier, isPinned = append(earlier, pin.Digest), false
 		}
-		if policy.NoFallback || now.Sub(v.Used) > Period && !record.IsListed(now) || now.Sub(v.Named) > policy.MaxAge {
+		if rule.NoFallback || now.Sub(v.Used) > Period && !record.IsListed(now) || now.Sub(v.Named) > policy.MaxAge(rule) {
 			return earlier
 		}
 		if !slices.Contains(earlier, v.Digest) {
@@ -116,8 +121,10 @@ func (u *Tracker) earlierThan(current Digest, req Request, record *Record) (earl
 }
 
 // pinOf returns the pinned image of a tag, at whichever member; zero: there is none.
-func (u *Tracker) pinOf(req Request) Named {
-	pin := u.store.Pin(req)
+func (u *Tracker) pinOf(req Request) (pin catalog.Tag) {
+	if own, ok := u.permissions.Tags.Pinned(req); ok && !u.permissions.Tags.IsPushed(req) {
+		pin = own
+	}
 	if peers, ok := u.options.Peers.(pinFinder); ok && pin.Digest.IsZero() {
 		pin.Digest, pin.AsOf = peers.PinnedAs(req.Ref)
 	}
@@ -126,7 +133,7 @@ func (u *Tracker) pinOf(req Request) Named {
 
 // look is inspect for a client that waits. Nothing is known of an image that takes too long.
 func (u *Tracker) look(ctx context.Context, at look) state {
-	s, _, _ := u.looks.Do(ctx, at, briefWait, func(ctx context.Context) (state, error) { return u.stateOf(ctx, at), nil })
+	s, _, _ := u.looks.Do(ctx, at, fetch.BriefWait, func(ctx context.Context) (state, error) { return u.stateOf(ctx, at), nil })
 	return s
 }
 
@@ -141,9 +148,6 @@ const (
 	// and a node must not get an old image only because of that.
 	probeTimeout = 10 * time.Second
 
-	// briefWait is how long a client waits for a request that it can do without.
-	briefWait = 2 * time.Second
-
 	// How long the result of a probe counts.
 	unfitFor, fitFor = 5 * time.Second, time.Minute
 )
@@ -153,21 +157,21 @@ const (
 func (u *Tracker) isSupplied(ctx context.Context, req Request, clients audience, isSuspect bool) bool {
 	image, timeout := Request{Ref: req.Ref, Hops: req.Hops}, probeTimeout
 	switch {
-	case u.unfit.isActive(image.Ref), req.DryRun == content.InOutage:
+	case u.unfit.IsActive(image.Ref), req.DryRun == content.InOutage:
 		return false
 	case req.DryRun == content.AsLastSeen:
-		return !u.rules.IsDown(req.Ref.Registry) && !u.wasUnfit.isActive(image.Ref)
+		return !u.permissions.Refusals.IsDown(req.Ref.Registry) && !u.wasUnfit.IsActive(image.Ref)
 	case isSuspect:
-		timeout = briefWait
-	case u.fit.isActive(image.Ref):
+		timeout = fetch.BriefWait
+	case u.fit.IsActive(image.Ref):
 		return true
 	}
 	if req.DryRun == content.Probing { // no client may join it, because it spends no pull
-		ctx, cancel := context.WithTimeout(ctx, briefWait)
+		ctx, cancel := context.WithTimeout(ctx, fetch.BriefWait)
 		defer cancel()
 		err := u.probe(ctx, image, clients, isSuspect)
 		isOpen := errors.Is(err, content.ErrNotHeld) || ctx.Err() != nil
-		return err == nil || isOpen && !u.rules.IsDown(req.Ref.Registry) && !u.wasUnfit.isActive(image.Ref)
+		return err == nil || isOpen && !u.permissions.Refusals.IsDown(req.Ref.Registry) && !u.wasUnfit.IsActive(image.Ref)
 	}
 	_, _, err := u.probes.Do(ctx, image.Ref, timeout, func(ctx context.Context) (none struct{}, err error) {
 		err = u.probe(ctx, image, clients, isSuspect)
@@ -175,12 +179,12 @@ func (u *Tracker) isSupplied(ctx context.Context, req Request, clients audience,
 			return none, err
 		}
 		if err != nil {
-			u.unfit.begin(image.Ref, unfitFor)
-			u.wasUnfit.begin(image.Ref, FailureLasts)
+			u.unfit.Begin(image.Ref, unfitFor)
+			u.wasUnfit.Begin(image.Ref, FailureLasts)
 			u.log.Warn("the registry cannot supply an image", zap.Stringer("image", image.Ref), zap.Error(err))
 		} else {
-			u.fit.begin(image.Ref, fitFor)
-			u.wasUnfit.begin(image.Ref, 0)
+			u.fit.Begin(image.Ref, fitFor)
+			u.wasUnfit.Begin(image.Ref, 0)
 		}
 		return none, err
 	})
@@ -200,7 +204,7 @@ func (u *Tracker) probe(ctx context.Context, image Request, clients audience, is
 			if !isDocument(part) {
 				continue
 			}
-			if _, err := u.store.Find(ctx, image.At(part.Digest)); err != nil {
+			if _, err := u.client.Find(ctx, image.At(part.Digest)); err != nil {
 				return err
 			}
 		}
@@ -214,7 +218,7 @@ func (u *Tracker) probe(ctx context.Context, image Request, clients audience, is
 func (u *Tracker) probeBlobs(ctx context.Context, image Request, missing []Entry, isSuspect bool) error {
 	content.SortBy(missing, func(a, b Entry) int { return cmp.Compare(b.Size, a.Size) })
 	for _, blob := range missing {
-		got, err := u.store.Open(image.WithDirect().Context(ctx), blob.in(image.Ref), content.Want{N: 1})
+		got, err := u.fetcher.Open(ctx, image.For(blob.in(image.Ref)).WithDirect(), content.Want{N: 1})
 		if err != nil {
 			return err
 		}

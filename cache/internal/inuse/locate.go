@@ -29,7 +29,7 @@ func (u *Tracker) locate(ctx context.Context, e ListEntry) (records []located, e
 			fmt.Errorf("%s uses each client's own credentials, which tidepool does not store: %w", first.Registry, content.ErrUnsupported)
 	}
 	for _, place := range e.Places {
-		if u.rules.Upstream(place.Registry).Hosted { // it may be pushed there later, and retention has to know
+		if u.policy.HostedOrInBucket(place.Registry) { // it may be pushed there later, and retention has to know
 			records = append(records, unkept(e, place, "")...)
 		}
 	}
@@ -51,7 +51,7 @@ func (u *Tracker) locate(ctx context.Context, e ListEntry) (records []located, e
 		records = append(records, located{image, ProblemOf(imageErr).Reason})
 		err = cmp.Or(err, imageErr)
 	}
-	if len(e.Places) == 1 && u.rules.Upstream(first.Registry).Hosted && err != nil { // no outage affects it
+	if len(e.Places) == 1 && u.policy.HostedOrInBucket(first.Registry) && err != nil { // no outage affects it
 		return unkept(e, first, ""), nil
 	}
 	if e.IsObserved && !isPermanent(err) { // the digest is kept, so the rest of the list need not wait
@@ -81,11 +81,11 @@ func (u *Tracker) locateTag(ctx context.Context, e ListEntry) (*Record, error) {
 		tags = append(tags, place.Tagged(place.Tag))
 	}
 	var next *Record
-	route := u.store.Route(ctx, tags)
+	route := u.client.Route(ctx, tags)
 	_, err := route.First(ctx, func(tag Ref) error {
 		next = Of(tag)
 		was := u.records.Find(tag)
-		if !e.Places[0].Digest.IsZero() && was.IsLive(u.now()) && u.rules.LastRefusal(tag) == nil {
+		if !e.Places[0].Digest.IsZero() && was.IsLive(u.now()) && u.permissions.Refusals.Last(tag) == nil {
 			return nil
 		}
 		return u.follow(ctx, next, was)
@@ -102,9 +102,9 @@ func (u *Tracker) locateDigest(ctx context.Context, places []Ref, d Digest) (*Re
 		names = append(names, place.At(d))
 	}
 	isKnown := func(name Ref) bool { return !u.records.Find(name).Newest().Digest.IsZero() }
-	name, err := u.store.Route(ctx, names).First(ctx, func(name Ref) (err error) {
+	name, err := u.client.Route(ctx, names).First(ctx, func(name Ref) (err error) {
 		if len(names) > 1 && !isKnown(name) {
-			_, err = u.store.Find(ctx, background(name))
+			_, err = u.client.Find(ctx, background(name))
 		}
 		return err
 	})
@@ -117,7 +117,7 @@ func (u *Tracker) locateDigest(ctx context.Context, places []Ref, d Digest) (*Re
 
 // follow gives the next record of a tag the digest that the tag resolves to, if that is news.
 func (u *Tracker) follow(ctx context.Context, next, was *Record) error {
-	a, err := u.store.Find(ctx, background(next.Ref()))
+	a, err := u.client.Find(ctx, background(next.Ref()))
 	if newest := was.Newest(); err == nil && a.Digest != newest.Digest && !a.Reason.Is(content.TagSetHere) {
 		next.Versions = []Version{{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Chosen: a.Reason != nil}}
 		if v := &next.Versions[0]; v.Chosen || newest.Chosen || v.Named.IsZero() { // the registry's times do not order what a rule has chosen

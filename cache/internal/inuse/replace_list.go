@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
 // A named list keeps the images that a cluster runs in use, although no node asks for them. Each entry lists the record of a digest. If it
@@ -121,7 +122,7 @@ func (u *Tracker) ListedTags() (tags []Ref) {
 		return nil
 	}
 	for _, x := range u.owned(u.records.All()) {
-		if x.Tag != "" && x.isOnList() && !u.rules.Policy(x.Ref()).Frozen {
+		if x.Tag != "" && x.isOnList() && u.policy.Aging(x.Ref()).Fresh != policy.Forever {
 			tags = append(tags, x.Ref())
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // sighting is a request by digest. Finding out which name and platform it belongs to takes some lookups, which the client does not wait for.
@@ -23,10 +24,10 @@ type sighted struct {
 }
 
 func (u *Tracker) sight(s sighting) {
-	if u.seen.isActive(s) {
+	if u.seen.IsActive(s) {
 		return
 	}
-	u.seen.begin(s, time.Hour)
+	u.seen.Begin(s, time.Hour)
 	last, _ := u.lastTags.Peek(clientRepo{s.client, s.manifest.Repository()})
 	u.enqueue(sighted{sighting: s, last: last})
 }
@@ -122,7 +123,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 	}
 	indexes := u.indexesWith(ctx, s.manifest, recent)
 	if platform, isPart := indexes[s.last.Digest]; !isRuntime && (isPart || s.last.Digest == d) {
-		u.recordUse(Request{Ref: s.last.tag}, s.last.Named, platform)
+		u.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform)
 		return
 	}
 	isCovered := slices.ContainsFunc(u.recentlyGiven(s.manifest), func(x *Record) bool { return x.Tag != "" })
@@ -142,7 +143,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 		return
 	}
 	if !isCovered && !(s.attests && u.isSignature(s.manifest)) {
-		u.recordUse(Request{Ref: s.manifest, Client: s.client}, Named{Desc: content.Desc{Digest: d}}, "")
+		u.recordUse(Request{Ref: s.manifest, Client: s.client}, store.Found{Desc: content.Desc{Digest: d}}, "")
 	}
 	for _, x := range u.recentlyGiven(s.manifest) {
 		u.recordKind(x.Ref(), false, s.attests)
@@ -151,7 +152,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 
 // isSignature reports whether a manifest belongs to another one, and is no image itself.
 func (u *Tracker) isSignature(ref Ref) bool {
-	doc := u.store.Peek(ref)
+	doc := u.store.PeekManifest(ref.Digest)
 	return doc != nil && !doc.Subject().IsZero() && !doc.IsImage()
 }
 

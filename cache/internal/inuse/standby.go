@@ -121,9 +121,9 @@ func (u *Tracker) shareCopies(ctx context.Context, copied map[Digest]bool) {
 func (u *Tracker) fetchCopy(ctx context.Context, part sizedRef) (err error) {
 	req := Request{Ref: part.Ref}.WithUrgency(content.Repair)
 	if part.Kind == content.KindBlob {
-		err = u.store.Download(ctx, req)
+		err = u.fetcher.Download(ctx, req)
 	} else {
-		_, err = u.store.Find(ctx, req)
+		_, err = u.client.Find(ctx, req)
 	}
 	if err == nil && !u.disk.Holds(part.Digest) {
 		return content.ErrNoRoom

@@ -48,13 +48,15 @@ func (u *Tracker) Answer(q Question) Reply {
 		}
 		h.Handed = q.Handed && u.wasHanded(part)
 		// Public content is served without a recorded permission, but only after a request for one has failed, which may take long.
-		h.Servable = u.store.ServesIfDown(part) && (u.store.WasInRepository(part) || u.store.HasAccess(part) || !u.options.Complete()) &&
-			(u.owns(part) || u.options.Peers.IsNear(part) || u.store.IsPushed(part))
+		req := Request{Ref: part}
+		h.Servable = u.permissions.ServesIfDown(req) &&
+			(u.permissions.Access.IsConfirmed(req) || u.permissions.IsGranted(req) || !u.options.Complete()) &&
+			(u.owns(part) || u.options.Peers.IsNear(part) || u.pins.IsFromHere(part))
 		h.Exposed = h.Servable && u.plan().isExposed(part.Digest) && u.disk.Pins(part.Digest) == 0
 		h.Ranged = !h.Servable && part.Kind == content.KindBlob && u.catalog.Hint(rangedHint+part.Digest.Key()) != ""
 		h.Lapsed = !h.Servable && u.owns(part) && u.disk.Holds(part.Digest)
 		if q.Contents && part.Kind == content.KindManifest && u.disk.Holds(part.Digest) {
-			doc := u.store.Peek(part)
+			doc := u.store.PeekManifest(part.Digest)
 			h.Entries, h.Servable = entriesOf(doc), h.Servable && doc != nil
 		}
 	}

@@ -255,14 +255,14 @@ func (u *Tracker) check(ctx context.Context, records []*Record, changed recordSe
 // current returns the digest that a name would resolve to in an outage, before any fallback; zero: none. isUnverified says that a request
 // has to be made first, for its signature or for the permission of anonymous clients.
 func (u *Tracker) current(ctx context.Context, x *Record) (d Digest, isUnverified bool) {
-	a, err := u.rules.Preview(ctx, Request{Ref: x.Ref(), DryRun: content.InOutage})
+	a, err := u.client.Preview(ctx, Request{Ref: x.Ref(), DryRun: content.InOutage})
 	switch {
 	case err == nil:
 		return a.Digest, false
 	case errors.Is(err, content.ErrNotHeld), errors.Is(err, content.ErrUnsigned) && x.class(u.now()).isImportant(): // it may be signed later
 		return a.Digest, true
 	}
-	return d, content.IsUnreachable(err) && u.rules.Upstream(x.Registry).ByCaller
+	return d, content.IsUnreachable(err) && u.policy.ByCaller(x.Registry)
 }
 
 // prefetches reports whether a digest is fetched because a tag in use has moved to it.

@@ -11,13 +11,18 @@ import (
 	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
@@ -34,25 +39,29 @@ type Watcher interface {
 
 // Tracker looks after the images in use of one cache. The methods that requests call do nothing on a nil Tracker.
 type Tracker struct {
-	options   Options
-	placement placement // nil outside a cluster
-	store     Store
-	rules     Rules
-	catalog   *catalog.Catalog
-	planner   *Planner
-	disk      *disk.Store
-	now       func() time.Time
-	log       *zap.Logger
-	records   *List
-	failures  *keyed.List[Failure]
+	options     Options
+	placement   placement // nil outside a cluster
+	client      Client
+	policy      *policy.Policy
+	store       *store.Store
+	pins        *hosted.Store
+	permissions *permission.Permissions
+	fetcher     *fetch.Fetcher
+	catalog     *catalog.Catalog
+	planner     *Planner
+	disk        *disk.Store
+	now         func() time.Time
+	log         *zap.Logger
+	records     *List
+	failures    *keyed.List[Failure]
 	// If the file was corrupt, any image may have been listed. By this time, the lists have been sent again.
 	doubtUntil time.Time
 	restarted  time.Time // zero if it has started without records
 
-	seen       cooldowns[sighting]                    // requests that would tell nothing new
-	ranged     cooldowns[Digest]                      // blobs whose hint was set lately
-	fit, unfit cooldowns[Ref]                         // images that the registry could, or could not, supply a moment ago
-	wasUnfit   cooldowns[Ref]                         // the same for longer, for dry runs
+	seen       bounded.Cooldowns[sighting]            // requests that would tell nothing new
+	ranged     bounded.Cooldowns[Digest]              // blobs whose hint was set lately
+	fit, unfit bounded.Cooldowns[Ref]                 // images that the registry could, or could not, supply a moment ago
+	wasUnfit   bounded.Cooldowns[Ref]                 // the same for longer, for dry runs
 	lastTags   simplelru.LRUCache[clientRepo, tagUse] // of clients that are no runtimes, in case they go on to fetch a layer
 	platforms  simplelru.LRUCache[string, string]     // by client
 	pulls      map[clientRepo]*pull                   // used only by track
@@ -80,11 +89,14 @@ const (
 // Open reads the records from the data directory. Call Start before the first request.
 func Open(h Host, o Options) *Tracker {
 	u := &Tracker{
-		options: o, store: h.Store, rules: h.Rules, catalog: h.Catalog, planner: h.Planner, disk: h.Planner.disk, now: h.Now, log: h.Log,
-		seen: newCooldowns[sighting](), ranged: newCooldowns[Digest](), fit: newCooldowns[Ref](), unfit: newCooldowns[Ref](),
-		lastTags: newLRU[clientRepo, tagUse](maxClients), platforms: newLRU[string, string](maxClients), pulls: map[clientRepo]*pull{},
+		options: o, policy: h.Policy, store: h.Store, pins: h.Pins, permissions: h.Permissions, fetcher: h.Fetcher,
+		catalog: h.Store.Catalog, planner: h.Planner, disk: h.Store.Disk, now: h.Policy.Now, log: h.Log,
+		seen: bounded.NewCooldowns[sighting](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
+		fit: bounded.NewCooldowns[Ref](maxSightings), unfit: bounded.NewCooldowns[Ref](maxSightings),
+		lastTags: bounded.NewLRU[clientRepo, tagUse](maxClients), platforms: bounded.NewLRU[string, string](maxClients),
+		pulls:       map[clientRepo]*pull{},
 		wakeTracker: make(chan struct{}, 1), wakeCopier: make(chan struct{}, 1), completers: newLanes(), confirmers: newLanes(),
-		wasUnfit: newCooldowns[Ref](), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
+		wasUnfit: bounded.NewCooldowns[Ref](maxSightings), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
 	}
 	u.placement, _ = o.Peers.(placement)
 	u.planner.placement = u.placement
@@ -101,7 +113,8 @@ func Open(h Host, o Options) *Tracker {
 }
 
 // Start protects the recorded images before anything is evicted, and starts the background work, which ends with ctx.
-func (u *Tracker) Start(ctx context.Context, background *sync.WaitGroup) {
+func (u *Tracker) Start(ctx context.Context, client Client, background *sync.WaitGroup) {
+	u.client = client
 	if u.records.Len() > 0 {
 		u.planner.Update(u.records.All(), u.now())
 		u.RecheckAll()
@@ -109,6 +122,11 @@ func (u *Tracker) Start(ctx context.Context, background *sync.WaitGroup) {
 	background.Go(func() { u.track(ctx) })
 	background.Go(func() { u.completers.run(ctx, u.dueTasks, u.complete) })
 	background.Go(func() { u.confirmers.run(ctx, u.dueConfirmations, u.confirmAll) })
+	background.Go(func() {
+		keyed.KeepSaved(ctx, u.records.List, func() {}, func(err error) {
+			u.log.Error("cannot save the state that is needed in an outage: a restart would lose the latest changes", zap.Error(err))
+		})
+	})
 	if u.placement != nil {
 		background.Go(func() { u.keepCopies(ctx) })
 	}
@@ -145,25 +163,4 @@ func (u *Tracker) IsActive(name Ref) bool {
 // isEvicted reports whether the plan has given up on an ordinary image.
 func (u *Tracker) isEvicted(x *Record) bool {
 	return x.class(u.now()) == ordinary && u.plan().verdicts[x.Ref()] == noRoom
-}
-
-// cooldowns holds keys for a limited time. It forgets the oldest ones when it is full.
-type cooldowns[K comparable] struct {
-	until simplelru.LRUCache[K, time.Time]
-}
-
-func newCooldowns[K comparable]() cooldowns[K] {
-	return cooldowns[K]{newLRU[K, time.Time](maxSightings)}
-}
-
-func (c cooldowns[K]) begin(key K, d time.Duration) { c.until.Add(key, time.Now().Add(d)) }
-
-func (c cooldowns[K]) isActive(key K) bool {
-	end, _ := c.until.Peek(key)
-	return time.Until(end) > 0
-}
-
-func newLRU[K comparable, V any](size int) simplelru.LRUCache[K, V] {
-	cache, _ := lru.New[K, V](size) // fails only for a size below 1
-	return cache
 }

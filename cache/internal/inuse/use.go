@@ -8,6 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 type clientRepo struct {
@@ -18,7 +20,7 @@ type clientRepo struct {
 // tagUse is what a client got for a tag.
 type tagUse struct {
 	tag Ref
-	Named
+	store.Found
 }
 
 // counts reports whether a request is a client's use of an image. A scanner gets images that no node may run.
@@ -26,12 +28,12 @@ func (u *Tracker) counts(req Request) bool {
 	if u == nil || req.Exempt || req.Urgency() != content.Interactive {
 		return false
 	}
-	return (req.Client != "" || req.DryRun != 0) && u.rules.IsForClient(req)
+	return (req.Client != "" || req.DryRun != 0) && policy.IsForClient(req)
 }
 
 // isCached reports whether a digest that a name resolves to is an image of another registry. Pushed ones need no registry.
 func (u *Tracker) isCached(name Ref, d Digest) bool {
-	return u.isUpstreamImage(name, d) && !u.store.IsPushed(name.At(d))
+	return u.isUpstreamImage(name, d) && !u.pins.IsFromHere(name.At(d))
 }
 
 // isTracked is isCached for a record. A tag stays tracked after a rollback, which holds only the platforms that were stored.
@@ -44,12 +46,12 @@ func (u *Tracker) isTracked(x *Record) bool {
 
 func (u *Tracker) isUpstreamImage(name Ref, d Digest) bool {
 	_, attached := content.AttachedTo(name.Tag)
-	return !attached && !u.rules.Upstream(name.Registry).Hosted && !u.catalog.IsBuildCache(d)
+	return !attached && !u.policy.HostedOrInBucket(name.Registry) && !u.catalog.IsBuildCache(d)
 }
 
 // Served records that a client gets a manifest. For a runtime and a tag, the record is in force when Served returns: from then on a node
 // may run that digest.
-func (u *Tracker) Served(req Request, a Named) {
+func (u *Tracker) Served(req Request, a store.Found) {
 	switch {
 	case !u.counts(req):
 	case req.Ref.Tag != "" && (req.Runtime || req.Builder):
@@ -78,14 +80,14 @@ const rangedHint = "ranged\x00"
 
 // Ranged records that a client reads a range of a blob that is not stored. Lazy loading does so, and must not lead to a whole download.
 func (u *Tracker) Ranged(req Request) {
-	if u.counts(req) && !u.ranged.isActive(req.Ref.Digest) {
-		u.ranged.begin(req.Ref.Digest, time.Hour)
+	if u.counts(req) && !u.ranged.IsActive(req.Ref.Digest) {
+		u.ranged.Begin(req.Ref.Digest, time.Hour)
 		u.catalog.LeaveHint(rangedHint+req.Ref.Digest.Key(), "yes")
 	}
 }
 
 // recordUse records that a client has got a for a tag or a digest. guess is its platform, if that is known.
-func (u *Tracker) recordUse(req Request, a Named, guess string) {
+func (u *Tracker) recordUse(req Request, a store.Found, guess string) {
 	name := req.Ref
 	was, now := u.records.Find(name), u.now().UTC()
 	newest, i := was.Newest(), was.IndexOf(a.Digest)
@@ -185,15 +187,16 @@ func (u *Tracker) Deleted(tag Ref) {
 
 // LastNamed returns what the registry named for a tag when a node last got it, at whichever member; zero: that is not known. A member
 // that has just taken over the tag may know nothing else, or only an earlier digest.
-func (u *Tracker) LastNamed(req Request) (a Named) {
+func (u *Tracker) LastNamed(req Request) (a store.Found) {
 	if u == nil || u.options.Peers == nil {
 		return a
 	}
-	if req.Caller != "" || req.Ref.Tag == "" || u.rules.Upstream(req.Ref.Registry).ByCaller {
+	if req.Caller != "" || req.Ref.Tag == "" || u.policy.ByCaller(req.Ref.Registry) {
 		return a
 	}
 	if v := u.records.Find(req.Ref).Newest(); !v.Chosen && !v.Digest.IsZero() {
-		a.Desc, a.AsOf = content.Desc{MediaType: v.MediaType, Digest: v.Digest, Size: v.Size}, v.Named
+		a.Desc = content.Desc{MediaType: v.MediaType, Digest: v.Digest, Size: v.Size}
+		a.AsOf = v.Named
 	}
 	return a
 }

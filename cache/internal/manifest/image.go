@@ -48,3 +48,6 @@ func (doc *Document) Platforms() map[string]string {
 	}
 	return all
 }
+
+// MaxNesting is how deep a blob can be in an index: it is in an image, that in an index, and that in another one.
+const MaxNesting = 3

@@ -1,7 +1,3 @@
-// Package permission remembers what registries have allowed and denied to clients' own credentials, for use during an outage.
-//
-// Records name credentials only by a salted hash, and merge in any order, so all members of a cluster can have them. Members need not agree
-// on a salt: credentials have one Identity for each salt in use, and the latest answer to any of those counts.
 package permission
 
 import (

@@ -10,7 +10,10 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
 
-// Store has the records of one server.
+// Store has the saved grants and denials of clients' own credentials, for use during an outage.
+//
+// Records name credentials only by a salted hash, and merge in any order, so all members of a cluster can have them. Members need not agree
+// on a salt: credentials have one Identity for each salt in use, and the latest answer to any of those counts.
 type Store struct {
 	Shared *keyed.List[Record] // exchanged with the other members
 	// Local has the grants that version 1.0.0 saved. That version kept no denials, so another member may have seen one since.
@@ -22,9 +25,9 @@ type Store struct {
 	next    *index // replaces index when Prune has filled it
 }
 
-// Open reads the store from two files. It can be used even if there is an error. denied is called for each denial of a repository, from
+// OpenStore reads the store from two files. It can be used even if there is an error. denied is called for each denial of a repository, from
 // whichever member, and must not use the store.
-func Open(sharedPath, localPath string, denied func(Record)) (*Store, error) {
+func OpenStore(sharedPath, localPath string, denied func(Record)) (*Store, error) {
 	s := &Store{index: newIndex()}
 	observe := func(changed []Record) {
 		s.addToIndex(changed)

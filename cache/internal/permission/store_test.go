@@ -19,7 +19,7 @@ var (
 func second(n int) time.Time { return time.Unix(int64(n), 0) }
 
 func openIn(dir string) (*Store, error) {
-	return Open(filepath.Join(dir, "shared"), filepath.Join(dir, "local"), func(Record) {})
+	return OpenStore(filepath.Join(dir, "shared"), filepath.Join(dir, "local"), func(Record) {})
 }
 
 func must(t *testing.T, err error) {

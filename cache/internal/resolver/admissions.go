@@ -12,8 +12,11 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/merge"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
@@ -32,7 +35,7 @@ type admissions struct {
 	history  *admission.History
 	begun    chan admitRules // has rules that are new
 	listings merge.Group[Ref, struct{}]
-	unlisted cooldowns // repositories whose tags could not be listed
+	unlisted bounded.Cooldowns[content.RequestKey] // repositories whose tags could not be listed
 
 	mu       sync.Mutex
 	withheld map[Ref]HeldTag
@@ -55,9 +58,6 @@ const (
 	askRuledEvery, inUse = 6 * time.Hour, 35 * 24 * time.Hour
 	// forgetTags is how long a tag or a digest is remembered that no registry names and nobody asks for.
 	forgetTags = 200 * 24 * time.Hour
-
-	// maxList is enough for a hundred thousand long tags.
-	maxList = 16 << 20
 )
 
 // saveAdmissions saves the history soon after each change, and when ctx ends.
@@ -80,46 +80,43 @@ func (r *Resolver) saveAdmissions(ctx context.Context) {
 	}
 }
 
-// isOwner reports whether this member asks the registry for a name, as a server without a cluster does.
-func (r *Resolver) isOwner(ref Ref) bool { return r.o.Owns == nil || r.o.Owns(ref) }
-
 // listTags records which tags a repository has, if its rule needs that and it is not known. req is for something that the repository has.
 // A long list goes on in the background.
 func (r *Resolver) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 	a, repo := r.admissions, req.Ref.Repository()
 	list := req.For(repo.TagList())
-	if !rule.RefuseNewTags || rule.Refuse || a.history.KnowsTags(repo) || a.unlisted.isActive(list) {
+	if !rule.RefuseNewTags || rule.Refuse || a.history.KnowsTags(repo) || a.unlisted.IsActive(list.Key()) {
 		return
 	}
 	list.Asking = true
-	_, _, _ = a.listings.Do(ctx, repo, revalidateTimeout, func(ctx context.Context) (none struct{}, _ error) {
+	_, _, _ = a.listings.Do(ctx, repo, fetch.BriefWait, func(ctx context.Context) (none struct{}, _ error) {
 		// The source is asked directly, because a refusal of the list says nothing about the images.
-		got, text, err := content.ReadAll(list.WithDirect().Context(ctx), r.store, list.Ref, maxList)
+		got, text, err := r.fetcher.ReadList(ctx, list.WithDirect(), content.Whole)
 		var doc content.TagList
 		if err == nil && !got.Stale {
 			err = json.Unmarshal(text, &doc)
 		}
 		switch {
 		case err == nil && len(doc.Tags) > 0 && (req.Ref.Tag == "" || slices.Contains(doc.Tags, req.Ref.Tag)): // some mirrors list only a part
-			r.AddAdmissions(admission.Listed(repo, doc.Tags, r.o.Now()))
+			r.AddAdmissions(admission.Listed(repo, doc.Tags, r.policy.Now()))
 		case content.IsUnreachable(err):
-			a.unlisted.begin(list, time.Minute)
+			a.unlisted.Begin(list.Key(), time.Minute)
 		default:
 			r.log.Info("the registry does not list a repository's tags, so new tags are not quarantined", zap.Stringer("repository", repo), zap.Error(err))
-			a.unlisted.begin(list, askRuledEvery)
+			a.unlisted.Begin(list.Key(), askRuledEvery)
 		}
 		return none, nil
 	})
 }
 
-// recordNamed records for the rules which digest a registry names for a tag, also if only other members have a rule for it so far. Tags
+// Named implements tags.Rules. It records which digest a registry names for a tag, also if only other members have a rule for it so far. Tags
 // of signatures and the like are no versions of an image.
-func (r *Resolver) recordNamed(ref Ref, d Digest) {
+func (r *Resolver) Named(ref Ref, d Digest) {
 	if _, attached := content.AttachedTo(ref.Tag); attached || ref.Tag == "" {
 		return
 	}
 	if rule := r.admitRule(ref); rule != nil && rule.Age != 0 || r.admissions.history.Knows(ref) {
-		r.admissions.history.Name(ref, d, r.o.Now())
+		r.admissions.history.Name(ref, d, r.policy.Now())
 	}
 }
 
@@ -151,21 +148,21 @@ func (r *Resolver) recordServed(rules admitRules) {
 		for _, v := range was { // by times that the registry gave, so that those of members that know more or less fit together
 			visits = append(visits, AdmissionVisit{Digest: v.Digest, Last: v.Since})
 		}
-		if last, asOf := &visits[len(visits)-1], r.store.Known(Request{Ref: tag}).AsOf; asOf.After(last.Last) {
+		if last, asOf := &visits[len(visits)-1], r.records.Known(Request{Ref: tag}).AsOf; asOf.After(last.Last) {
 			last.Last = asOf
 		}
 		h.Old(tag, visits...)
 	})
 	var served []Ref
-	r.store.EachConfirmed("", func(manifest Request, _ time.Time) bool {
-		if applies(manifest.Ref) {
-			served = append(served, manifest.Ref)
+	r.permissions.Access.EachManifest(Ref{}, func(c permission.Confirmation) bool {
+		if applies(c.Ref) {
+			served = append(served, c.Ref)
 		}
 		return true
 	})
 	for _, ref := range served {
 		if len(r.catalog.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
-			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: r.o.Now()})
+			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: r.policy.Now()})
 		}
 	}
 }

@@ -9,17 +9,18 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // A rule may have exceptions for some clients, so that a scanner can pull what is held back. Nothing is remembered of their requests by
 // which others would get it.
 
 // newest returns what the registry of a tag names. a is that, or the earlier image that the tag's owner has chosen.
-func (r *Resolver) newest(ctx context.Context, req Request, a Answer) (Answer, error) {
+func (r *Resolver) newest(ctx context.Context, req Request, a store.Result) (store.Result, error) {
 	var d Digest
 	if a.Reason.Is(content.NewerWaits) {
 		d = a.Reason.Newest
-	} else if held := r.HeldTag(req.Ref); held.Served == a.Digest && !r.isOwner(req.Ref) {
+	} else if held := r.HeldTag(req.Ref); held.Served == a.Digest && !r.policy.Owns(req.Ref) {
 		d = held.Newest
 	}
 	if d.IsZero() {
@@ -27,7 +28,7 @@ func (r *Resolver) newest(ctx context.Context, req Request, a Answer) (Answer, e
 	}
 	a.Reason = nil
 	newest, err := r.manifestOf(ctx, req, d)
-	return a.with(newest), err
+	return a.WithContent(newest), err
 }
 
 // mayBeScanned reports whether a blob belongs to no image that the history knows, although a scanner may have pulled one with it.
@@ -59,10 +60,10 @@ const announceEvery = time.Hour
 // reportWithheldDigest tells that an image is refused which no tag has given, so that it is scanned too.
 func (r *Resolver) reportWithheldDigest(ref Ref, rule *AdmitRule, from time.Time) {
 	req := Request{Ref: ref}
-	if ref.Kind != content.KindManifest || r.announced.isActive(req) || len(r.admissions.history.Of(ref).Visits) == 0 {
+	if ref.Kind != content.KindManifest || r.announced.IsActive(req.Key()) || len(r.admissions.history.Of(ref).Visits) == 0 {
 		return
 	}
-	r.announced.begin(req, announceEvery)
+	r.announced.Begin(req.Key(), announceEvery)
 	r.log.Info("a new image is quarantined", zap.Stringer("image", ref), zap.Time("until", from), zap.String("rule", rule.Name),
 		zap.Bool("dry_run", rule.DryRun))
 	if r.o.Held != nil {

@@ -33,7 +33,7 @@ func (r *Resolver) followOnce(ctx context.Context, rules admitRules, areNew bool
 	if h.Len() == 0 {
 		return
 	}
-	now := r.o.Now()
+	now := r.policy.Now()
 	pulls := r.catalog.AllPulled()
 	for ref, named := range h.Names() {
 		if ctx.Err() != nil {
@@ -42,7 +42,7 @@ func (r *Resolver) followOnce(ctx context.Context, rules admitRules, areNew bool
 		rule := r.ruleOf(ref, rules)
 		pulled := pulls[ref.String()]
 		isActive := rule != nil && rule.Age != 0 && now.Sub(later(named, pulled)) <= inUse
-		isOurs := isActive && r.isOwner(ref)
+		isOurs := isActive && r.policy.Owns(ref)
 		isWanted := isOurs && !r.isEvictedOneOff(ref, pulled)
 		req := Request{Ref: ref}.WithUrgency(content.Revalidation)
 		if isWanted || isOurs && areNew {
@@ -51,7 +51,7 @@ func (r *Resolver) followOnce(ctx context.Context, rules admitRules, areNew bool
 		if !isWanted || ref.Tag == "" || now.Sub(pulled) > inUse {
 			r.stopFollowing(ref, isActive)
 		} else if now.Sub(named) >= askRuledEvery {
-			_, _ = r.store.Find(ctx, req) // the next round asks again
+			_, _ = r.Find(ctx, req) // the next round asks again
 			_ = system.Sleep(ctx, followPause)
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Resolver) stopFollowing(tag Ref, isActive bool) {
 	a := r.admissions
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if until := a.withheld[tag].From; !isActive || !until.IsZero() && until.Before(r.o.Now()) {
+	if until := a.withheld[tag].From; !isActive || !until.IsZero() && until.Before(r.policy.Now()) {
 		delete(a.withheld, tag)
 	}
 }
@@ -96,6 +96,6 @@ func (r *Resolver) isEvicted(image Ref) bool {
 	}
 	_, blobs := r.catalog.Contents(image.Digest)
 	return slices.ContainsFunc(blobs, func(d Digest) bool {
-		return !r.disk.Holds(d) && r.o.Keeps(image.Blob(d)) && !r.store.ConfirmedAt(image.Blob(d)).IsZero()
+		return !r.disk.Holds(d) && r.policy.Keeps(image.Blob(d)) && r.permissions.Access.IsConfirmed(Request{Ref: image.Blob(d)})
 	})
 }

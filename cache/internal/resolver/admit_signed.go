@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/signature"
 )
 
@@ -32,7 +36,7 @@ const (
 
 // checkSigned returns an error if a manifest or a blob has no signature that its rule asks for.
 func (r *Resolver) checkSigned(ctx context.Context, req Request, rule *AdmitRule) error {
-	if len(rule.SignedBy) == 0 || r.hosted.IsFromHere(req.Ref) || r.isSigned(req.Ref, req.Ref.Digest, rule) {
+	if len(rule.SignedBy) == 0 || r.pins.IsFromHere(req.Ref) || r.isSigned(req.Ref, req.Ref.Digest, rule) {
 		return nil
 	}
 	images := []Digest{req.Ref.Digest}
@@ -84,12 +88,12 @@ func (r *Resolver) isSigned(repo Ref, d Digest, rule *AdmitRule) bool {
 // parentsIn returns the manifests of a repository that need a manifest or a blob, those around them too.
 func (r *Resolver) parentsIn(req Request) (all []Digest) {
 	level := []Digest{req.Ref.Digest}
-	for range maxNesting {
+	for range manifest.MaxNesting {
 		var next []Digest
 		for _, d := range level {
 			for _, parent := range r.catalog.ParentsOf(d) {
 				at := req.Ref.Repository().At(parent)
-				if len(all) < maxParents && !slices.Contains(all, parent) && r.wasInRepository(at) {
+				if len(all) < maxParents && !slices.Contains(all, parent) && r.permissions.Access.IsConfirmed(Request{Ref: at}) {
 					all, next = append(all, parent), append(next, parent)
 				}
 			}
@@ -104,9 +108,9 @@ func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRu
 	unsigned := fmt.Errorf("%s: %w", req.Ref, unsignedError(rule))
 	verdict := unsignedHint + req.Ref.String()
 	switch {
-	case r.unsigned.isActive(req), isLocal(req) && r.catalog.Hint(verdict) == unsigned.Error():
+	case r.unsigned.IsActive(req.Key()), policy.IsSimulated(req) && r.catalog.Hint(verdict) == unsigned.Error():
 		return unsigned
-	case isLocal(req):
+	case policy.IsSimulated(req):
 		return fmt.Errorf("%s: its signature has not been verified yet: %w", req.Ref, content.ErrNotHeld)
 	}
 	req.DryRun = 0 // a probe fetches signatures as a pull does
@@ -130,7 +134,7 @@ func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRu
 	if failed != nil {
 		return fmt.Errorf("%s: cannot determine whether it is signed: %w", req.Ref, failed)
 	}
-	r.unsigned.begin(req, unsignedFor)
+	r.unsigned.Begin(req.Key(), unsignedFor)
 	r.catalog.LeaveHint(verdict, unsigned.Error())
 	return unsigned
 }
@@ -147,14 +151,14 @@ func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule)
 	d := req.Ref.Digest
 	tag := func(ending string) Ref { return req.Ref.Tagged(d.Algorithm() + "-" + d.Hex() + ending) }
 	var listed []Digest
-	list := func(a Answer, err error) {
+	list := func(a store.Result, err error) {
 		note(err)
 		if err == nil {
 			listed = append(listed, listedIn(a.Doc.Data)...)
 		}
 	}
-	list(r.store.Find(ctx, req.For(req.Ref.Referrers(d))))
-	list(r.store.Find(ctx, req.For(tag(""))))
+	list(r.Find(ctx, req.For(req.Ref.Referrers(d))))
+	list(r.Find(ctx, req.For(tag(""))))
 	found := []Ref{tag(".sig")}
 	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest
 		next := i / 2
@@ -166,7 +170,7 @@ func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule)
 		}
 	}
 	for _, at := range found {
-		a, err := r.store.Find(ctx, req.For(at))
+		a, err := r.Find(ctx, req.For(at))
 		if err == nil {
 			by, err = r.signerOf(ctx, req, a.Doc, rule)
 		}
@@ -193,7 +197,7 @@ func listedIn(index []byte) (all []Digest) {
 }
 
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
-func (r *Resolver) signerOf(ctx context.Context, req Request, doc *Manifest, rule *AdmitRule) (signature.Signer, error) {
+func (r *Resolver) signerOf(ctx context.Context, req Request, doc *store.Document, rule *AdmitRule) (signature.Signer, error) {
 	m := doc.Fields()
 	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
@@ -237,12 +241,16 @@ func (t *smallText) Write(b []byte) (int, error) {
 }
 
 func (r *Resolver) readBlob(ctx context.Context, req Request) ([]byte, error) {
-	b, err := r.store.Blob(ctx, req)
+	b, err := r.fetcher.WholeBlob(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = b.Close() }()
+	return readSignature(func(w io.Writer) error { return b.SendRange(ctx, w, 0, -1) })
+}
+
+func readSignature(send func(io.Writer) error) ([]byte, error) {
 	var data smallText
-	err = b.SendRange(ctx, &data, 0, -1)
+	err := send(&data)
 	return data, err
 }

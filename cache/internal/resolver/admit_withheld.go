@@ -21,7 +21,7 @@ func (r *Resolver) reportWithheld(x HeldTag) {
 	if !x.DryRun {
 		r.keepAnswer(x.Ref, x.Served)
 	}
-	if was.Newest == x.Newest && was.Served == x.Served || !r.o.Keeps(x.Ref) {
+	if was.Newest == x.Newest && was.Served == x.Served || !r.policy.Keeps(x.Ref) {
 		return
 	}
 	r.log.Info("a new image is quarantined", zap.Stringer("image", x.Ref), zap.Stringer("newest", x.Newest), zap.Stringer("served", x.Served),
@@ -51,13 +51,21 @@ func (r *Resolver) HeldTag(tag Ref) HeldTag {
 	return HeldTag{}
 }
 
+// ServedInstead implements tags.Rules.
+func (r *Resolver) ServedInstead(tag Ref) Digest {
+	if held := r.HeldTag(tag); !held.DryRun {
+		return held.Served
+	}
+	return Digest{}
+}
+
 // waiting returns what a tag gives by the history alone; zero: no rule decides about it.
 func (r *Resolver) waiting(tag Ref, recalled *recall.Set) HeldTag {
 	rule, h := r.admitRule(tag), r.admissions.history
 	if rule == nil || rule.Age == 0 {
 		return HeldTag{}
 	}
-	choice := h.Choose(tag, rule.Rule, r.o.Now())
+	choice := h.Choose(tag, rule.Rule, r.policy.Now())
 	x := HeldTag{Ref: tag, Newest: choice.Newest, From: choice.From, Rule: rule.Name, DryRun: rule.DryRun}
 	i := slices.IndexFunc(choice.Digests, func(d Digest) bool { return r.judgeDigest(recalled, tag, d) == nil })
 	if i >= 0 {
@@ -66,7 +74,7 @@ func (r *Resolver) waiting(tag Ref, recalled *recall.Set) HeldTag {
 	if x.Served == x.Newest {
 		return x
 	}
-	if _, isPushed := r.hosted.Tag(tag); isPushed || i < 0 && !choice.Refuse || h.Of(tag.At(x.Newest)).Given && x.From.After(r.o.Now()) {
+	if _, isPushed := r.pins.Tag(tag); isPushed || i < 0 && !choice.Refuse || h.Of(tag.At(x.Newest)).Given && x.From.After(r.policy.Now()) {
 		x.Served = x.Newest
 	}
 	return x
@@ -74,9 +82,9 @@ func (r *Resolver) waiting(tag Ref, recalled *recall.Set) HeldTag {
 
 // WaitingTags returns HeldTag for all tags in use that have one, sorted by name.
 func (r *Resolver) WaitingTags() (all []HeldTag) {
-	now := r.o.Now()
+	now := r.policy.Now()
 	for tag, last := range r.admissions.history.Names() {
-		if _, isGone := r.vanished.view.Load().tags[tag]; isGone || tag.Tag == "" || now.Sub(last) > inUse {
+		if r.tags.Vanished.Has(tag) || tag.Tag == "" || now.Sub(last) > inUse {
 			continue
 		}
 		x := r.HeldTag(tag)
@@ -104,7 +112,7 @@ func (r *Resolver) HeldTags() []HeldTag {
 func (r *Resolver) CountWithheld() (earlier, none int) {
 	for _, x := range r.HeldTags() {
 		switch {
-		case x.DryRun || !r.o.Keeps(x.Ref):
+		case x.DryRun || !r.policy.Keeps(x.Ref):
 		case x.Served.IsZero():
 			none++
 		default:

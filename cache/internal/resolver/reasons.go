@@ -15,26 +15,3 @@ func (r *Resolver) whyEarlier(tag Ref, newest Digest, from time.Time) *content.R
 	}
 	return &content.Reason{Cause: content.NewerWaits, Newest: newest, Time: from}
 }
-
-// maxTold limits the memory for the reasons that other members have given.
-const maxTold = 1 << 12
-
-// RememberReason keeps the reason of another member's answer, which is used again while it is fresh.
-func (r *Resolver) RememberReason(tag Ref, a Answer) {
-	if a.Reason == nil {
-		r.told.Remove(tag)
-		return
-	}
-	r.told.Add(tag, Answer{Desc: a.Desc, AsOf: a.AsOf, Reason: a.Reason})
-}
-
-// withToldReason returns a with the reason that another member has given for it.
-func (r *Resolver) withToldReason(tag Ref, a Answer) Answer {
-	if a.Reason != nil || r.o.Owns == nil {
-		return a
-	}
-	if told, ok := r.told.Peek(tag); ok && told.Digest == a.Digest && told.AsOf.Equal(a.AsOf) {
-		a.Reason = told.Reason
-	}
-	return a
-}

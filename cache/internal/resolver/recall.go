@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/internal/recall"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // An operator recalls an image that is known to be harmful. Its content stays on disk until it is evicted, but clients do not get
@@ -24,7 +25,7 @@ type Recall = recall.Record
 
 // openRecalls reads the list of recalled images.
 func (r *Resolver) openRecalls() *recall.List {
-	list, err := recall.Open(r.disk.In("recalls.jsonl"), r.o.Now, r.reportRecalledTags)
+	list, err := recall.Open(r.disk.In("recalls.jsonl"), r.policy.Now, r.reportRecalledTags)
 	if err != nil {
 		r.log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
 	}
@@ -58,8 +59,8 @@ func (r *Resolver) AddRecalls(records ...Recall) (changed bool, err error) {
 func (r *Resolver) reportRecalledTags(before, after *recall.Set) {
 	r.catalog.EachHistory(func(tag Ref, history []catalog.Version) {
 		was, now := r.givenBy(before, tag, history), r.givenBy(after, tag, history)
-		if _, isPushed := r.hosted.Tag(tag); was != now && !now.IsZero() && (isPushed || r.store.Known(Request{Ref: tag}).exists()) {
-			r.o.TagChanged(Request{Ref: tag}, was, now, r.o.Now())
+		if _, isPushed := r.pins.Tag(tag); was != now && !now.IsZero() && (isPushed || r.records.Known(Request{Ref: tag}).Exists()) {
+			r.tags.AnnounceMove(Request{Ref: tag}, was, now, r.policy.Now())
 		}
 	})
 }
@@ -77,19 +78,13 @@ func (r *Resolver) givenBy(set *recall.Set, tag Ref, history []catalog.Version) 
 	return Digest{}
 }
 
-// judgement is whether a manifest was refused by a list of recalled images.
-type judgement struct {
-	set uint64  // its ID: a pointer would keep old sets in memory
-	by  *Recall // nil: it is served
-}
-
 // judge returns the record by which a manifest is refused: its own, or that of something in it; nil if there is none.
-func (r *Resolver) judge(set *recall.Set, doc *Manifest) *Recall {
+func (r *Resolver) judge(set *recall.Set, doc *store.Document) *Recall {
 	if set == nil {
 		return nil
 	}
-	if last := doc.judged.Load(); last != nil && last.set == set.ID {
-		return last.by
+	if last := doc.Recalled.Load(); last != nil && last.Set == set.ID {
+		return last.By
 	}
 	by := refusedBy(set, doc)
 	if by != nil && hasOtherPlatforms(set, doc) {
@@ -98,11 +93,11 @@ func (r *Resolver) judge(set *recall.Set, doc *Manifest) *Recall {
 	if by == nil && slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return set.Suspect(x.Digest) != nil }) {
 		r.catalog.RecordParts(&doc.Document) // so that these blobs are served
 	}
-	doc.judged.Store(&judgement{set.ID, by})
+	doc.Recalled.Store(&store.RecallCheck{Set: set.ID, By: by})
 	return by
 }
 
-func refusedBy(set *recall.Set, doc *Manifest) *Recall {
+func refusedBy(set *recall.Set, doc *store.Document) *Recall {
 	if by := set.Refused(doc.Digest); by != nil {
 		return by
 	}
@@ -118,7 +113,7 @@ func refusedBy(set *recall.Set, doc *Manifest) *Recall {
 }
 
 // hasOtherPlatforms reports whether an index is of use although something in it is recalled: only single platforms are, and not all.
-func hasOtherPlatforms(set *recall.Set, doc *Manifest) bool {
+func hasOtherPlatforms(set *recall.Set, doc *store.Document) bool {
 	if set.Refused(doc.Digest) != nil || set.Refused(content.Sum(doc.Data)) != nil {
 		return false
 	}
@@ -142,7 +137,7 @@ func (r *Resolver) judgeDigest(set *recall.Set, ref Ref, d Digest) *Recall {
 	if by := set.Refused(d); by != nil {
 		return by
 	}
-	if doc := r.store.Peek(ref.At(d)); doc != nil {
+	if doc := r.store.PeekDocument(content.KindManifest, d); doc != nil {
 		return r.judge(set, doc)
 	}
 	return nil
@@ -170,21 +165,13 @@ func (r *Resolver) Recalled(ref Ref) error {
 	return nil
 }
 
-// CheckManifest returns an error if a manifest that was found for a client is recalled.
-func (r *Resolver) CheckManifest(ref Ref, doc *Manifest) error {
-	if ref.Kind != content.KindManifest {
-		return nil
-	}
-	return recalled(ref, r.judge(r.recalls.Current.Load().For(ref.Registry), doc))
-}
-
 // CheckPush returns an error if a manifest that is pushed is recalled, or something in it.
 func (r *Resolver) CheckPush(p hosted.Push) error {
 	set := r.recalls.Current.Load().For(p.Ref.Registry)
 	if set == nil {
 		return nil
 	}
-	doc, err := ParseManifest(content.KindManifest, p.Data)
+	doc, err := store.Parse(content.KindManifest, p.Data)
 	if err != nil {
 		return nil // Push says what is wrong with it
 	}
@@ -209,12 +196,12 @@ func (r *Resolver) isUsed(ctx context.Context, set *recall.Set, blob Digest) boo
 		return true
 	}
 	asked := Request{Ref: Ref{Kind: content.KindBlob, Digest: blob}} // at any registry
-	if r.o.UserElsewhere == nil || r.unused.isActive(asked) {
+	if r.o.UserElsewhere == nil || r.unused.IsActive(asked.Key()) {
 		return false
 	}
 	user := r.o.UserElsewhere(ctx, blob)
 	if user.IsZero() || set.Refused(user) != nil {
-		r.unused.begin(asked, unusedFor)
+		r.unused.Begin(asked.Key(), unusedFor)
 		return false
 	}
 	r.catalog.RecordParent(blob, user)
@@ -317,5 +304,5 @@ func (r *Resolver) RecalledTags(records ...Recall) (tags []RecalledTag) {
 
 // LearnRecalled fetches the manifest of an image that no member has, so that it is known which platforms it has.
 func (r *Resolver) LearnRecalled(ctx context.Context, ref Ref) {
-	_, _ = r.store.Find(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
+	_, _ = r.Find(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
 }

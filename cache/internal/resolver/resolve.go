@@ -6,16 +6,18 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // Resolve returns the digest that a request for a tag gets, for pulls and dry runs alike. Each step may replace the digest with an earlier
 // one, and then gives the reason.
-func (r *Resolver) Resolve(ctx context.Context, req Request) (Answer, error) {
+func (r *Resolver) Resolve(ctx context.Context, req Request) (store.Result, error) {
 	a, err := r.named(ctx, req)
 	if err != nil {
 		return a, err
 	}
-	if a, err = r.admitted(ctx, req, r.withToldReason(req.Ref, a)); err != nil {
+	if a, err = r.admitted(ctx, req, r.tags.WithRelayedReason(req.Ref, a)); err != nil {
 		return a, err
 	}
 	a = r.notRecalled(ctx, req, a)
@@ -26,12 +28,12 @@ func (r *Resolver) Resolve(ctx context.Context, req Request) (Answer, error) {
 			return again, nil
 		}
 	}
-	return r.withVanishedReason(req.Ref, a), nil
+	return r.tags.Vanished.WithReason(req.Ref, a), nil
 }
 
 // available returns a, or the earlier image that a runtime gets because a cannot be supplied, if the client may read that.
-func (r *Resolver) available(ctx context.Context, req Request, a Answer) Answer {
-	d := r.inUse.Available(ctx, req, a.Named())
+func (r *Resolver) available(ctx context.Context, req Request, a store.Result) store.Result {
+	d := r.inUse.Available(ctx, req, a.Found)
 	if d == a.Digest {
 		return a
 	}
@@ -40,19 +42,19 @@ func (r *Resolver) available(ctx context.Context, req Request, a Answer) Answer 
 		return a
 	}
 	a.Reason = &content.Reason{Cause: content.NewerUnavailable, Newest: a.Digest}
-	return a.with(earlier)
+	return a.WithContent(earlier)
 }
 
 // notRecalled returns a, or if that is recalled, the newest stored digest of the tag that is not. If there is none, a stays, and
 // whoever sends it to a client denies it.
-func (r *Resolver) notRecalled(ctx context.Context, req Request, a Answer) Answer {
+func (r *Resolver) notRecalled(ctx context.Context, req Request, a store.Result) store.Result {
 	set := r.recalls.Current.Load()
 	if set == nil {
 		return a
 	}
-	if a.Doc == nil && IsForClient(req) { // only its content says whether something in it is recalled
-		if found, err := r.store.Find(ctx, req.At(a.Digest)); err == nil {
-			a = a.with(found)
+	if a.Doc == nil && policy.IsForClient(req) { // only its content says whether something in it is recalled
+		if found, err := r.Find(ctx, req.At(a.Digest)); err == nil {
+			a = a.WithContent(found)
 		}
 	}
 	if !r.isRecalled(req.Ref, a) || req.Caller != "" {
@@ -60,19 +62,19 @@ func (r *Resolver) notRecalled(ctx context.Context, req Request, a Answer) Answe
 	}
 	var stored []Digest
 	for _, was := range r.catalog.History(req.Ref) {
-		if was.Digest != a.Digest && r.store.Peek(req.Ref.At(was.Digest)) != nil {
+		if was.Digest != a.Digest && r.store.PeekDocument(content.KindManifest, was.Digest) != nil {
 			stored = append(stored, was.Digest)
 		}
 	}
 	good, _, err := r.firstServable(ctx, req, stored, a)
-	if err != nil || !good.exists() {
+	if err != nil || !good.Exists() {
 		return a
 	}
 	good.Reason = r.whyEarlier(req.Ref, a.Digest, time.Time{})
 	return good
 }
 
-func (r *Resolver) isRecalled(tag Ref, a Answer) bool {
+func (r *Resolver) isRecalled(tag Ref, a store.Result) bool {
 	set := r.recalls.Current.Load()
 	if a.Doc != nil {
 		return r.judge(set.For(tag.Registry), a.Doc) != nil
@@ -82,37 +84,30 @@ func (r *Resolver) isRecalled(tag Ref, a Answer) bool {
 
 // firstServable is the walk through a tag's history. It returns a with the first of the digests that is neither recalled nor deleted
 // upstream; zero: there is none. skipped reports whether it has passed over any.
-func (r *Resolver) firstServable(ctx context.Context, req Request, digests []Digest, a Answer) (first Answer, skipped bool, err error) {
+func (r *Resolver) firstServable(ctx context.Context, req Request, digests []Digest, a store.Result) (first store.Result, skipped bool, err error) {
 	for i, d := range digests {
 		if d == a.Digest {
 			return a, i > 0, nil
 		}
-		if r.isRecalled(req.Ref, Answer{Desc: content.Desc{Digest: d}}) {
+		if r.isRecalled(req.Ref, store.DigestOnly(d)) {
 			continue
 		}
 		earlier, err := r.manifestOf(ctx, req, d)
 		if !errors.Is(err, content.ErrNotFound) {
-			return a.with(earlier), i > 0, err
+			return a.WithContent(earlier), i > 0, err
 		}
 	}
-	return Answer{}, len(digests) > 0, nil
+	return store.Result{}, len(digests) > 0, nil
 }
 
 // askAgain is how often the registry is asked whether it has replaced a recalled digest for which there is no earlier one.
 const askAgain = time.Minute
 
 // isWorthAskingAgain reports whether Resolve had only a recalled digest, which the registry may have replaced since it was last asked.
-func (r *Resolver) isWorthAskingAgain(req Request, a Answer) bool {
+func (r *Resolver) isWorthAskingAgain(req Request, a store.Result) bool {
 	set := r.recalls.Current.Load()
 	if set == nil || req.HeldOnly || req.Asking || !r.isRecalled(req.Ref, a) {
 		return false
 	}
-	return a.AsOf.Before(set.Since) || r.o.Now().Sub(a.AsOf) >= askAgain
-}
-
-// Confirmed records that the registry has just named a digest for a tag.
-func (r *Resolver) Confirmed(tag Ref, d Digest) {
-	r.recordReturned(tag)
-	r.recordNamed(tag, d)
-	r.inUse.Resolved(tag, d)
+	return a.AsOf.Before(set.Since) || r.policy.Now().Sub(a.AsOf) >= askAgain
 }

@@ -2,6 +2,7 @@ package resolver
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"strings"
 	"time"
@@ -77,7 +78,7 @@ func (r *Resolver) LeaveHint(key, text string) {
 		r.catalog.LeaveHint(key, text)
 		return
 	}
-	now := r.o.Now().UTC()
+	now := r.policy.Now().UTC()
 	was, _ := r.routes.Get(name)
 	if was = cmp.Or(was, noRoute); was.Text != text || now.Sub(was.Renewed) > renewRoutes {
 		_, _ = r.routes.Merge(&RouteHint{name, text, later(now, was.Changed.Add(1)), now}) // it is valid
@@ -85,7 +86,7 @@ func (r *Resolver) LeaveHint(key, text string) {
 }
 
 func (r *Resolver) pruneRoutes() {
-	now := r.o.Now().UTC()
+	now := r.policy.Now().UTC()
 	for _, h := range r.routes.All() {
 		if now.Sub(h.Renewed) > renewRoutes && r.needsRoute(h) {
 			_, _ = r.routes.Merge(&RouteHint{h.Name, h.Text, h.Changed, now}) // the list has checked it
@@ -103,8 +104,28 @@ func (r *Resolver) needsRoute(h *RouteHint) bool {
 	case h.Text == "":
 		return false
 	case !isTag:
-		return r.store.HasServed(place) || len(r.hosted.NamedTags(place)) > 0
+		return r.permissions.Access.HasServed(place) || len(r.pins.NamedTags(place)) > 0
 	}
 	d := r.LastNamed(place)
 	return r.inUse.HasServed(place) && r.inUse.IsActive(place) || !d.IsZero() && !r.isEvicted(place.At(d))
+}
+
+// Route returns the route through the places of a name, as a client without credentials of its own takes it.
+func (r *Resolver) Route(ctx context.Context, places []Ref) content.Route {
+	return content.Route{
+		Places: places, Hints: r, DeniedIsMissing: r.policy.DeniedIsMissing, IsHosted: r.policy.HostedOrInBucket,
+		IsSure: func(place Ref) bool { return r.IsKnownToExist(content.RequestOf(ctx, place)) },
+	}
+}
+
+// IsKnownToExist implements cache.Cache.Sure.
+func (r *Resolver) IsKnownToExist(req Request) bool {
+	if req.Ref.Mutable() {
+		return r.tags.IsFresh(req)
+	}
+	if r.permissions.IsGranted(req) {
+		return true
+	}
+	_, isInManifest := r.fetcher.SizeOf(req)
+	return isInManifest
 }

@@ -1,0 +1,150 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/merge"
+)
+
+// authorize carries out permission.Decide's step for stored content of this size, and returns nil if req may have it.
+func (f *Fetcher) authorize(ctx context.Context, req Request, size int64) error {
+	var err error
+	switch f.permissions.Check(req).Step {
+	case permission.Serve:
+		return nil
+	case permission.AskBriefly:
+		return f.askBriefly(ctx, req, size)
+	case permission.AskBucket:
+		return f.askBucket(ctx, req, size)
+	case permission.AskForCaller:
+		err = f.askForCaller(ctx, req)
+	case permission.Prove:
+		err = f.prove(ctx, req, size)
+	case permission.Ask:
+		err = f.confirm(ctx, req, size, 0)
+	}
+	if content.IsUnreachable(err) && f.permissions.CheckIfDown(req).IfDown {
+		return nil
+	}
+	return err
+}
+
+// confirm asks the registry whether req may still have content, and records that. A timeout of 0 means none.
+func (f *Fetcher) confirm(ctx context.Context, req Request, size int64, timeout time.Duration) error {
+	_, err := f.headWithin(ctx, req, timeout)
+	if err == nil {
+		f.permissions.Confirm(req, size)
+	}
+	return err
+}
+
+// askBriefly is confirm for content that an earlier permission covers if the registry fails or is slow.
+func (f *Fetcher) askBriefly(ctx context.Context, req Request, size int64) error {
+	repo := req.For(req.Ref.Repository())
+	if f.InBackoff(repo) && f.permissions.CheckIfDown(req).IfDown {
+		return nil
+	}
+	req.Spare = !f.policy.ByCaller(req.Ref.Registry) // otherwise a bucket's earlier response could hide a denial
+	err := f.confirm(ctx, req, size, BriefWait)
+	switch {
+	case IsDownOrSlow(err) && f.permissions.CheckIfDown(req).IfDown: // it may have been denied meanwhile
+		f.StartBackoff(repo, err)
+		f.log.Warn("served by an earlier permission", zap.Stringer("ref", req.Ref), zap.Error(err))
+		return nil
+	case errors.Is(err, merge.ErrSlow):
+		return f.askForCaller(ctx, req)
+	}
+	return err
+}
+
+// askBucket asks whether an image was deleted. While the bucket cannot be used, its last response stands.
+func (f *Fetcher) askBucket(ctx context.Context, req Request, size int64) error {
+	if f.InBackoff(req) {
+		return nil
+	}
+	err := f.confirm(ctx, req, size, BriefWait)
+	if IsDownOrSlow(err) {
+		f.StartBackoff(req, err)
+		return nil
+	}
+	return err
+}
+
+// askForCaller asks the registry whether the caller may still read the repository. All of the caller's concurrent requests for the
+// repository share one HEAD request.
+func (f *Fetcher) askForCaller(ctx context.Context, req Request) error {
+	key := req.For(Ref{Registry: req.Ref.Registry, Repo: req.Ref.Repo, Kind: req.Ref.Kind}).Key()
+	for {
+		_, joined, err := f.callerChecks.Do(ctx, key, 0, func(ctx context.Context) (struct{}, error) {
+			_, err := f.Head(ctx, req)
+			return struct{}{}, err
+		})
+		switch {
+		case !joined, err != nil && !errors.Is(err, content.ErrNotFound): // a 404 applies to one digest only
+			return err
+		case f.permissions.IsGranted(req):
+			return nil
+		}
+	}
+}
+
+// RecheckAnonymousDenial keeps an anonymous client from waiting for a hanging registry that denied it last time. containerd sends its
+// credentials only after its anonymous HEAD request has failed.
+func (f *Fetcher) RecheckAnonymousDenial(ctx context.Context, req Request) error {
+	if !f.permissions.Callers.WasDeniedAnonymously(req) {
+		return nil
+	}
+	_, err := f.headWithin(ctx, req, BriefWait)
+	if errors.Is(err, merge.ErrSlow) {
+		return fmt.Errorf("%s: no response within %v: %w", req.Ref, BriefWait, content.ErrUnavailable)
+	}
+	return err
+}
+
+// IsDownOrSlow reports whether a request with a timeout got no response from the registry.
+func IsDownOrSlow(err error) bool { return content.IsUnreachable(err) || errors.Is(err, merge.ErrSlow) }
+
+// Head asks the source whether a digest exists for this caller.
+func (f *Fetcher) Head(ctx context.Context, req Request) (store.Found, error) {
+	return f.headWithin(ctx, req, 0)
+}
+
+func (f *Fetcher) headWithin(ctx context.Context, req Request, timeout time.Duration) (store.Found, error) {
+	req = f.Mergeable(req)
+	key := mergeKeyOf(req)
+	send := func(ctx context.Context) (store.Found, error) { return f.sendHead(ctx, req) }
+	found, joined, err := f.heads.Do(ctx, key, timeout, send)
+	if joined && IsPersonal(err) {
+		key.only = content.RequesterOf(ctx)
+		found, _, err = f.heads.Do(ctx, key, timeout, send)
+	}
+	return found, err
+}
+
+func (f *Fetcher) sendHead(ctx context.Context, req Request) (store.Found, error) {
+	a, err := f.Resolve(ctx, req, content.Whole)
+	if err != nil {
+		f.permissions.Revoke(req, err)
+		return store.Found{}, err
+	}
+	found := store.Found{Desc: content.Desc{MediaType: a.MediaType, Digest: req.Ref.Digest, Size: a.Size}, From: TierOf(a)}
+	switch {
+	case a.Body == nil:
+		return found, nil
+	case req.Ref.Kind == content.KindBlob:
+		return found, a.Body.Close()
+	}
+	doc, err := f.Receive(ctx, req, a) // the source needed a GET request, so the manifest may as well be stored
+	if err == nil {
+		found.Desc = doc.Desc
+	}
+	return found, err
+}

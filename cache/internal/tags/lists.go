@@ -1,0 +1,154 @@
+package tags
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+)
+
+// OpenList opens the list of a repository's tags, one page of it, or the list of the manifests that refer to a digest.
+func (t *Tags) OpenList(ctx context.Context, req Request, want content.Want) (*fetch.Blob, error) {
+	if req.Ref.Kind == content.KindTags && want.Page > 0 {
+		return t.openPage(ctx, req, want)
+	}
+	list, err := t.List(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return t.fetcher.Serve(req, list), nil
+}
+
+// List returns a whole list, with what was pushed here added to what the registry has.
+func (t *Tags) List(ctx context.Context, req Request) (store.Result, error) {
+	req.Reads = true
+	switch {
+	case req.Ref.Kind == content.KindReferrers:
+		return t.referrers(ctx, req)
+	case t.policy.Hosted(req.Ref.Registry):
+		return t.hostedTags(req.Ref)
+	case req.Caller == "" && t.policy.Offline(req.Ref.Registry):
+		return t.offlineTags(ctx, req)
+	}
+	return t.upstreamTags(ctx, req)
+}
+
+func (t *Tags) hostedTags(repo Ref) (store.Result, error) {
+	names := t.pins.Tags(repo, "", -1)
+	if !t.pins.Known(repo) {
+		return store.Result{}, fmt.Errorf("%s: nothing was pushed to this repository: %w", repo, content.ErrNotFound)
+	}
+	return encodeList(store.Found{}, repo, content.TagList{Name: repo.Repo, Tags: append([]string{}, names...)})
+}
+
+// offlineTags lists only the tags that can be pulled without the registry.
+func (t *Tags) offlineTags(ctx context.Context, req Request) (store.Result, error) {
+	upstream, err := t.Latest(ctx, req)
+	names := t.servableTags(req.Ref)
+	var owners content.TagList // the member that owns the repository has the pushed tags
+	if err == nil && upstream.Via != "" && json.Unmarshal(upstream.Doc.Data, &owners) == nil {
+		names = append(names, owners.Tags...)
+	}
+	if err != nil && len(names) == 0 {
+		return upstream, err
+	}
+	return encodeList(store.Found{Aged: store.Unconfirmed}, req.Ref, content.TagList{Name: req.Ref.Repo, Tags: append([]string{}, names...)})
+}
+
+// upstreamTags returns the registry's tags and the pushed ones. In an outage it returns the last known list and the tags whose images are
+// stored, so that clients see every tag that they can pull.
+func (t *Tags) upstreamTags(ctx context.Context, req Request) (store.Result, error) {
+	upstream, err := t.Latest(ctx, req)
+	more := t.pins.Tags(req.Ref, "", -1)
+	switch {
+	case content.IsUnreachable(err), err == nil && upstream.Stale():
+		if req.Caller == "" { // a caller must not see the tags that others have pulled
+			more = append(more, t.servableTags(req.Ref)...)
+		}
+	case err != nil && !content.IsAbsent(err): // the registry may not know a repository that was pushed here
+		return upstream, err
+	}
+	list := content.TagList{Name: req.Ref.Repo}
+	if len(more) == 0 || err == nil && json.Unmarshal(upstream.Doc.Data, &list) != nil {
+		return upstream, err // if the list is malformed, the client will report that
+	}
+	found := upstream.Found
+	if err != nil {
+		found = store.Found{}
+	}
+	if content.IsUnreachable(err) {
+		found.Aged = store.Unconfirmed
+	}
+	return encodeList(found, req.Ref, content.TagList{Name: list.Name, Tags: append(list.Tags, more...)})
+}
+
+// servableTags returns the tags of a repository that can be served without the registry, with tidepool's own credentials.
+func (t *Tags) servableTags(repo Ref) (names []string) {
+	t.store.Catalog.EachTag(repo, func(tag Ref, record catalog.Tag) {
+		if t.Usable(Request{Ref: tag}, record.AsOf) && t.store.Holds(record.Digest) {
+			names = append(names, tag.Tag)
+		}
+	})
+	return append(names, t.pins.NamedTags(repo)...)
+}
+
+// openPage relays one page of a registry's tags without storing it. The last page also has the tags that were pushed here. If the registry
+// cannot be asked for the first page, the list is that of the stored tags.
+func (t *Tags) openPage(ctx context.Context, req Request, want content.Want) (*fetch.Blob, error) {
+	if req.HeldOnly {
+		return nil, content.ErrNotHeld
+	}
+	page, found, err := t.fetchPage(ctx, req, want)
+	if page.Next == "" && policy.IsForClient(req) { // another member adds its own
+		page.Tags = append(page.Tags, t.pins.Tags(req.Ref, "", -1)...)
+		if content.IsUnreachable(err) && req.Caller == "" {
+			page.Tags = append(page.Tags, t.servableTags(req.Ref)...)
+			found.Aged = store.Unconfirmed
+		}
+	}
+	hasOwnPage := want.After == "" && len(page.Tags) > 0
+	mayUseOwnPage := content.IsAbsent(err) || content.IsUnreachable(err)
+	if err != nil && !(hasOwnPage && mayUseOwnPage) {
+		return nil, err
+	}
+	list, err := encodeList(found, req.Ref, page)
+	if err != nil {
+		return nil, err
+	}
+	return t.fetcher.Relay(req, list), nil
+}
+
+func (t *Tags) fetchPage(ctx context.Context, req Request, want content.Want) (page content.TagList, found store.Found, err error) {
+	response, err := t.fetcher.Open(ctx, req, want)
+	if err != nil {
+		return page, found, err
+	}
+	data, err := io.ReadAll(io.LimitReader(response.Body, store.MaxList))
+	t.fetcher.Fetched.Add(uint64(len(data)))
+	if err = cmp.Or(err, response.Body.Close(), json.Unmarshal(data, &page)); err != nil {
+		return content.TagList{}, found, fmt.Errorf("%s: %w: %w", req.Ref, err, content.ErrUnavailable)
+	}
+	return page, store.Found{From: fetch.TierOf(response)}, nil
+}
+
+// encodeList returns a list that was put together here. found describes where its parts came from, and its zero value means this cache.
+func encodeList(found store.Found, ref Ref, list any) (store.Result, error) {
+	data, err := json.Marshal(list)
+	if err != nil {
+		return store.Result{}, err
+	}
+	doc, err := store.Parse(ref.Kind, data)
+	if err != nil {
+		return store.Result{}, fmt.Errorf("%s: %w", ref, err)
+	}
+	doc.Digest = content.Sum(data)
+	found.Desc = doc.Desc
+	return store.Result{Found: found, Doc: doc}, nil
+}

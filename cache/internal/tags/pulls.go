@@ -1,0 +1,97 @@
+package tags
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/vanished"
+)
+
+// Pull says who has pulled a tag, and when.
+type Pull = vanished.Pull
+
+// pullsSaved is how long pulls are collected before they are written, because thousands of clients may pull one tag at once.
+const pullsSaved = 10 * time.Second
+
+// Pulls knows when tags were last pulled, and by whom.
+type Pulls struct {
+	catalog   *catalog.Catalog
+	elsewhere func(ctx context.Context, tags []Ref) ([]time.Time, error)
+
+	waiting chan struct{} // signals that unsaved is not empty
+	mu      sync.Mutex
+	unsaved map[Ref]Pull
+}
+
+func newPulls(o Options) *Pulls {
+	return &Pulls{catalog: o.Store.Catalog, elsewhere: o.PulledElsewhere, waiting: make(chan struct{}, 1), unsaved: map[Ref]Pull{}}
+}
+
+// Anywhere returns when clients last pulled each tag, through any member of the cluster.
+func (p *Pulls) Anywhere(ctx context.Context, tags []Ref) (at []time.Time, err error) {
+	at = make([]time.Time, len(tags))
+	if p.elsewhere != nil {
+		if at, err = p.elsewhere(ctx, tags); err != nil {
+			return nil, err
+		}
+	}
+	for i, tag := range tags {
+		at[i] = later(at[i], p.catalog.Pulled(tag))
+	}
+	return at, nil
+}
+
+func (p *Pulls) add(tag Ref, pull Pull) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.unsaved) == 0 {
+		select {
+		case p.waiting <- struct{}{}:
+		default:
+		}
+	}
+	if _, isKnown := p.unsaved[tag]; isKnown || len(p.unsaved) < bounded.DefaultSize {
+		p.unsaved[tag] = pull
+	}
+}
+
+// save moves the collected pulls of the tags that matter to the metadata.
+func (p *Pulls) save(matters func(Request) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for tag, pull := range p.unsaved {
+		if text, err := json.Marshal(pull); err == nil && matters(Request{Ref: tag}) {
+			p.catalog.LeaveHint(catalog.PullerHint+tag.String(), string(text))
+		}
+	}
+	clear(p.unsaved)
+}
+
+// last returns the last pull of a tag at this member, or zero if none is known.
+func (p *Pulls) last(tag Ref) Pull {
+	p.mu.Lock()
+	pull, ok := p.unsaved[tag]
+	p.mu.Unlock()
+	if !ok && json.Unmarshal([]byte(p.catalog.Hint(catalog.PullerHint+tag.String())), &pull) != nil {
+		pull = Pull{At: p.catalog.Pulled(tag)} // earlier versions recorded only the time
+	}
+	pull.At = pull.At.UTC()
+	return pull
+}
+
+// RecordPull records who has pulled a manifest, in case its tag vanishes. A pull by digest counts for tags that have vanished.
+func (v *Vanished) RecordPull(ref Ref, pull Pull) {
+	if ref.Tag != "" {
+		v.pulls.add(ref, pull)
+		return
+	}
+	for _, tag := range v.view.Load().tagsOf[ref.Digest] {
+		if tag.Repository() == ref.Repository() {
+			v.pulls.add(tag, pull)
+		}
+	}
+}

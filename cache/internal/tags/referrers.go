@@ -1,0 +1,77 @@
+package tags
+
+import (
+	"context"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+)
+
+// referrers returns the registry's list of the manifests that refer to a digest, together with the pushed ones.
+func (t *Tags) referrers(ctx context.Context, req Request) (store.Result, error) {
+	pushed := t.pushedReferrers(req.Ref)
+	list := content.NewReferrerList()
+	var found store.Found
+	if !t.policy.Hosted(req.Ref.Registry) {
+		upstream, err := t.Latest(ctx, req)
+		if content.IsUnreachable(err) && t.mayOmitSignatures(req) {
+			return encodeList(store.Found{Aged: store.Unconfirmed}, req.Ref, list)
+		}
+		isFatal := err != nil && !content.IsUnreachable(err) && !content.IsAbsent(err)
+		if len(pushed) == 0 || isFatal {
+			return upstream, err
+		}
+		if err == nil {
+			found = upstream.Found
+			if list.Join(upstream.Doc.Data) != nil {
+				return upstream, nil // the list is malformed, which the client will report
+			}
+		}
+	}
+	for _, doc := range pushed {
+		list.Add(doc.AsReferrer())
+	}
+	return encodeList(found, req.Ref, list)
+}
+
+// mayOmitSignatures reports whether a caller gets an empty list of referrers in an outage. Callers' lists are not saved, and Docker would
+// abort a permitted pull over signatures that it only stores.
+func (t *Tags) mayOmitSignatures(req Request) bool {
+	return req.Attests && t.permissions.Callers.HasSavedGrant(req.For(req.Ref.Repository().At(req.Ref.Digest)))
+}
+
+// pushedReferrers returns the pushed manifests that refer to ref's digest, in the order of their pushes.
+func (t *Tags) pushedReferrers(ref Ref) (all []*store.Document) {
+	pins := t.pins.Referrers(ref)
+	content.SortBy(pins, func(a, b hosted.Pin) int { return a.At.Compare(b.At) })
+	for _, p := range pins {
+		if doc := t.store.Document(p.Parts[0].Content().Kind, p.Manifest()); doc != nil {
+			all = append(all, doc)
+		}
+	}
+	return all
+}
+
+// PeekReferrers returns the last known list of referrers without a request, and without counting a use. The error is ErrNotHeld if the list
+// is empty.
+func (t *Tags) PeekReferrers(ref Ref) (store.Result, error) {
+	req := Request{Ref: ref}
+	list := content.NewReferrerList()
+	known, ok := t.store.Catalog.Tag(req)
+	if !ok {
+		known, ok = t.records.Pinned(req)
+	}
+	if ok {
+		if doc := t.store.PeekDocument(ref.Kind, known.Digest); doc != nil {
+			_ = list.Join(doc.Data) // a malformed list has no entries
+		}
+	}
+	for _, doc := range t.pushedReferrers(ref) {
+		list.Add(doc.AsReferrer())
+	}
+	if len(list.Manifests) == 0 {
+		return store.Result{}, content.ErrNotHeld
+	}
+	return encodeList(store.Found{}, ref, list)
+}

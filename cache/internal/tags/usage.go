@@ -1,0 +1,32 @@
+package tags
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+)
+
+var _ permission.Usage = (*Vanished)(nil)
+
+// IsPartOfKept implements permission.Usage. The refusal of a vanished tag may have ended the permission to read its content.
+func (v *Vanished) IsPartOfKept(req Request) bool {
+	ref := req.Ref
+	isKept := func(tag Ref) bool {
+		return tag.Repository() == ref.Repository() && (v.policy.Aging(tag).Keep || policy.IsPinning(req))
+	}
+	return slices.ContainsFunc(v.view.Load().tagsOf[ref.Digest], isKept) && !v.policy.Private(ref.Registry)
+}
+
+// LastConfirmation implements permission.Usage.
+func (v *Vanished) LastConfirmation(repo Ref) (at time.Time, isPublic bool) {
+	last := v.inUse.LastConfirmation(repo)
+	return last.At, last.Public
+}
+
+// HasServed implements permission.Usage.
+func (v *Vanished) HasServed(ref Ref) bool { return v.inUse.HasServed(ref) }
+
+// Recheck implements permission.Usage.
+func (v *Vanished) Recheck(repo Ref) { v.inUse.Recheck(repo) }

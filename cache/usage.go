@@ -1,0 +1,72 @@
+package cache
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// recordOpen records that content was opened. It runs before the response: a node's digest must be on record before the node has it, or
+// a fallback could downgrade that node.
+func (c *Cache) recordOpen(ctx context.Context, req Request, want Want, b *Blob) {
+	isWholeForClient := want.Off == 0 && want.N < 0 && req.Urgency() == Interactive
+	if isWholeForClient && c.fetcher.TakePrefetched(b.Digest) { // it was fetched for this very pull, so it is no hit
+		b.From = FromUpstream
+	}
+	if req.Urgency() < Warming { // background work is not a response to anybody
+		c.opened[b.From].Add(1)
+	}
+	ref := req.Ref
+	isWarmedFromMemory := req.Urgency() == Warming && b.From == FromMemory && !ref.Mutable() // the disk may have evicted it
+	if req.Keep || isWarmedFromMemory && c.Keeps(ref) {
+		c.store.Retain(ref, b.Desc, b.Bytes())
+	}
+	client := clientRepo{req.Client, ref.Registry, ref.Repo}
+	switch {
+	case ref.Kind == KindManifest:
+		c.keepPulled(ctx, req)
+		c.inUse.Served(req, b.Found)
+		if req.Client != "" {
+			c.clientImages.Add(client, b.Digest)
+		}
+	case want != Whole && b.From > FromDisk:
+		c.inUse.Ranged(req)
+	case want == Whole && ref.Kind == KindBlob:
+		if image, ok := c.clientImages.Peek(client); ok {
+			c.inUse.Fetched(req, image)
+			if b.From != FromMemory {
+				c.prefetchLayers(ctx, req, image)
+			}
+		}
+	}
+}
+
+// recordStat records the result of a HEAD request. One for a layer counts only if it fails, because lazy loaders begin a layer that way.
+func (c *Cache) recordStat(req Request, found Found, err error) {
+	switch {
+	case req.Ref.Kind != KindManifest && !content.IsUnreachable(err):
+	case err != nil:
+		c.inUse.Failed(req)
+	default:
+		c.inUse.Served(req, found)
+	}
+}
+
+// pulledEvery is the precision of a tag's last pull.
+const pulledEvery = time.Minute
+
+// MarkPulled records that a client has asked for a tag.
+func (c *Cache) MarkPulled(tag Ref) {
+	if c.pulled.IsActive(tag) {
+		return
+	}
+	c.pulled.Begin(tag, pulledEvery)
+	c.catalog.MarkPulled(tag)
+	if c.policy.InBucket(tag.Registry) {
+		c.o.Bucket.KeepPulled(tag, cacheForBucket{c})
+	}
+}
+
+// Pulled returns when a client last asked this cache for a tag, to the minute; zero: it is not known.
+func (c *Cache) Pulled(tag Ref) time.Time { return c.catalog.Pulled(tag) }
