@@ -47,8 +47,8 @@ type Options struct {
 	// Replaced is called when a known tag has another digest, or the zero one if it was deleted. A new tag replaces nothing.
 	// It must not block. Optional.
 	Replaced func(Ref, Digest)
-	// Private reports whether an upstream registry is used with credentials. With "" it reports whether any is.
-	// Default: none.
+	// Private reports whether an upstream registry is used with credentials. Default: none is. Without this function no content counts as
+	// secret, so during an outage a stored layer is served even under the name of a registry that never sent it.
 	Private func(registry string) bool
 	// Callers returns how long a registry's permission for a caller's own login is valid for a repository. With 0 or
 	// without this function, requests use tidepool's own credentials.
