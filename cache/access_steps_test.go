@@ -217,3 +217,15 @@ func TestDryRunsRecordNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestDryRunAgreesWithPullWhileBucketIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newAccessSite(t, publicContent, false, inBucket)
+		s.reachAge(time.Hour)
+		s.failWith(ErrUnavailable)
+		_, dryErr := s.Stat(content.WithDryRun(t.Context(), content.Probing, ""), s.manifest)
+		if err := s.get(s.manifest); err != nil || dryErr != nil {
+			t.Errorf("the pull: %v; its dry run: %v; want both to succeed", err, dryErr)
+		}
+	})
+}

@@ -110,7 +110,7 @@ func (f Facts) trustsMember(d Decision) bool {
 }
 
 // survivesOutage reports whether content with this decision can be counted on in an outage.
-func (d Decision) survivesOutage() bool { return d.IfDown && d.Step != Prove && d.Step != AskBucket }
+func (d Decision) survivesOutage() bool { return d.IfDown && d.Step != Prove }
 
 // Standing is what a registry has refused since it last confirmed a tag or a digest.
 type Standing struct {
