@@ -61,3 +61,7 @@ func (c wiring) Adopt(x StoredObject, fetch func() error) error {
 	c.permissions.Access.Backdate(x.Ref, earlier, x.Confirmed)
 	return nil
 }
+
+// ConfirmedAt returns when the registry last confirmed private content, so that another member's copy expires no later than this one. It is
+// zero for content whose permission does not expire.
+func (c wiring) ConfirmedAt(ref Ref) time.Time { return c.permissions.ConfirmedForMembers(ref) }

@@ -16,6 +16,7 @@ type (
 	pinForgetter  interface{ Forget(cache.Pin) }
 	pinChecker    interface{ HasPin(cache.Pin) bool }
 	contentHolder interface{ Holds(content.Digest) bool }
+	confirmer     interface{ ConfirmedAt(content.Ref) time.Time }
 )
 
 var _ interface {
@@ -33,6 +34,7 @@ var _ interface {
 var (
 	_ = wiringOf((*cache.Cache)(nil)).(mover)
 	_ = wiringOf((*cache.Cache)(nil)).(protector)
+	_ = wiringOf((*cache.Cache)(nil)).(confirmer)
 )
 
 // A download looks for this interface in the body of a response.

@@ -100,7 +100,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if q.shared {
 		if plan, ok := p.Sharing.admit(ctx, name, q.ref, b); ok {
-			a := answerOf(b.Found)
+			a := p.answerOf(q.ref, b.Found)
 			a.Delta = b.FromDelta()
 			writeHeader(w.Header(), a)
 			w.Header().Set(headShared, "1")
@@ -110,7 +110,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer func() { _ = b.Close() }()
 	if q.knows(b.Digest) {
-		p.refuse(w, answerOf(b.Found), content.ErrUnchanged)
+		p.refuse(w, p.answerOf(q.ref, b.Found), content.ErrUnchanged)
 		return
 	}
 	p.send(ctx, w, line, q, b)
@@ -135,7 +135,7 @@ func (p *Peer) resolve(ctx context.Context, w http.ResponseWriter, q peerRequest
 	var f cache.Found
 	var err error
 	withKeepalive(w, func() { f, err = p.Store.Stat(ctx, q.ref) }) // the registry may have to be asked
-	a := answerOf(f)
+	a := p.answerOf(q.ref, f)
 	if err == nil && q.knows(f.Digest) {
 		err = content.ErrUnchanged
 	}
@@ -153,8 +153,13 @@ func (q peerRequest) knows(d content.Digest) bool {
 	return q.ref.Mutable() && !d.IsZero() && d == q.want.Known
 }
 
-func answerOf(f cache.Found) content.Answer {
-	return content.Answer{Desc: f.Desc, AsOf: f.AsOf, Stale: f.Stale(), Fetched: f.From == cache.FromUpstream, Reason: f.Reason}
+// answerOf returns the header of a response. For a digest, AsOf keeps the other member from dating its permission from today.
+func (p *Peer) answerOf(ref content.Ref, f cache.Found) content.Answer {
+	a := content.Answer{Desc: f.Desc, AsOf: f.AsOf, Stale: f.Stale(), Fetched: f.From == cache.FromUpstream, Reason: f.Reason}
+	if store, ok := wiringOf(p.Store).(confirmer); ok && !ref.Mutable() {
+		a.AsOf = store.ConfirmedAt(ref)
+	}
+	return a
 }
 
 // open opens stored content. If there is none, it fetches it, unless the request is for stored content only.
@@ -177,7 +182,7 @@ func (p *Peer) open(ctx context.Context, w http.ResponseWriter, q peerRequest) (
 
 // send sends the requested range of b.
 func (p *Peer) send(ctx context.Context, w http.ResponseWriter, line *http.ResponseController, q peerRequest, b *cache.Blob) {
-	a := answerOf(b.Found)
+	a := p.answerOf(q.ref, b.Found)
 	a.Off, a.Delta = q.want.Off, b.FromDelta()
 	n := q.want.N
 	switch {

@@ -48,7 +48,8 @@ type town struct {
 	guard   *guard // optional; requires client logins
 	disk    int64  // budget of the next members; 0: 1 GiB
 
-	registries cache.Source // of the next members, in place of world; optional
+	registries cache.Source         // of the next members, in place of world; optional
+	options    func(*cache.Options) // changes those of the next members; optional
 }
 
 func newTown(t *testing.T, w *world, n int) *town { return newTownOf(t, w, n, 1) }
@@ -96,10 +97,14 @@ func (c *town) add() *node {
 	}
 	n.copies = &Copies{Router: n.router, Changed: func() <-chan struct{} { return *n.news.Load() }}
 	n.dir = c.t.TempDir()
-	n.store, err = cache.New(c.t.Context(), n.router, cache.Options{
+	options := cache.Options{
 		Dir: n.dir, Disk: cmp.Or(c.disk, 1<<30), ScrubRate: -1, Absence: -1,
 		Keep: n.router.Keep, ReportCorrupt: n.router.ReportCorrupt, Owns: n.router.Owns, Landed: n.copies.Landed, Named: n.copies.Named, Callers: callers,
-	})
+	}
+	if c.options != nil {
+		c.options(&options)
+	}
+	n.store, err = cache.New(c.t.Context(), n.router, options)
 	if err != nil {
 		c.t.Fatal(err)
 	}

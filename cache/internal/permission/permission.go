@@ -15,9 +15,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
@@ -54,6 +56,8 @@ type Permissions struct {
 	store  *store.Store
 	pins   *hosted.Store
 	usage  Usage
+	// secondhand has private content that was last allowed by something other than its registry, and when the registry itself had done so.
+	secondhand simplelru.LRUCache[content.RequestKey, time.Time]
 }
 
 // Open reads the records from the data directory. Call Connect before the first request.
@@ -63,7 +67,7 @@ func Open(p *policy.Policy, s *store.Store, pins *hosted.Store, log *zap.Logger)
 	tagRecords := &Tags{policy: p, store: s, pins: pins, callers: callers}
 	return &Permissions{
 		Access: access, Callers: callers, Tags: tagRecords, Refusals: openRefusals(p, s, access, tagRecords, log),
-		policy: p, store: s, pins: pins,
+		policy: p, store: s, pins: pins, secondhand: bounded.NewLRU[content.RequestKey, time.Time](bounded.DefaultSize),
 	}
 }
 
@@ -105,6 +109,8 @@ func (p *Permissions) Answered(req Request, sent Sent, a content.Answer, isFirst
 	}
 	if p.policy.ByCaller(req.Ref.Registry) {
 		p.Callers.record(req, sent, a, err)
+	} else if err == nil {
+		p.noteOrigin(req, a)
 	}
 }
 
@@ -113,7 +119,7 @@ func isGrant(err error) bool { return err == nil || errors.Is(err, content.ErrUn
 
 // Confirm records that the registry has allowed req. The registry must have proven before that it has the content.
 func (p *Permissions) Confirm(req Request, size int64) {
-	at := p.policy.Now()
+	at := p.confirmationTime(req)
 	if since := p.Refusals.inDoubtSince(req.Ref); !since.IsZero() && since.Before(at) {
 		at = since // only another member can have allowed it, based on what the registry said earlier
 	}

@@ -1,0 +1,54 @@
+package permission
+
+import (
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+)
+
+// Private content is served for 24 hours after its registry confirmed it. A copy from another member must not start that period anew, so
+// members pass on the time of the registry's confirmation, and the copy is recorded with that time.
+
+// expires reports whether the confirmations of a registry count for all clients, and for a limited time.
+func (p *Permissions) expires(registry string) bool {
+	return p.policy.Private(registry) && !p.policy.ByCaller(registry)
+}
+
+// noteOrigin remembers how old a granted response is, until the content has been verified and Confirm records it.
+func (p *Permissions) noteOrigin(req Request, a content.Answer) {
+	if !store.IsContent(req.Ref) || !p.expires(req.Ref.Registry) {
+		return
+	}
+	if req.Ref.Mutable() {
+		req = req.At(a.Digest)
+	}
+	if a.Via == "" || a.AsOf.IsZero() { // earlier versions send no time for a digest
+		p.secondhand.Remove(req.Key())
+		return
+	}
+	p.secondhand.Add(req.Key(), a.AsOf)
+}
+
+// confirmationTime returns when the registry gave the confirmation that Confirm is about to record.
+func (p *Permissions) confirmationTime(req Request) time.Time {
+	now := p.policy.Now()
+	theirs, ok := p.secondhand.Peek(req.Key())
+	if !ok {
+		return now
+	}
+	if at := later(theirs, p.Access.ConfirmedAt(req)); at.Before(now) {
+		return at
+	}
+	return now
+}
+
+// ConfirmedForMembers returns the time to pass on with content that another member gets, or zero if its permission does not expire.
+func (p *Permissions) ConfirmedForMembers(ref Ref) time.Time {
+	req := Request{Ref: ref}
+	if ref.Mutable() || !p.expires(ref.Registry) || p.IsPinned(req) {
+		return time.Time{}
+	}
+	arriving, _ := p.secondhand.Peek(req.Key()) // a blob that is still being downloaded has no record yet
+	return later(p.Access.ConfirmedAt(req), arriving)
+}
