@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
 func inBucket(o *Options) {
@@ -226,6 +227,36 @@ func TestDryRunAgreesWithPullWhileBucketIsDown(t *testing.T) {
 		_, dryErr := s.Stat(content.WithDryRun(t.Context(), content.Probing, ""), s.manifest)
 		if err := s.get(s.manifest); err != nil || dryErr != nil {
 			t.Errorf("the pull: %v; its dry run: %v; want both to succeed", err, dryErr)
+		}
+	})
+}
+
+// TestJoiningADownloadFollowsTheSameRules has the registry stop responding while it is still sending an evicted layer for another
+// repository. A client whose permission has expired gets that layer as it would from the disk, and its permission is not renewed by that.
+func TestJoiningADownloadFollowsTheSameRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newAccessSite(t, sharedCredentials, false)
+		s.reachAge(day + time.Hour)
+		s.disk.Remove(disk.Key{Digest: s.blob.Digest})
+		s.registry.set(func(r *fakeRegistry) { r.readDelay = 5 * time.Second })
+		running, err := s.Open(t.Context(), s.elsewhere("reg.test"), Whole)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer running.Close()
+		s.hang()
+		began := time.Now()
+		joined, err := s.Open(t.Context(), s.blob, Whole)
+		if err != nil || joined.From != FromFlight || time.Since(began) != 2*time.Second {
+			t.Fatalf("got %v after %v, want to join the download after 2s", err, time.Since(began))
+		}
+		if err := errors.Join(joined.Prove(t.Context()), joined.Close()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute)
+		s.failWith(ErrDenied)
+		if err := s.get(s.blob); !errors.Is(err, ErrDenied) {
+			t.Errorf("when the registry is back: got %v, want its denial", err)
 		}
 	})
 }

@@ -14,48 +14,56 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
-// authorize carries out permission.Decide's step for stored content of this size, and returns nil if req may have it.
-func (f *Fetcher) authorize(ctx context.Context, req Request, size int64) error {
+// object is the content that a request is authorized for.
+type object struct {
+	where permission.Presence
+	size  int64 // of stored content
+}
+
+func stored(size int64) object { return object{permission.Stored, size} }
+
+// authorize carries out the step that permission.Decide requires, and returns nil if req may have the content.
+func (f *Fetcher) authorize(ctx context.Context, req Request, obj object) error {
 	var err error
-	switch f.permissions.Check(req).Step {
+	switch f.permissions.Check(req, obj.where).Step {
 	case permission.Serve:
 		return nil
 	case permission.AskBriefly:
-		return f.askBriefly(ctx, req, size)
+		return f.askBriefly(ctx, req, obj)
 	case permission.AskBucket:
-		return f.askBucket(ctx, req, size)
+		return f.askBucket(ctx, req, obj)
 	case permission.AskForCaller:
 		err = f.askForCaller(ctx, req)
 	case permission.Prove:
-		err = f.prove(ctx, req, size)
+		err = f.prove(ctx, req, obj.size)
 	case permission.Ask:
-		err = f.confirm(ctx, req, size, 0)
+		err = f.confirm(ctx, req, obj, 0)
 	}
-	if content.IsUnreachable(err) && f.permissions.CheckIfDown(req).IfDown {
+	if content.IsUnreachable(err) && f.permissions.CheckIfDown(req, obj.where).IfDown {
 		return nil
 	}
 	return err
 }
 
 // confirm asks the registry whether req may still have content, and records that. A timeout of 0 means none.
-func (f *Fetcher) confirm(ctx context.Context, req Request, size int64, timeout time.Duration) error {
+func (f *Fetcher) confirm(ctx context.Context, req Request, obj object, timeout time.Duration) error {
 	_, err := f.headWithin(ctx, req, timeout)
-	if err == nil {
-		f.permissions.Confirm(req, size)
+	if err == nil && obj.where == permission.Stored { // a download records its readers when it is verified
+		f.permissions.Confirm(req, obj.size)
 	}
 	return err
 }
 
 // askBriefly is confirm for content that an earlier permission covers if the registry fails or is slow.
-func (f *Fetcher) askBriefly(ctx context.Context, req Request, size int64) error {
+func (f *Fetcher) askBriefly(ctx context.Context, req Request, obj object) error {
 	repo := req.For(req.Ref.Repository())
-	if f.InBackoff(repo) && f.permissions.CheckIfDown(req).IfDown {
+	if f.InBackoff(repo) && f.permissions.CheckIfDown(req, obj.where).IfDown {
 		return nil
 	}
 	req.Spare = !f.policy.ByCaller(req.Ref.Registry) // otherwise a bucket's earlier response could hide a denial
-	err := f.confirm(ctx, req, size, BriefWait)
+	err := f.confirm(ctx, req, obj, BriefWait)
 	switch {
-	case IsDownOrSlow(err) && f.permissions.CheckIfDown(req).IfDown: // it may have been denied meanwhile
+	case IsDownOrSlow(err) && f.permissions.CheckIfDown(req, obj.where).IfDown: // it may have been denied meanwhile
 		f.StartBackoff(repo, err)
 		f.log.Warn("served by an earlier permission", zap.Stringer("ref", req.Ref), zap.Error(err))
 		return nil
@@ -66,11 +74,11 @@ func (f *Fetcher) askBriefly(ctx context.Context, req Request, size int64) error
 }
 
 // askBucket asks whether an image was deleted. While the bucket cannot be used, its last response stands.
-func (f *Fetcher) askBucket(ctx context.Context, req Request, size int64) error {
+func (f *Fetcher) askBucket(ctx context.Context, req Request, obj object) error {
 	if f.InBackoff(req) {
 		return nil
 	}
-	err := f.confirm(ctx, req, size, BriefWait)
+	err := f.confirm(ctx, req, obj, BriefWait)
 	if IsDownOrSlow(err) {
 		f.StartBackoff(req, err)
 		return nil

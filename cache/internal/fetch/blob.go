@@ -40,12 +40,12 @@ func (b *Blob) Arrived() int64 { return b.content.Arrived() }
 // If the bytes do not match the digest, the last ones are not sent and the error is ErrCorrupt. If the range is outside
 // the content, the error is io.ErrUnexpectedEOF.
 func (b *Blob) SendRange(ctx context.Context, w io.Writer, off, n int64) error {
-	stored := b.fetcher.store
+	s := b.fetcher.store
 	client := content.ClientOf(ctx)
 	isWhole := off == 0 && (n < 0 || n == b.Size)
 	watchesRepeats := isWhole && client != "" && b.Bytes() == nil
-	if file := b.content.File(); watchesRepeats && file != nil && stored.IsRepeated(client, file.Digest) {
-		if !stored.Recheck(ctx, client, file) {
+	if file := b.content.File(); watchesRepeats && file != nil && s.IsRepeated(client, file.Digest) {
+		if !s.Recheck(ctx, client, file) {
 			_ = b.content.Detach() // the bytes then come from a new download
 		}
 	}
@@ -53,7 +53,7 @@ func (b *Blob) SendRange(ctx context.Context, w io.Writer, off, n int64) error {
 	b.Size = b.content.Size
 	b.fetcher.Sent.Add(uint64(sent))
 	if err == nil && watchesRepeats {
-		stored.RecordReceived(client, b.Digest)
+		s.RecordReceived(client, b.Digest)
 	}
 	return err
 }

@@ -3,11 +3,11 @@ package fetch
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 )
 
 // This file has what package download needs in order to fetch a blob for those who may read it.
@@ -31,21 +31,8 @@ func (f *Fetcher) OpenStored(ctx context.Context, req Request) (*download.Blob, 
 
 // Authorize implements download.Cache.
 func (f *Fetcher) Authorize(ctx context.Context, req Request) error {
-	if f.permissions.IsGranted(req) {
-		return nil
-	}
-	_, err := f.Head(ctx, req)
-	if !content.IsUnreachable(err) {
-		return err
-	}
-	registry := req.Ref.Registry
-	if f.permissions.Access.IsConfirmed(req) && f.permissions.Callers.HasSavedGrant(req) {
-		return nil
-	}
-	if !f.policy.Private(registry) && !f.policy.InBucket(registry) && f.permissions.Refusals.WithinLimits(req.Ref, time.Time{}) {
-		return nil
-	}
-	return err
+	f.permissions.Joining(req)
+	return f.authorize(ctx, req, object{where: permission.Arriving})
 }
 
 // Allows implements download.Cache.

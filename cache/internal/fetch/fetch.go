@@ -96,7 +96,7 @@ func (f *Fetcher) Close() {
 
 // Blob opens a blob from the store, joins its download, or starts one. want is the range that will be read first.
 func (f *Fetcher) Blob(ctx context.Context, req Request, want content.Want) (*Blob, error) {
-	if req.HeldOnly && f.permissions.Check(req).Step != permission.Serve {
+	if req.HeldOnly && f.permissions.Check(req, permission.Stored).Step != permission.Serve {
 		return nil, content.ErrNotHeld
 	}
 	isForCopy := req.Urgency() == content.Repair && !req.Keep // copying content does not make it popular
@@ -170,7 +170,7 @@ func (f *Fetcher) FromStore(ctx context.Context, req Request) (*Blob, error) {
 	doc, file, from := f.store.Lookup(req.Ref.Kind, req.Ref.Digest)
 	switch {
 	case doc != nil:
-		if err := f.authorize(ctx, req, doc.Size); err != nil {
+		if err := f.authorize(ctx, req, stored(doc.Size)); err != nil {
 			return nil, err
 		}
 		return f.Serve(req, store.ResultOf(doc, from)), nil
@@ -179,7 +179,7 @@ func (f *Fetcher) FromStore(ctx context.Context, req Request) (*Blob, error) {
 	case !f.hasProvenSize(req.Ref, file):
 		return nil, errors.Join(content.ErrNotHeld, file.Close())
 	}
-	if err := f.authorize(ctx, req, file.Size); err != nil {
+	if err := f.authorize(ctx, req, stored(file.Size)); err != nil {
 		_ = file.Close()
 		return nil, err
 	}

@@ -14,11 +14,11 @@ import (
 
 // Manifest returns a manifest by its digest, from the store or else from the source.
 func (f *Fetcher) Manifest(ctx context.Context, req Request) (store.Result, error) {
-	if req.HeldOnly && f.permissions.Check(req).Step != permission.Serve {
+	if req.HeldOnly && f.permissions.Check(req, permission.Stored).Step != permission.Serve {
 		return store.Result{}, content.ErrNotHeld
 	}
 	if doc, _, from := f.store.Lookup(req.Ref.Kind, req.Ref.Digest); doc != nil {
-		if err := f.authorize(ctx, req, doc.Size); !errors.Is(err, errNoProof) {
+		if err := f.authorize(ctx, req, stored(doc.Size)); !errors.Is(err, errNoProof) {
 			return store.ResultOf(doc, from), err
 		}
 	}

@@ -8,12 +8,22 @@ import (
 
 // This file gathers the facts for Decide. Never keep a decision across a request to the registry: a denial may have arrived meanwhile.
 
-// Check decides on a request for stored content. It never waits for a hash.
-func (p *Permissions) Check(req Request) Decision { return Decide(p.gather(req)) }
+// Presence says where the content is that a request wants.
+type Presence uint8
+
+const (
+	Stored   Presence = iota
+	Arriving          // the registry is sending it for another request, which proves that it has the bytes
+)
+
+// Check decides on a request. It never waits for a hash.
+func (p *Permissions) Check(req Request, where Presence) Decision {
+	return Decide(p.gather(req, where))
+}
 
 // CheckIfDown is Check after the registry has failed, when it is worth waiting for a hash of the caller's credentials.
-func (p *Permissions) CheckIfDown(req Request) Decision {
-	f := p.gather(req)
+func (p *Permissions) CheckIfDown(req Request, where Presence) Decision {
+	f := p.gather(req, where)
 	if f.Saved == NeedsHash && f.Confirmed {
 		f.Saved = NotSaved
 		if p.Callers.HasSavedGrant(req) {
@@ -29,7 +39,7 @@ func (p *Permissions) IsGranted(req Request) bool { return p.gatherGrant(req).is
 // ServesIfDown reports whether content is on the disk, and would be served if its registry were down.
 func (p *Permissions) ServesIfDown(req Request) bool {
 	req.IsDown = false // the question is about this member's own clients
-	return p.store.Disk.Holds(req.Ref.Digest) && p.CheckIfDown(req).survivesOutage()
+	return p.store.Disk.Holds(req.Ref.Digest) && p.CheckIfDown(req, Stored).survivesOutage()
 }
 
 // gatherGrant looks up only the facts that isGranted needs, and stops as soon as they suffice, because every cache hit comes through here.
@@ -49,7 +59,7 @@ func (p *Permissions) gatherGrant(req Request) (f Facts) {
 	return f
 }
 
-func (p *Permissions) gather(req Request) Facts {
+func (p *Permissions) gather(req Request, where Presence) Facts {
 	f := p.gatherGrant(req)
 	if f.isGranted() {
 		return f
@@ -59,7 +69,7 @@ func (p *Permissions) gather(req Request) Facts {
 	f.Private = p.policy.Private(ref.Registry)
 	f.ByCaller = p.policy.ByCaller(ref.Registry)
 	f.NoneIsPrivate = p.policy.NoSharedCredentials()
-	f.Proven = p.Access.IsProven(ref.Registry, ref.Digest)
+	f.Proven = where == Arriving || p.Access.IsProven(ref.Registry, ref.Digest)
 	confirmed := p.gatherConfirmation(req, &f) // again, because Prove writes it before the proof
 	if !f.Proven {
 		confirmed = time.Time{}

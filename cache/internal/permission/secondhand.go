@@ -30,6 +30,14 @@ func (p *Permissions) noteOrigin(req Request, a content.Answer) {
 	p.secondhand.Add(req.Key(), a.AsOf)
 }
 
+// Joining is called before req joins a download. When that is verified, all its readers are recorded as confirmed. Unless the registry
+// responds to req itself, that must not renew the confirmation that it already has.
+func (p *Permissions) Joining(req Request) {
+	if at := p.Access.ConfirmedAt(req); !at.IsZero() && p.expires(req.Ref.Registry) {
+		p.secondhand.Add(req.Key(), at)
+	}
+}
+
 // confirmationTime returns when the registry gave the confirmation that Confirm is about to record.
 func (p *Permissions) confirmationTime(req Request) time.Time {
 	now := p.policy.Now()
