@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"path"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -227,7 +228,9 @@ func (r *Refusals) updateDoubt(x Refusal) {
 }
 
 func (r *Refusals) keepSaved(ctx context.Context) {
-	keyed.KeepSaved(ctx, r.List, r.prune, func(err error) {
+	started := time.Now()
+	prune := func() { r.prune(time.Since(started) >= 24*time.Hour) }
+	keyed.KeepSaved(ctx, r.List, prune, func(err error) {
 		r.log.Error("cannot save the state that is needed in an outage: a restart would lose the latest changes", zap.Error(err))
 	})
 }
@@ -235,18 +238,24 @@ func (r *Refusals) keepSaved(ctx context.Context) {
 // refusalRetention is how long members have to learn that a tag was deleted, or that a refusal has ended.
 const refusalRetention = 30 * 24 * time.Hour
 
-func (r *Refusals) prune() {
-	isOld := func(x Refusal) bool {
-		isSettled := x.Kind == lifted || x.Kind == deleted && !r.policy.Aging(x.ref()).Keep
-		return isSettled && r.policy.Now().Sub(x.Since) > refusalRetention
-	}
-	for _, x := range r.List.All() {
-		if !isOld(x) {
+// maxSettledRefusals bounds the records of deleted tags and of refusals that have ended. Denials are never dropped.
+const maxSettledRefusals = 50_000
+
+// prune forgets the oldest settled records if there are too many. With byAge, it also forgets those that have expired. That is not done
+// right after the start, when the clock is most likely to be wrong.
+func (r *Refusals) prune(byAge bool) {
+	settled := slices.DeleteFunc(r.List.All(), func(x Refusal) bool {
+		return x.Kind != lifted && (x.Kind != deleted || r.policy.Aging(x.ref()).Keep)
+	})
+	slices.SortFunc(settled, func(a, b Refusal) int { return b.Since.Compare(a.Since) })
+	for n, x := range settled {
+		hasExpired := byAge && r.policy.Now().Sub(x.Since) > refusalRetention
+		if !hasExpired && n < maxSettledRefusals {
 			continue
 		}
 		if x.Kind == deleted && !r.known(x.ref()).AsOf.After(x.Since) {
 			r.tags.Forget(Request{Ref: x.ref()}) // a member that nobody has asked since still has the tag
 		}
-		r.List.ForgetIf(x.Key(), isOld)
+		r.List.ForgetIf(x.Key(), func(current Refusal) bool { return current == x })
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,13 +86,28 @@ func (r *Resolver) LeaveHint(key, text string) {
 	}
 }
 
+// maxUnneededRoutes bounds the hints for images that are not stored.
+const maxUnneededRoutes = 20_000
+
+// pruneRoutes renews the hints that are still needed, and forgets the others once they are old or too many. Whether a hint is needed
+// depends on what is stored, so a wrong clock cannot make it forget one.
 func (r *Resolver) pruneRoutes() {
 	now := r.policy.Now().UTC()
-	for _, h := range r.routes.All() {
-		if now.Sub(h.Renewed) > renewRoutes && r.needsRoute(h) {
+	all := r.routes.All()
+	slices.SortFunc(all, func(a, b *RouteHint) int { return b.Renewed.Compare(a.Renewed) })
+	unneeded := 0
+	for _, h := range all {
+		age := now.Sub(h.Renewed)
+		switch {
+		case age <= renewRoutes && len(all) <= maxUnneededRoutes:
+		case !r.needsRoute(h):
+			unneeded++
+			if age > forgetRoutes || unneeded > maxUnneededRoutes {
+				r.routes.ForgetIf(h.Name, func(current *RouteHint) bool { return current == h })
+			}
+		case age > renewRoutes:
 			_, _ = r.routes.Merge(&RouteHint{h.Name, h.Text, h.Changed, now}) // the list has checked it
 		}
-		r.routes.ForgetIf(h.Name, func(h *RouteHint) bool { return now.Sub(h.Renewed) > forgetRoutes })
 	}
 }
 
