@@ -99,7 +99,7 @@ func onDisk(t *testing.T, dir string) (n int64) {
 func TestReadWhileEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(2<<20, 2<<20, 2<<20)
-		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 7 << 20})
+		c := mustOpen(t, w, Options{Dir: t.TempDir(), Disk: 13 << 19})
 		if err := w.pullAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

@@ -16,8 +16,8 @@ func missing(c *Cache, refs []Ref) (n int) {
 	return n
 }
 
-// TestOneOffContent pulls some layers several times, and then many blobs once. These must replace each other and not the
-// layers, also after a restart.
+// TestOneOffContent pulls some layers again and again while other content comes and goes, and then many blobs once. These must
+// replace each other and not the layers, also after a restart.
 func TestOneOffContent(t *testing.T) {
 	raceOnlyInShort(t)
 	const size = 256 << 10
@@ -39,6 +39,16 @@ func TestOneOffContent(t *testing.T) {
 			var layers []Ref
 			for seed := range uint64(6) {
 				layers = append(layers, pullNew(seed, 4))
+			}
+			for seed := range uint64(12) {
+				pullNew(50+seed, 1)
+				for _, layer := range layers {
+					b, err := c.Open(t.Context(), layer, Whole)
+					if err != nil {
+						t.Fatal(err)
+					}
+					_ = b.Close()
+				}
 			}
 			if restarts {
 				mustClose(t, c)

@@ -34,7 +34,7 @@ func (c *Cache) recordOpen(ctx context.Context, req Request, want Want, b *Blob)
 		c.inUse.Ranged(req)
 	case want == Whole && ref.Kind == KindBlob:
 		if image, ok := c.clientImages.Peek(client); ok {
-			c.inUse.Fetched(req, image)
+			c.inUse.Fetched(req, image, content.RequesterOf(ctx).Bulk)
 			if b.From != FromMemory {
 				c.prefetchLayers(ctx, req, image)
 			}

@@ -16,6 +16,7 @@ func (h *Handler) withRequester(ctx context.Context, a *response) context.Contex
 	isSite := a.clientKind().has(chained) && len(a.r.Header["Via"]) > 0
 	isBulk := a.clientKind().has(bulk) && !isSite || isMarkedAsBulk(a.r)
 	r := &content.Requester{Address: peer(a.r), Agent: field(a.r, "User-Agent"), Bulk: isBulk, Purpose: a.purpose()}
+	r.Runs = !isBulk && (isSite || a.clientKind().has(runs|builds))
 	id := a.identity
 	if id == nil && h.Guard != nil && (h.ShareOf != nil || a.r.TLS != nil && len(a.r.TLS.PeerCertificates) > 0) {
 		id, _ = h.Guard.Identify(a.r, false) // no rule has asked; after an error it has what is proven

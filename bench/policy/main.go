@@ -1,9 +1,10 @@
-// Command policy replays a registry's trace, weekly releases and CI builds through tidepool's disk tier and its ranking of images, and
+// Command policy replays a registry's trace, releases, CI builds and scans through tidepool's disk tier and its ranking of images, and
 // compares the hit rates with those of other eviction policies and of the optimum.
 //
 //	go run ./bench/policy                                       # the generated workloads
 //	go run ./bench/policy -trace requests.csv.zst
 //	go run ./bench/policy -trace requests.csv.zst -sizes 2     # with other sizes from the same distribution
+//	go run ./bench/policy -seed 1 -scale 1.5                    # other generated workloads, on larger disks
 //
 // The trace has the path of a request in each line. It has no sizes, so they come from the known distribution.
 package main
@@ -30,9 +31,11 @@ func main() {
 	f := flag.NewFlagSet("policy", flag.ExitOnError)
 	trace := f.String("trace", "", "file with the requests, one path a line; it may be compressed with zstd")
 	sizes := f.String("sizes", "", "any text: each gives the trace's blobs other sizes")
+	seed := f.Uint64("seed", 0, "each number gives the generated workloads other sizes and times")
+	scale := f.Float64("scale", 1, "a factor for the sizes of all disks")
 	output := f.String("output", "table", "table or json")
 	_ = f.Parse(os.Args[1:]) // ends the process on an error
-	if err := run(*trace, *sizes, *output); err != nil {
+	if err := run(*trace, *sizes, *seed, *scale, *output); err != nil {
 		fmt.Fprintln(os.Stderr, "policy:", err)
 		os.Exit(1)
 	}
@@ -49,10 +52,10 @@ type result struct {
 	Requests  int     `json:"requests"`
 }
 
-func run(file, seed, output string) error {
-	workloads := []workload{weeklyReleases(12), ciChurn(60), testedBuilds(1000, 3)}
+func run(file, sizes string, seed uint64, scale float64, output string) error {
+	workloads := generated(seed)
 	if file != "" {
-		requests, err := readTrace(file, seed)
+		requests, err := readTrace(file, sizes)
 		if err != nil {
 			return err
 		}
@@ -60,6 +63,9 @@ func run(file, seed, output string) error {
 	}
 	var report []result
 	for _, w := range workloads {
+		for i := range w.budgets {
+			w.budgets[i] = int64(float64(w.budgets[i]) * scale)
+		}
 		results, err := compare(w)
 		if err != nil {
 			return err

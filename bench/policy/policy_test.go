@@ -49,7 +49,7 @@ func TestPolicies(t *testing.T) {
 // were. The disk holds eight times what is in use and turns over four times, so LRU would download everything once.
 func TestShortLivedImagesGetRoom(t *testing.T) {
 	for _, seed := range tunetest.Seeds(t, 10, 3) {
-		misses, err := replayOnDisk(testedBuilds(400, seed).pulls, 12<<30, true)
+		misses, err := replayOnDisk(newSite(seed).testedBuilds(0, 400).workload("").pulls, 12<<30, true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,6 +25,7 @@ func replayOnDisk(pulls []pull, budget int64, ranksImages bool) (misses []reques
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	objects := map[content.Digest]request{}
 	for _, p := range pulls {
+		disk.SetBulk(p.isBulk)
 		var image []content.Digest
 		for _, r := range p.parts {
 			d := content.Sum(binary.LittleEndian.AppendUint64(nil, uint64(r.object)))

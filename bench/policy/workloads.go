@@ -12,8 +12,9 @@ const day = 24 * time.Hour
 
 // pull is a client's requests for one image, the manifest first.
 type pull struct {
-	at    time.Duration
-	parts []request
+	at     time.Duration
+	parts  []request
+	isBulk bool // by a scanner
 }
 
 // workload is a history of pulls, and the disk sizes to try it with.
@@ -30,7 +31,7 @@ func fromTrace(requests []request) workload {
 	var footprint int64
 	seen := map[int]bool{}
 	for i, r := range requests {
-		w.pulls = append(w.pulls, pull{time.Duration(i) * 3 * time.Second, requests[i : i+1]})
+		w.pulls = append(w.pulls, pull{at: time.Duration(i) * 3 * time.Second, parts: requests[i : i+1]})
 		if !seen[r.object] {
 			seen[r.object] = true
 			footprint += r.size
@@ -46,6 +47,8 @@ type site struct {
 	objects int
 	pulls   []pull
 }
+
+func newSite(seed uint64) *site { return &site{random: rand.New(rand.NewPCG(seed, seed))} }
 
 func (s *site) object(size int64) request {
 	s.objects++
@@ -66,7 +69,7 @@ func (s *site) image(base ...request) []request {
 // pullWithin has an image pulled n times, at random within a period.
 func (s *site) pullWithin(from, period time.Duration, n int, image []request) {
 	for range n {
-		s.pulls = append(s.pulls, pull{from + time.Duration(s.random.Int64N(int64(period))), image})
+		s.pulls = append(s.pulls, pull{at: from + time.Duration(s.random.Int64N(int64(period))), parts: image})
 	}
 }
 
@@ -75,21 +78,43 @@ func (s *site) workload(name string, budgets ...int64) workload {
 	return workload{name, s.pulls, budgets}
 }
 
-// weeklyReleases has 20 services that are all rebuilt every week, about 2.4 GiB. Each is pulled ten times a day.
-func weeklyReleases(weeks int) workload {
-	s := &site{random: rand.New(rand.NewPCG(1, 1))}
+// generated returns all workloads but the trace. Each seed gives other sizes and times.
+func generated(seed uint64) []workload {
+	seed *= 100
+	const gib = 1 << 30
+	return []workload{
+		newSite(seed+1).weeklyReleases(12).workload("weekly releases", 4*gib, 6*gib, 12*gib),
+		newSite(seed+2).ciChurn(60).workload("CI churn", 2*gib, 4*gib, 12*gib),
+		newSite(seed+3).testedBuilds(0, 1000).workload("tested builds", 2*gib, 4*gib, 12*gib),
+		newSite(seed+4).staggeredReleases(12).workload("staggered releases", 4*gib),
+		newSite(seed+5).weeklyReleases(3).ciChurn(21).testedBuilds(7*day, 1000).workload("mixed", 4*gib),
+		newSite(seed+6).phases().workload("phases", 4*gib),
+		newSite(seed+7).popularImages(0, 21).nightlyScans(0, 21, true).workload("nightly scan", 4*gib, 12*gib),
+		newSite(seed+7).popularImages(0, 21).nightlyScans(0, 21, false).workload("nightly scan by a runtime", 4*gib, 12*gib),
+	}
+}
+
+// weeklyReleases adds 20 services that are all rebuilt every week, about 2.4 GiB. Each is pulled ten times a day.
+func (s *site) weeklyReleases(weeks int) *site {
 	for week := range time.Duration(weeks) {
 		for range 20 {
 			s.pullWithin(week*7*day, 7*day, 70, s.image())
 		}
 	}
-	return s.workload("weekly releases", 4<<30, 6<<30, 12<<30)
+	return s
 }
 
-// ciChurn has 20 services that are pulled twice a day, beside 60 daily CI builds on three base images. Every fourth build is pulled three
+// staggeredReleases adds 30 services that are rebuilt every week, each at another time. Each is pulled ten times a day.
+func (s *site) staggeredReleases(weeks int) *site {
+	for release := range time.Duration(30 * weeks) {
+		s.pullWithin(release*7*day/30, 7*day, 70, s.image())
+	}
+	return s
+}
+
+// ciChurn adds 20 services that are pulled twice a day, beside 60 daily CI builds on three base images. Every fourth build is pulled three
 // times within an hour, and the others once.
-func ciChurn(days int) workload {
-	s := &site{random: rand.New(rand.NewPCG(2, 2))}
+func (s *site) ciChurn(days int) *site {
 	period := time.Duration(days) * day
 	for range 20 {
 		s.pullWithin(0, period, 2*days, s.image())
@@ -98,15 +123,40 @@ func ciChurn(days int) workload {
 	for build := range 60 * days {
 		s.pullWithin(time.Duration(build)*day/60, time.Hour, []int{3, 1, 1, 1}[build%4], s.image(bases[build%len(bases)]))
 	}
-	return s.workload("CI churn", 2<<30, 4<<30, 12<<30)
+	return s
 }
 
-// testedBuilds has a new build every five minutes, which ten test jobs pull within an hour. About 1.5 GiB is in use at any time, and no
+// testedBuilds adds a new build every five minutes, which ten test jobs pull within an hour. About 1.5 GiB is in use at any time, and no
 // image lives long enough to count as regularly used.
-func testedBuilds(builds int, seed uint64) workload {
-	s := &site{random: rand.New(rand.NewPCG(seed, seed))}
+func (s *site) testedBuilds(from time.Duration, builds int) *site {
 	for build := range time.Duration(builds) {
-		s.pullWithin(build*5*time.Minute, time.Hour, 10, s.image())
+		s.pullWithin(from+build*5*time.Minute, time.Hour, 10, s.image())
 	}
-	return s.workload("tested builds", 2<<30, 4<<30, 12<<30)
+	return s
+}
+
+// popularImages adds 200 pulls a day of 100 images, about 12 GiB, whose popularity follows Zipf's law.
+func (s *site) popularImages(from time.Duration, days int) *site {
+	const images, pullsPerDay = 100, 200
+	const harmonic = 5.19 // the sum of 1/rank
+	for rank := 1; rank <= images; rank++ {
+		s.pullWithin(from, time.Duration(days)*day, int(float64(pullsPerDay*days)/harmonic/float64(rank)), s.image())
+	}
+	return s
+}
+
+// nightlyScans adds a client that reads the same 150 old tags every night, about 18 GiB.
+func (s *site) nightlyScans(from time.Duration, days int, isBulk bool) *site {
+	for n := range time.Duration(150) {
+		image := s.image()
+		for night := range time.Duration(days) {
+			s.pulls = append(s.pulls, pull{at: from + night*day + 2*time.Hour + n*30*time.Second, parts: image, isBulk: isBulk})
+		}
+	}
+	return s
+}
+
+// phases adds workloads one after another, so that what a policy has learned from one is wrong for the next.
+func (s *site) phases() *site {
+	return s.popularImages(0, 10).testedBuilds(10*day, 500).popularImages(12*day, 7).nightlyScans(12*day, 7, true).testedBuilds(19*day, 500)
 }

@@ -316,6 +316,7 @@ type Requester struct {
 	Agent   string  `json:"agent,omitempty"`   // its User-Agent, or the kind of background work
 	Share   string  `json:"share,omitempty"`   // the configured share that it spends from; empty: none
 	Bulk    bool    `json:"bulk,omitempty"`    // it is a copying tool, a scanner or an update bot
+	Runs    bool    `json:"runs,omitempty"`    // it is a runtime or a builder, or a site that has not marked the request as bulk
 	Purpose Purpose `json:"purpose,omitempty"`
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 )
 
@@ -16,6 +17,7 @@ type ranking struct {
 	sizes   map[content.Digest]int64
 	pulls   int // since the last plan
 	planned time.Time
+	isBulk  bool // the current client
 }
 
 // recordsPerPull slows planning down as a server does when it has many images: one plan for every len(records)/recordsPerPull pulls.
@@ -39,7 +41,7 @@ func (d *Disk) Pulled(at time.Time, parts ...content.Digest) (completed []conten
 		if d.store.Holds(part.Digest) {
 			continue
 		}
-		if _, err := d.Request(part.Digest, part.Size); err != nil {
+		if _, err := d.request(part.Digest, part.Size, disk.Other); err != nil {
 			return completed, err
 		}
 		completed = append(completed, part.Digest)
@@ -50,18 +52,28 @@ func (d *Disk) Pulled(at time.Time, parts ...content.Digest) (completed []conten
 func (r *ranking) recordUse(at time.Time, parts []content.Digest) {
 	image := parts[0]
 	x := r.records[image]
+	first := at
+	if r.isBulk {
+		first = inuse.BulkFirst(at)
+	}
 	switch {
+	case r.isBulk && inuse.IgnoresBulkReads(x):
+		return
 	case x == nil:
-		x = &inuse.Record{Registry: registry, Digest: image, First: at}
+		x = &inuse.Record{Registry: registry, Digest: image, First: first}
 		x.Stored = inuse.Stored{Complete: image, Manifests: 1, Blobs: len(parts) - 1, Parts: slices.Clone(parts)}
 		for _, part := range parts {
 			x.Stored.Sizes = append(x.Stored.Sizes, r.sizes[part])
 		}
 		r.records[image] = x
+	case r.isBulk:
 	case x.IsDue(x.Used, at):
 		x.Uses++
 	default:
 		return
+	}
+	if first.Before(x.First) {
+		x.First = first
 	}
 	x.Used = at
 	x.Versions = []inuse.Version{{Digest: image, Used: at}}

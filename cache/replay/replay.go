@@ -36,14 +36,25 @@ func New(ctx context.Context, dir string, budget int64) (*Disk, error) {
 // Close releases the directory.
 func (d *Disk) Close() error { return d.store.Close() }
 
+// SetBulk says whether the following requests and pulls are those of a scanner or a copying tool. At first they are a runtime's.
+func (d *Disk) SetBulk(isBulk bool) { d.ranking.isBulk = isBulk }
+
 // Request does what the cache does for a client that pulls a blob: it reads the stored file, or downloads it and stores it if
 // the disk tier takes it. It reports whether the blob was stored.
 func (d *Disk) Request(g content.Digest, size int64) (hit bool, err error) {
+	if d.ranking.isBulk {
+		return d.request(g, size, disk.Bulk)
+	}
+	return d.request(g, size, disk.Runtime)
+}
+
+func (d *Disk) request(g content.Digest, size int64, client disk.Client) (hit bool, err error) {
 	d.ranking.sizes[g] = size
 	d.store.Request(g, false)
 	if f, ok := d.store.Open(g); ok {
 		return true, f.Close()
 	}
+	d.store.NoteClient(g, client)
 	p, _, _, err := d.store.StartPartial(disk.Key{Digest: g, Partial: disk.RegistryMark(registry)})
 	if err != nil {
 		return false, err

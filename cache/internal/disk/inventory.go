@@ -70,6 +70,7 @@ func (b *Index) AllowEviction() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.evictionDisabled--
+	b.evictOversized()
 	b.shrink(b.budget)
 }
 
@@ -82,6 +83,7 @@ type Sums struct {
 	Evicted           uint64 // number of entries
 	EvictedBytes      int64  // without hot copies
 	RefetchedBytes    int64  // stored again after an eviction
+	BulkBytes         int64  // stored for bulk clients
 }
 
 // Sums returns the current sums.
@@ -90,7 +92,7 @@ func (b *Index) Sums() Sums {
 	defer b.mu.Unlock()
 	return Sums{
 		Used: b.used(), Budget: b.budget, Pinned: b.pinnedBytes, HotCopies: b.hotCopyBytes, Spare: b.spareBytes, Entries: b.count,
-		Evicted: b.evicted, EvictedBytes: b.evictedBytes, RefetchedBytes: b.refetchedBytes,
+		Evicted: b.evicted, EvictedBytes: b.evictedBytes, RefetchedBytes: b.refetchedBytes, BulkBytes: b.bulkBytes,
 	}
 }
 
@@ -143,7 +145,7 @@ func (b *Index) byWorth(yield func(id) bool) {
 	bookmark := b.allocate() // keeps the place in a list while others change it
 	defer func() { b.unlink(bookmark); b.release(bookmark) }()
 	steps := 0
-	for l := uncommitted; l >= firstCopyStep; l-- {
+	for l := uncommitted; l >= firstLocalStep; l-- {
 		for i := b.at(l).older; i != l; i = b.at(i).older {
 			if steps++; steps%batchSize == 0 {
 				b.unlink(bookmark)

@@ -27,6 +27,7 @@ type Partial struct {
 	key      Key
 	path     string
 	limit    int64 // see firstLimit
+	requests uint8 // how often the content had been requested when the download began
 	Reopened bool  // it has bytes from an earlier download
 
 	mu       sync.Mutex // guards the fields below; locked only briefly
@@ -40,9 +41,6 @@ const (
 	// recordSize is the size of offset, length, checksum of the bytes and checksum of the record.
 	recordSize = 8 + 8 + 4 + 4
 	headerSize = 8 + 4
-	// reserveStep is how many bytes are reserved at a time. It is large enough to be rare, and small compared with any
-	// budget.
-	reserveStep = 16 << 20
 	// maxMapSize limits the map to 2.8 million ranges, which is more than any client requests.
 	maxMapSize = 64 << 20
 	// staleAfter is the age at which an unfinished download is deleted.
@@ -80,13 +78,17 @@ func (d *Store) StartPartial(k Key) (p *Partial, stored Spans, size int64, err e
 	}
 	name := fmt.Sprintf("%s-%x.%x", k.Digest.Hex(), k.Partial, d.serial.Add(1))
 	path := filepath.Join(d.Root, "partial", k.Digest.Algorithm(), name)
-	return &Partial{disk: d, key: k, path: path, limit: d.Index.firstLimit(k.Digest), size: -1, logged: headerSize}, nil, -1, nil
+	p = &Partial{disk: d, key: k, path: path, size: -1, logged: headerSize}
+	p.limit = d.Index.firstLimit(k.Digest)
+	p.requests = d.Index.requestsFor(k.Digest)
+	return p, nil, -1, nil
 }
 
 // Limit returns the maximum size of the blob.
 func (p *Partial) Limit() int64 { return p.limit }
 
-// EnsureReserved reports whether there is space for n more bytes.
+// EnsureReserved reserves space for n more bytes, and reports whether there is enough. Nothing is reserved ahead, because that would
+// evict content for bytes that may never arrive.
 func (p *Partial) EnsureReserved(n int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,7 +101,7 @@ func (p *Partial) EnsureReserved(n int64) bool {
 		limit = p.size // bytes that are received twice need space only once
 	}
 	short := min(p.written, limit) - p.reserved
-	return short <= 0 || p.reserve(min(max(short, reserveStep), limit-p.reserved)) || p.reserve(short)
+	return short <= 0 || p.reserve(short)
 }
 
 func (p *Partial) reserve(n int64) bool {
@@ -170,6 +172,9 @@ func (p *Partial) Discard() {
 // Commit queues the file to be committed, with its current readers. The map is kept until then, so that a killed
 // process can resume the complete download.
 func (p *Partial) Commit(size int64, readers int, k Keeping) *Entry {
+	if p.requests > 0 { // all requests that shared the download are one use, as they would be for a stored file
+		p.disk.Index.resetRequests(p.key.Digest, p.requests)
+	}
 	return p.disk.Index.add(Key{Digest: p.key.Digest}, size, p.reserved, p.path, readers, k)
 }
 

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"testing"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -127,6 +128,7 @@ func TestReadCopies(t *testing.T) {
 	}
 	for i := byte(97); i < 100; i++ {
 		add(i, HotCopy, int(i)-97) // the last two have readers
+		b.RankCopy(digest(i), true)
 	}
 	add(100, Kept, 0)
 	add(101, Kept, 0)
@@ -159,22 +161,20 @@ func TestCopiesCompeteAtALowerWeight(t *testing.T) {
 		t.Errorf("copies take %d bytes of an otherwise empty disk, want all %d", b.hotCopyBytes, b.budget)
 	}
 	b, add := fullIndex(Kept)
-	popular := add(10, HotCopy)
-	for range 2 * copyDiscount {
-		b.Touch(popular)
+	for range maxUses {
+		b.Request(content.Sum([]byte{10}), false)
 	}
+	popular := add(10, HotCopy)
 	own := add(11, Kept)
 	once := add(12, HotCopy)
-	add(13, Kept)
-	add(14, Kept)
-	if b.Has(once) || !b.Has(own) {
+	for n := 13; b.Has(once); n++ {
+		add(n, Kept)
+	}
+	if !b.Has(own) {
 		t.Error("want a copy to go before older content that this member owns")
 	}
-	for n := range 10 {
-		add(15+n, Kept)
-	}
-	if !b.Has(popular) || b.Has(own) {
-		t.Error("want a popular copy to outlast newer content that was requested once")
+	if !b.Has(popular) {
+		t.Error("want a popular copy to outlast a newer copy that was requested once")
 	}
 }
 
@@ -189,5 +189,72 @@ func TestHandoversDisplaceOnlyCopies(t *testing.T) {
 	}
 	if granted != 4 || b.count != 6 {
 		t.Errorf("%d transfers got room and %d files are left, want the room of the four unprotected copies", granted, b.count)
+	}
+}
+
+func TestLocalCopiesDoNotDisplaceOwnContent(t *testing.T) {
+	const size, files = 1 << 20, 128
+	b := newDiskIndex(files*size, func() {})
+	add := func(n int, k Keeping) {
+		if !b.Reserve(size) {
+			t.Fatalf("there is no room for file %d", n)
+		}
+		b.committed(b.add(numbered(n), size, size, "somewhere", 0, k))
+		b.RankCopy(numbered(n).Digest, true)
+	}
+	const own, hot = files - 8, 1000
+	for n := range own {
+		add(n, Kept)
+	}
+	for range maxUses {
+		b.Request(numbered(hot).Digest, false)
+	}
+	add(hot, HotCopy)
+	for n := 2000; n < 2200; n++ {
+		for range 4 {
+			b.Request(numbered(n).Digest, false)
+		}
+		add(n, HotCopy)
+		b.Touch(numbered(hot))
+	}
+	if got := (b.storedBytes - b.hotCopyBytes) / size; got != own {
+		t.Errorf("%d of this member's own files are left, want all %d", got, own)
+	}
+	if !b.Has(numbered(hot)) {
+		t.Error("want the copy that everybody pulls to stay")
+	}
+}
+
+func TestLowerBudgetWaitsForTheScan(t *testing.T) {
+	b := newDiskIndex(1000, func() {})
+	listed := numbered(0)
+	b.Protect([]Image{{Parts: []content.Digest{listed.Digest}, Shield: Firm}})
+	b.beginScan()
+	for n := range 20 {
+		b.addFound(numbered(n), 100, true, false, time.Unix(int64(n), 0))
+	}
+	b.Touch(listed) // now it is the only file with a place in the eviction order
+	b.setBudget(1000, 1<<30)
+	b.Reserve(100)
+	b.merge(true)
+	if !b.Has(listed) || b.used() > 1000 {
+		t.Errorf("the listed image is stored: %t, with %d bytes in use; want it to outlast all others", b.Has(listed), b.used())
+	}
+}
+
+func TestRequestsThatShareADownloadAreOneUse(t *testing.T) {
+	b := newDiskIndex(1<<30, func() {})
+	d := &Store{Index: b}
+	k := numbered(1)
+	b.Request(k.Digest, false)
+	p, _, _, err := d.StartPartial(Key{Digest: k.Digest, Partial: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 100 {
+		b.Request(k.Digest, false)
+	}
+	if uses := b.at(p.Commit(10, 0, Kept).record).uses; uses != 1 {
+		t.Errorf("%d uses, want 1", uses)
 	}
 }

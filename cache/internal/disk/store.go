@@ -50,12 +50,14 @@ type Store struct {
 	*Index
 	Log *zap.Logger
 	// MakeRoom removes n bytes of pinned content that nothing uses, and reports whether it has removed any. Optional.
-	MakeRoom   func(n int64) bool
-	lock       *os.File // nil if the file system is read-only
-	configured int64    // the configured budget in bytes; 0 means a share of the file system
-	Opened     time.Time
-	Existed    bool // the directory was a store before this start
-	Clean      bool // the last process has stopped cleanly, so all stored files are verified
+	MakeRoom func(n int64) bool
+	// BeforeEviction is called when the scan has found all files, before any is evicted to meet a lower budget. Optional.
+	BeforeEviction func()
+	lock           *os.File // nil if the file system is read-only
+	configured     int64    // the configured budget in bytes; 0 means a share of the file system
+	Opened         time.Time
+	Existed        bool // the directory was a store before this start
+	Clean          bool // the last process has stopped cleanly, so all stored files are verified
 
 	knowsPlace bool  // the file system lets CheckPlace recognize the lock file
 	savedFloor int64 // see floorFile; only the commit loop uses it

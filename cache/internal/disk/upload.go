@@ -92,14 +92,10 @@ func (u *Upload) Open() (File, error) {
 func (u *Upload) Write(f File, p []byte, off int64) error {
 	end := off + int64(len(p))
 	if need := end - u.reserved; need > 0 {
-		step := max(need, reserveStep)
-		if !u.disk.Index.Reserve(step) {
-			step = need
-			if !u.disk.ReservePushed(step) {
-				return content.ErrNoRoom
-			}
+		if !u.disk.ReservePushed(need) {
+			return content.ErrNoRoom
 		}
-		u.reserved += step
+		u.reserved = end
 	}
 	defer u.disk.writing()()
 	if _, err := f.WriteAt(p, off); err != nil {

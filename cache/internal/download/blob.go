@@ -56,7 +56,19 @@ func (all *Downloads) NewBlob(req content.Request, size int64, from source) Blob
 // although the content is stored, because its registry has not proven that it has it.
 func (b *Blob) Open(ctx context.Context, want content.Want, refetch bool) error {
 	b.reader.readRange = newRange(want.Off, want.N, -1)
+	b.all.Disk.NoteClient(b.req.Ref.Digest, clientOf(ctx, b.req))
 	return b.all.attach(ctx, b, refetch)
+}
+
+// clientOf classifies the client of a request, which may have come through another member.
+func clientOf(ctx context.Context, req content.Request) disk.Client {
+	switch requester := content.RequesterOf(ctx); {
+	case requester.Bulk:
+		return disk.Bulk
+	case requester.Runs || req.Runtime || req.Builder:
+		return disk.Runtime
+	}
+	return disk.Other
 }
 
 // Bytes returns the complete content if it is in memory, and otherwise nil.

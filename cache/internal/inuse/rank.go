@@ -79,6 +79,9 @@ func (r *Record) rank(now time.Time) rank {
 	if c == delisted || len(r.Versions) == 0 {
 		last = later(r.Used, r.Ended)
 	}
+	if r.hasOnlyBulkReads() { // a scan of thousands of tags must not push other one-offs out of the history
+		last = last.Add(-Period)
+	}
 	bonus := time.Duration(float64(useBonus) * math.Log2(min(float64(r.Uses)+1, maxUses)))
 	return rank{c, last.Add(bonus).UnixMilli(), r.Ref()}
 }

@@ -15,6 +15,7 @@ type sighting struct {
 	manifest Ref    // without a digest if a runtime fetches a blob
 	blob     Digest // zero if a runtime fetches a manifest
 	attests  bool
+	isBulk   bool // the client is a scanner or a copying tool
 }
 
 type sighted struct {
@@ -123,7 +124,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 	}
 	indexes := u.indexesWith(ctx, s.manifest, recent)
 	if platform, isPart := indexes[s.last.Digest]; !isRuntime && (isPart || s.last.Digest == d) {
-		u.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform)
+		u.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform, s.isBulk)
 		return
 	}
 	isCovered := slices.ContainsFunc(u.recentlyGiven(s.manifest), func(x *Record) bool { return x.Tag != "" })
@@ -143,7 +144,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 		return
 	}
 	if !isCovered && !(s.attests && u.isSignature(s.manifest)) {
-		u.recordUse(Request{Ref: s.manifest, Client: s.client}, store.Found{Desc: content.Desc{Digest: d}}, "")
+		u.recordUse(Request{Ref: s.manifest, Client: s.client}, store.Found{Desc: content.Desc{Digest: d}}, "", s.isBulk)
 	}
 	for _, x := range u.recentlyGiven(s.manifest) {
 		u.recordKind(x.Ref(), false, s.attests)

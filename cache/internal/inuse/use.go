@@ -55,7 +55,7 @@ func (u *Tracker) Served(req Request, a store.Found) {
 	switch {
 	case !u.counts(req):
 	case req.Ref.Tag != "" && (req.Runtime || req.Builder):
-		u.recordUse(req, a, "")
+		u.recordUse(req, a, "", false)
 		u.recordKind(req.Ref, req.Builder, req.Attests)
 	case req.Ref.Tag != "":
 		u.lastTags.Add(clientRepo{req.Client, req.Ref.Repository()}, tagUse{req.Ref, a})
@@ -65,13 +65,13 @@ func (u *Tracker) Served(req Request, a store.Found) {
 }
 
 // Fetched records that a client gets a blob after the manifest of an image. Pollers read manifests and configs, but never layers.
-func (u *Tracker) Fetched(req Request, image Digest) {
+func (u *Tracker) Fetched(req Request, image Digest, isBulk bool) {
 	switch {
 	case !u.counts(req):
 	case req.Runtime || req.Builder: // it may have read the manifests of several platforms
 		u.sight(sighting{client: req.Client, manifest: req.Ref.Repository(), blob: req.Ref.Digest})
 	default:
-		u.sight(sighting{client: req.Client, manifest: req.Ref.Repository().At(image), blob: req.Ref.Digest})
+		u.sight(sighting{client: req.Client, manifest: req.Ref.Repository().At(image), blob: req.Ref.Digest, isBulk: isBulk})
 	}
 }
 
@@ -87,9 +87,12 @@ func (u *Tracker) Ranged(req Request) {
 }
 
 // recordUse records that a client has got a for a tag or a digest. guess is its platform, if that is known.
-func (u *Tracker) recordUse(req Request, a store.Found, guess string) {
+func (u *Tracker) recordUse(req Request, a store.Found, guess string, isBulk bool) {
 	name := req.Ref
 	was, now := u.records.Find(name), u.now().UTC()
+	if isBulk && IgnoresBulkReads(was) {
+		return
+	}
 	newest, i := was.Newest(), was.IndexOf(a.Digest)
 	v := Version{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Used: now, Chosen: a.Reason != nil, OnlyBuilt: req.Builder}
 	isFallback := a.Reason.Is(content.NewerUnavailable)
@@ -118,7 +121,9 @@ func (u *Tracker) recordUse(req Request, a store.Found, guess string) {
 	if was.isRetired() {
 		next.Used = later(next.Used, was.Stored.At.Add(1))
 	}
-	if was.IsLive(now) {
+	if isBulk {
+		next.First = BulkFirst(now)
+	} else if was.IsLive(now) {
 		next.Uses = was.Uses + 1
 	}
 	if !was.IsLive(now) || was.Guess == "" {
