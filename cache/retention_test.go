@@ -37,6 +37,7 @@ func TestHotCopies(t *testing.T) {
 		var copies []Ref
 		for seed := range uint64(30) {
 			copies = append(copies, fetch(seed))
+			wiring{c}.RankCopy(copies[seed].Digest, true)
 			time.Sleep(time.Second)
 		}
 		if n := c.disk.Sums().HotCopies; n != 30*size {

@@ -212,7 +212,7 @@ func (h *Handler) tagsAt(ctx context.Context, a *response, ref content.Ref, last
 	if err != nil {
 		return nil, cache.Found{}, err
 	}
-	return h.tagList(ctx, ref, last, n)
+	return h.tagList(ctx, a, ref, last, n)
 }
 
 // weakest combines the cache states of two responses into the less certain one.

@@ -53,6 +53,9 @@ func (h *Handler) content(ctx context.Context, a *response) error {
 	if b.Size >= 0 {
 		size = b.Size
 	}
+	if a.parsed.ref.Kind == content.KindManifest {
+		a.holdBody(b.Bytes())
+	}
 	return a.sendContent(ctx, b, size)
 }
 

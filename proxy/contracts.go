@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Store, PushStore and Members are released and cannot gain methods, so the Handler looks for further ones at run time, and has a
@@ -24,6 +25,12 @@ type (
 	}
 )
 
+// wiredStore is a Store with methods that are not part of its API, and budgetedStore is one of them.
+type (
+	wiredStore    interface{ Wiring() any }
+	budgetedStore interface{ DocumentBudget() *inflight.Budget }
+)
+
 // clientUploader is a PushStore that limits the open uploads of each client.
 type clientUploader interface {
 	StartUploadOf(client string, repo content.Ref, algorithm string) (*cache.Upload, error)
@@ -40,6 +47,7 @@ type comparingMembers interface {
 }
 
 var _ interface {
+	wiredStore
 	restrictingStore
 	recallChecker
 	servedChecker
@@ -55,3 +63,5 @@ var _ interface {
 // isStoreInDoubt reports whether an error means that the store may have pushed content that it cannot see. The type of that error is
 // internal to the cache. If the method is missing, the program panics when it starts.
 var isStoreInDoubt = (*cache.Cache)(nil).Wiring().(interface{ IsStoreInDoubt(error) bool }).IsStoreInDoubt
+
+var _ = (*cache.Cache)(nil).Wiring().(budgetedStore)

@@ -88,6 +88,7 @@ type Handler struct {
 // the connection, so that the client does not mistake a truncated body for a complete one.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	resp := newResponse(w, r)
+	resp.handler = h
 	defer h.finish(resp)
 	resp.err = h.serve(resp)
 }
@@ -162,6 +163,7 @@ func (h *Handler) finish(resp *response) {
 		}
 	}
 	resp.finish()
+	resp.releaseMemory()
 	h.record(resp)
 	if resp.aborted {
 		panic(http.ErrAbortHandler)

@@ -45,8 +45,8 @@ func (a *response) sendTags(found cache.Found, page []string) error {
 	return a.document(found, "application/json", body)
 }
 
-// tagList returns the tags of one repository; of a hosted one up to n after last.
-func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n int) ([]string, cache.Found, error) {
+// tagList returns the tags of one repository after last: at least the first n, or all if n is negative.
+func (h *Handler) tagList(ctx context.Context, a *response, ref content.Ref, last string, n int) ([]string, cache.Found, error) {
 	if h.isLocal(ref.Registry) {
 		if store, ok := h.Pushes.Store.(tagPager); ok {
 			if claims := h.claims(ref.Registry); claims != nil {
@@ -67,15 +67,13 @@ func (h *Handler) tagList(ctx context.Context, ref content.Ref, last string, n i
 			return tags, cache.Found{}, nil
 		}
 	}
-	list, found, err := h.list(ctx, ref)
-	if err != nil {
-		return nil, found, err
+	q := listQuery{ref: ref, want: content.Whole, maxResult: math.MaxInt64}
+	if n >= 0 {
+		q.maxResult = int64(n) * maxTagBytes
 	}
-	var all content.TagList
-	if err := json.Unmarshal(list, &all); err != nil {
-		return nil, found, unreadable(err)
-	}
-	return all.Tags, found, nil
+	page := tagSelector{last: last, n: n}
+	found, err := h.readList(ctx, a, q, page.readList)
+	return page.tags, found, err
 }
 
 // count returns the requested page size; negative: all tags. It is not used to allocate memory.
@@ -138,7 +136,15 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 	if err != nil {
 		return err
 	}
-	list, found, err := h.list(a.withClientKind(ctx), a.parsed.ref)
+	var list []byte
+	q := listQuery{ref: a.parsed.ref, want: content.Whole}
+	if len(a.parsed.artifactTypes) > 0 || h.isLocal(q.ref.Registry) { // otherwise the list is sent as it is
+		q.maxResult = math.MaxInt64
+	}
+	found, err := h.readList(a.withClientKind(ctx), a, q, func(stored []byte) error {
+		list = stored
+		return nil
+	})
 	if err == nil && h.isLocal(a.parsed.ref.Registry) {
 		list, err = joined(list, h.askMembers(ctx, a.parsed.ref, "", true))
 	}
@@ -207,16 +213,6 @@ func typeOf(entry json.RawMessage) string {
 	var d content.Descriptor
 	_ = json.Unmarshal(entry, &d) // an unreadable entry has no type
 	return d.ArtifactType
-}
-
-// list returns a complete list. Its size is bounded by the Store.
-func (h *Handler) list(ctx context.Context, ref content.Ref) ([]byte, cache.Found, error) {
-	b, err := h.Store.Open(ctx, ref, content.Whole)
-	if err != nil {
-		return nil, cache.Found{}, err
-	}
-	defer b.Close()
-	return b.Bytes(), b.Found, nil
 }
 
 func unreadable(err error) error {

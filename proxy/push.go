@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -250,10 +250,10 @@ func (a *response) created(location string, d content.Digest) error {
 }
 
 func readManifest(a *response) ([]byte, error) {
-	body := newBody(a)
-	defer body.done()
-	data, err := io.ReadAll(io.LimitReader(body, content.MaxManifest+1))
+	data, err := a.readDocument(content.MaxManifest + 1)
 	switch {
+	case errors.Is(err, inflight.ErrExhausted):
+		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("the manifest is truncated: %w", err)
 	case len(data) > content.MaxManifest:

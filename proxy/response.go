@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
@@ -55,6 +56,11 @@ type response struct {
 	refused   *Refused
 	waited    time.Duration
 	panicked  bool
+
+	handler  *Handler        // nil in a dry run, which sends no body
+	reserved *inflight.Lease // for building the body, see memory.go
+	received *inflight.Fetch // a pushed manifest
+	held     *heldBody       // nil unless the body is a large document
 
 	kind         *clientKind // set on first use
 	isDryRun     bool        // the page at whyPath asks what this request would get
@@ -204,9 +210,13 @@ func (a *response) completeHeader() {
 }
 
 // Write sends a part of the body.
-func (a *response) Write(b []byte) (int, error) {
+func (a *response) Write(b []byte) (n int, err error) {
 	a.sendHeader()
-	n, err := a.w.Write(b)
+	if a.held != nil {
+		n, err = a.held.write(a.w, b)
+	} else {
+		n, err = a.w.Write(b)
+	}
 	a.sent += int64(n)
 	return n, err
 }
@@ -245,6 +255,7 @@ func (a *response) send(status int, body []byte) error {
 	if a.r.Method == http.MethodHead || len(body) == 0 {
 		return nil
 	}
+	a.holdBody(body)
 	_, err := a.Write(body)
 	return err
 }

@@ -103,13 +103,11 @@ func (h *Handler) pageAt(ctx context.Context, a *response, repo content.Ref, las
 	if n < 0 {
 		want.Page = math.MaxInt32
 	}
-	b, err := h.Store.Open(ctx, repo, want)
-	if err != nil {
-		return page, cache.Found{}, err
-	}
-	defer b.Close()
-	if err := json.Unmarshal(b.Bytes(), &page); err != nil {
-		return page, b.Found, unreadable(err)
-	}
-	return page, b.Found, nil
+	found, err := h.readList(ctx, a, listQuery{ref: repo, want: want, maxResult: math.MaxInt64}, func(list []byte) error {
+		if err := json.Unmarshal(list, &page); err != nil {
+			return unreadable(err)
+		}
+		return nil
+	})
+	return page, found, err
 }

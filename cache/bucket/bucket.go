@@ -21,6 +21,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Options configures a Bucket.
@@ -166,7 +167,7 @@ func (b *Bucket) read(ctx context.Context, key string, patience time.Duration) (
 		if o, err = b.Objects.Get(ctx, key, 0, -1); err != nil {
 			return err
 		}
-		data, err = io.ReadAll(io.LimitReader(o.Body, maxRead+1))
+		data, err = io.ReadAll(inflight.FetchOf(ctx).Reader(ctx, io.LimitReader(o.Body, maxRead+1), true))
 		err = cmp.Or(err, o.Body.Close())
 		switch {
 		case err != nil:

@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // CachedOptions configures a Cached. All fields are required.
@@ -311,7 +312,7 @@ func (c *Cached) getAll(ctx context.Context, of content.Ref, key string) (data [
 	if o, err = c.get(ctx, of, key, 0, -1); err != nil {
 		return nil, o, err
 	}
-	data, err = io.ReadAll(io.LimitReader(o.Body, maxRead))
+	data, err = io.ReadAll(inflight.FetchOf(ctx).Reader(ctx, io.LimitReader(o.Body, maxRead), true))
 	return data, o, errors.Join(err, o.Body.Close())
 }
 

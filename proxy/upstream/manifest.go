@@ -7,11 +7,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // statManifest gets a manifest's digest by HEAD, which no registry counts as a pull. If that does not give it, a GET
@@ -209,7 +211,25 @@ type document struct {
 
 // document makes the request q to e and reads an answer of at most limit bytes. A larger one is content.ErrUnsupported.
 // If the connection breaks, the request is made once more, because nobody can resume a document.
+//
+// If there is no memory for the response, it is closed and requested again once there is. Waiting with the response open would leave it
+// in the connection's buffers, which no budget covers.
 func (c *registryClient) document(ctx context.Context, e *endpoint, q query, limit int64) (*document, error) {
+	doc, err := c.fetchDocument(ctx, e, q, limit, false)
+	if !errors.Is(err, inflight.ErrMustWait) {
+		return doc, err
+	}
+	size, invalid := strconv.ParseInt(doc.header.Get("Content-Length"), 10, 64)
+	if invalid != nil {
+		size = content.MaxManifest
+	}
+	if err := inflight.FetchOf(ctx).Reserve(ctx, min(size, limit)); err != nil {
+		return nil, err
+	}
+	return c.fetchDocument(ctx, e, q, limit, true)
+}
+
+func (c *registryClient) fetchDocument(ctx context.Context, e *endpoint, q query, limit int64, waitsForMemory bool) (*document, error) {
 	ctx, cancel := c.withDocumentTimeout(ctx, e)
 	defer cancel()
 	var doc *document
@@ -220,7 +240,7 @@ func (c *registryClient) document(ctx context.Context, e *endpoint, q query, lim
 			broke = false
 			return 0, err
 		}
-		b, err := c.readAll(r, limit)
+		b, err := c.readThrough(r, limit, func(body io.Reader) io.Reader { return inflight.FetchOf(ctx).Reader(ctx, body, waitsForMemory) })
 		doc, broke = &document{r.Header, b}, faultOf(err).cause != nil
 		if err == nil && encodingOf(r.Header) != "" && !json.Valid(b) {
 			err = encodingError(r)
@@ -235,12 +255,17 @@ func (c *registryClient) document(ctx context.Context, e *endpoint, q query, lim
 
 // readAll reads an answer of at most limit bytes. A larger one is errTooMuch.
 func (c *registryClient) readAll(r *response, limit int64) ([]byte, error) {
+	return c.readThrough(r, limit, func(body io.Reader) io.Reader { return body })
+}
+
+// readThrough is readAll with a reader wrapped around the body.
+func (c *registryClient) readThrough(r *response, limit int64, wrap func(io.Reader) io.Reader) ([]byte, error) {
 	b := newBody(r, r.ContentLength, c.shared.Timeouts.Stall, c.count.read, func() {})
 	defer b.Close()
 	if r.ContentLength > limit {
 		return nil, errTooMuch
 	}
-	all, err := io.ReadAll(io.LimitReader(b, limit+1))
+	all, err := io.ReadAll(wrap(io.LimitReader(b, limit+1)))
 	if err == nil && int64(len(all)) > limit {
 		err = errTooMuch
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // registryClient is the client for one registry: its endpoints, credentials and transports.
@@ -153,6 +154,7 @@ func (c *registryClient) open(ctx context.Context, ref content.Ref, want content
 // acquire waits for a slot for a blob download. Requests that continue a download wait without a limit.
 func (c *registryClient) acquire(ctx context.Context, begins bool) error {
 	defer c.waited(ctx, forLimit, time.Now())
+	defer inflight.AwaitSlot(ctx)()
 	var late <-chan time.Time
 	if begins && content.UrgencyOf(ctx) == content.Interactive {
 		t := time.NewTimer(longestTurn)

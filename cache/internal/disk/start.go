@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // formatNumber is the version of the layout that is described at Store. It changes when an older process could not use the
@@ -25,6 +26,7 @@ const formatNumber = 1
 // or is used by another process.
 func OpenStore(dir string, budget int64, filesystem FS, log *zap.Logger) (*Store, error) {
 	d := &Store{FS: filesystem, Root: filepath.Join(dir, "store"), Log: log, configured: budget, wake: make(chan struct{}, 1)}
+	d.Documents = inflight.NewBudget(inflight.Share(), time.Second)
 	d.serial.Store(rand.Uint64())
 	d.Index = newDiskIndex(budget, d.wakeCommitter)
 	if err := d.acquire(); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Store is the disk tier. A file blobs/<alg>/<2 hex>/<hex> has exactly the bytes that its name says, or it does not
@@ -48,7 +49,9 @@ type Store struct {
 	FS   FS
 	Root string
 	*Index
-	Log *zap.Logger
+	// Documents is the memory for manifests and lists in flight, whether they come from this disk or from a registry.
+	Documents *inflight.Budget
+	Log       *zap.Logger
 	// MakeRoom removes n bytes of pinned content that nothing uses, and reports whether it has removed any. Optional.
 	MakeRoom func(n int64) bool
 	// BeforeEviction is called when the scan has found all files, before any is evicted to meet a lower budget. Optional.
@@ -369,16 +372,17 @@ type File interface {
 // CPU cache while it is processed.
 const PieceSize = 128 << 10
 
-// Pieces are shared buffers. A goroutine must not keep one while it waits.
-var Pieces = sync.Pool{New: func() any { return new([PieceSize]byte) }}
+// Pieces are shared buffers of PieceSize bytes, or smaller ones while too many are in use.
+var Pieces = inflight.Buffers{Size: PieceSize}
 
 // ReadPieces calls do for n bytes of f from off on, in pieces. If the file cannot be read, the error is a
 // ReadError.
 func ReadPieces(f io.ReaderAt, off, n int64, do func(piece []byte) error) error {
-	buf := Pieces.Get().(*[PieceSize]byte)
-	defer Pieces.Put(buf)
+	piece := Pieces.Get()
+	defer Pieces.Put(piece)
+	buf := *piece
 	for n > 0 {
-		m, err := f.ReadAt(buf[:min(n, PieceSize)], off)
+		m, err := f.ReadAt(buf[:min(n, int64(len(buf)))], off)
 		if m == 0 {
 			return &ReadError{cmp.Or(err, io.ErrUnexpectedEOF)}
 		}

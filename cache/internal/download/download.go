@@ -149,6 +149,9 @@ func (f *download) run() {
 	}
 	f.mu.Lock()
 	readers, received := len(f.readers.all), f.plan.received.Total()
+	if f.window != nil && readers == 0 {
+		f.dropWindow()
+	}
 	f.mu.Unlock()
 	f.closeLeftOpen()
 	if !errors.Is(err, errIdle) && !errors.Is(err, content.ErrNoRoom) && !errors.Is(err, content.ErrClosed) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Cache is what the downloads need to know from the cache that they belong to, and what they tell it.
@@ -76,6 +77,8 @@ type Downloads struct {
 	corruptCounts simplelru.LRUCache[downloadKey, corruptCount]
 	tooLarge      simplelru.LRUCache[content.Digest, struct{}] // the log has said that they are not stored
 	background    sync.WaitGroup
+	memory        *inflight.Budget // of all windows
+	slots         inflight.SlotQueue
 
 	mu      sync.Mutex // must be locked before the mutex of a download
 	running map[downloadKey]*download
@@ -97,7 +100,7 @@ func New(c Cache, o Options) *Downloads {
 	if o.ProvenRanges {
 		o.Fill = FillWhole
 	}
-	all := &Downloads{Options: o, cache: c}
+	all := &Downloads{Options: o, cache: c, memory: inflight.NewBudget(inflight.Share(), stallTime)}
 	all.running, all.windows = map[downloadKey]*download{}, map[downloadKey][]*download{}
 	// These fail only for a size below 1.
 	all.corruptCounts, _ = lru.New[downloadKey, corruptCount](maxCorruptCounts)

@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // fetchers fetch the missing ranges of a blob, and know what the source has said. They are guarded by the mutex of the download.
@@ -145,7 +146,9 @@ func (f *download) attemptAll(r *request) error {
 		return err == nil || errors.Is(err, errEnough) || errors.Is(err, content.ErrNoRoom)
 	}
 	tries := retry.Budget{Tries: MaxTries, Started: MaxTriesStarted,
-		Final: func(err error) bool { return isEnd(err) || content.IsFinal(err) }}
+		Final: func(err error) bool {
+			return isEnd(err) || content.IsFinal(err) || errors.Is(err, inflight.ErrExhausted)
+		}}
 	err := tries.Do(f.ctx, func() (int64, error) {
 		got, err := f.attempt(r)
 		if isEnd(err) || !f.isRerouted(r) {
@@ -167,7 +170,13 @@ func (f *download) attempt(r *request) (got int64, err error) {
 		return 0, err
 	}
 	pieces, over := b.Body.(content.Pieces) // nobody else could use their rest
-	if err = f.accept(r, b); err == nil && f.window == nil {
+	if f.window != nil {
+		err = f.openWindow(b)
+	}
+	if err == nil {
+		err = f.accept(r, b)
+	}
+	if err == nil && f.window == nil {
 		err = f.openFile(r)
 	}
 	switch {
@@ -179,7 +188,7 @@ func (f *download) attempt(r *request) (got int64, err error) {
 	}
 	f.mu.Lock()
 	r.answered = r.answered && err == nil
-	if canceled := !b.unbind(); errors.Is(err, content.ErrNoRoom) && !over && !canceled {
+	if canceled := !b.unbind(); errors.Is(err, content.ErrNoRoom) && !over && !canceled && f.window == nil {
 		b, f.fetchers.leftOpen = f.fetchers.leftOpen, b
 	}
 	f.mu.Unlock()
@@ -200,6 +209,7 @@ func (f *download) ask(r *request) (*response, error) {
 		_ = b.Close() // the other member may be waiting for this request
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(f.ctx)) // the response may be used after f has ended: see window.go
+	ctx = f.all.slots.With(ctx, f.key.registry)
 	f.mu.Lock()
 	want, more := f.plan.want(r.segment), f.fetchers.more
 	r.cancel, r.via, r.rerouted = cancel, "", false
@@ -354,7 +364,12 @@ func (f *download) put(r *request, p []byte) (got int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for {
-		n, mine := f.plan.claim(r.segment, int64(len(p)))
+		step := int64(len(p))
+		if f.window != nil { // its readers must get each part before there is room for the next
+			step = min(step, maxWindowWrite)
+			f.window.lease.Touch()
+		}
+		n, mine := f.plan.claim(r.segment, step)
 		switch {
 		case n < 0:
 			return got, errEnough
@@ -445,13 +460,13 @@ type response struct {
 
 	// A large response is read ahead into two buffers. While the bytes of one are written to the disk, the other receives
 	// the next ones.
-	empty  chan *[ReadSize]byte
+	empty  chan *[]byte
 	filled chan filled // closed after the last one; nil if the response is not read ahead
 	last   filled      // what next has returned
 }
 
 type filled struct {
-	buf *[ReadSize]byte
+	buf *[]byte
 	n   int
 	err error
 }
@@ -499,24 +514,28 @@ func (b *response) receive() (next func() ([]byte, error), done func()) {
 // quarter of that.
 const ReadSize = 512 << 10
 
-// reads are shared buffers. A goroutine must not keep one while it waits.
-var reads = sync.Pool{New: func() any { return new([ReadSize]byte) }}
+// reads are shared buffers of ReadSize bytes, or smaller ones while too many are in use.
+var reads = inflight.Buffers{Size: ReadSize}
 
 // readBuffer returns a buffer for n bytes from the network, and a function to give it back. For a small response the
 // buffer is small too, because thousands of clients may wait for one.
 func readBuffer(n int64) (buf []byte, done func()) {
-	if n < disk.PieceSize {
+	if n < inflight.Free {
 		return make([]byte, max(0, n)+1), func() {} // one byte more, to detect the end
 	}
-	b := reads.Get().(*[ReadSize]byte)
-	return b[:], func() { reads.Put(b) }
+	pool := &reads
+	if n < disk.PieceSize {
+		pool = &disk.Pieces
+	}
+	b := pool.Get()
+	return *b, func() { pool.Put(b) }
 }
 
 // startReadAhead begins to read the body.
 func (b *response) startReadAhead() {
-	b.empty, b.filled = make(chan *[ReadSize]byte, 2), make(chan filled, 2)
+	b.empty, b.filled = make(chan *[]byte, 2), make(chan filled, 2)
 	for range cap(b.empty) {
-		b.empty <- reads.Get().(*[ReadSize]byte)
+		b.empty <- reads.Get()
 	}
 	go b.readAhead()
 }
@@ -525,7 +544,8 @@ func (b *response) readAhead() {
 	defer close(b.filled)
 	at, batch := b.Off, false
 	for buf := range b.empty {
-		n, err := fill(b.Body, buf[:ReadSize-at%ReadSize], batch)
+		size := int64(len(*buf))
+		n, err := fill(b.Body, (*buf)[:size-at%size], batch)
 		b.filled <- filled{buf, n, err}
 		if err != nil {
 			return
@@ -540,7 +560,7 @@ func (b *response) next() ([]byte, error) {
 		b.empty <- b.last.buf
 	}
 	b.last = <-b.filled
-	return b.last.buf[:b.last.n], b.last.err
+	return (*b.last.buf)[:b.last.n], b.last.err
 }
 
 // Close closes the response. If there may be more bytes, it ends the request first, so that no read is left.

@@ -100,6 +100,9 @@ func (f *download) removeReader(r *reader) {
 	if len(f.readers.all) == 0 && (f.readers.prefetchOnly || f.window != nil) {
 		f.fail(errIdle) // a prefetching reader leaves only if the prefetching was canceled
 	}
+	if len(f.readers.all) == 0 && f.window != nil {
+		f.dropWindow()
+	}
 	notify(f.changed)
 }
 

@@ -9,21 +9,28 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // window has the newest bytes of a download without a file. The blob is larger than the disk budget, or the disk cannot
 // be written. One request fills the window, which moves forward with its slowest reader. Readers of the complete blob
 // verify it themselves, because their first bytes may come from another download.
+//
+// All windows share one budget, see window_memory.go.
 type window struct {
 	data      []byte        // each byte is at its offset modulo the length
 	base, end int64         // the first byte that it has, and the end of the requested range
 	moved     chan struct{} // wakes the goroutine that writes, after a reader has moved or left
 	started   time.Time
 	fullSince time.Time // since when a write waits for space; zero if none does
+
+	lease     *inflight.Lease // for data
+	isDropped bool            // its memory was given back, so its readers continue with another window
+	heldUp    time.Duration   // how long its readers have kept the request waiting
 }
 
 const (
-	// windowSize is how many bytes the fastest reader can be ahead of the slowest.
+	// windowSize is how many bytes the fastest reader can be ahead of the slowest, if there is memory to spare.
 	windowSize = 4 << 20
 	// gatherTime is how long the start of the window is kept, so that clients that begin at about the same time share
 	// one download.
@@ -78,6 +85,7 @@ func (all *Downloads) findOrStartWindow(ctx context.Context, b *Blob) (*download
 	key, r := keyOf(b.req.Ref), &b.reader
 	f := all.newDownload(ctx, key, b.req)
 	f.window = &window{base: r.off, end: r.end, moved: make(chan struct{}, 1), started: time.Now()}
+	f.window.lease = all.memory.NewLease(f.reclaimWindow)
 	f.plan.ref, f.plan.fetchAll = b.req.Ref, true
 	f.plan.received.Add(0, r.off) // nobody needs these bytes
 	f.plan.claimed.Add(0, r.off)
@@ -135,10 +143,12 @@ func (f *download) windowHas(r readRange) bool {
 // writeWindow writes p as soon as there is space. f.mu must be held. It is unlocked while waiting.
 func (f *download) writeWindow(off int64, p []byte) error {
 	w := f.window
-	if w.data == nil {
-		w.data = make([]byte, min(f.plan.last(readRange{end: w.end})-off, windowSize))
-	}
-	for !f.makeRoom(off, int64(len(p))) {
+	for !w.isDropped && !f.growWindow(off, int64(len(p))) && !f.makeRoom(off, int64(len(p))) {
+		if f.shouldYield() {
+			f.dropWindow()
+			break
+		}
+		began := time.Now()
 		f.mu.Unlock()
 		select {
 		case <-w.moved:
@@ -146,13 +156,27 @@ func (f *download) writeWindow(off int64, p []byte) error {
 		case <-f.ctx.Done():
 		}
 		f.mu.Lock()
+		w.heldUp += time.Since(began)
 		if f.ctx.Err() != nil {
 			return content.ErrClosed
 		}
 	}
+	if w.isDropped {
+		return content.ErrNoRoom
+	}
+	w.put(off, p)
+	return nil
+}
+
+// put copies p to an offset of the blob, and get copies from there.
+func (w *window) put(off int64, p []byte) {
 	first := copy(w.data[off%int64(len(w.data)):], p)
 	copy(w.data, p[first:])
-	return nil
+}
+
+func (w *window) get(off int64, p []byte) {
+	first := copy(p, w.data[off%int64(len(w.data)):])
+	copy(p[first:], w.data)
 }
 
 // makeRoom moves the start of a full window to the position of the slowest reader, and reports whether it has space for
@@ -168,7 +192,7 @@ func (f *download) makeRoom(off, n int64) bool {
 		w.fullSince = now
 		f.broadcast() // see proveWindow
 	}
-	if now.Sub(w.started) < gatherTime {
+	if len(w.data) == windowSize && now.Sub(w.started) < gatherTime { // a smaller window has to make way for others instead
 		return false
 	}
 	base, wanted := off, false
@@ -197,13 +221,15 @@ func (d *downloadReader) sendWindow(ctx context.Context, b *Blob, out *clientWri
 	if err != nil {
 		return ownError(err, d.req, b.req)
 	}
-	buf := disk.Pieces.Get().(*[disk.PieceSize]byte)
+	buf := disk.Pieces.Get()
 	defer disk.Pieces.Put(buf)
-	p := buf[:min(n, disk.PieceSize)]
+	p := (*buf)[:min(n, int64(len(*buf)))]
 	d.mu.Lock()
-	passed, last := r.off < w.base, r.off+int64(len(p)) == d.plan.size
-	first := copy(p, w.data[r.off%int64(len(w.data)):])
-	copy(p[first:], w.data)
+	passed := w.isDropped || r.off < w.base
+	last := r.off+int64(len(p)) == d.plan.size
+	if !passed {
+		w.get(r.off, p)
+	}
 	d.mu.Unlock()
 	if passed {
 		return content.ErrNoRoom
@@ -214,6 +240,7 @@ func (d *downloadReader) sendWindow(ctx context.Context, b *Blob, out *clientWri
 	defer d.mu.Unlock()
 	r.off += out.sent - before
 	r.hasRead, r.lastRead = true, time.Now()
+	w.lease.Touch()
 	notify(w.moved)
 	if errors.Is(err, content.ErrCorrupt) && d.hasAll {
 		d.fail(err)
@@ -236,7 +263,7 @@ func (f *download) proveWindow(ctx context.Context, b *Blob) error {
 	if f.err != nil {
 		return f.err
 	}
-	if f.window.base > 0 {
+	if f.window.base > 0 || f.window.isDropped {
 		return content.ErrNoRoom
 	}
 	h := f.key.digest.Hash()

@@ -1,15 +1,14 @@
 package fetch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Manifest returns a manifest by its digest, from the store or else from the source.
@@ -18,6 +17,11 @@ func (f *Fetcher) Manifest(ctx context.Context, req Request) (store.Result, erro
 		return store.Result{}, content.ErrNotHeld
 	}
 	if doc, _, from := f.store.Lookup(req.Ref.Kind, req.Ref.Digest); doc != nil {
+		if from == store.FromDisk && doc.Size > inflight.Free { // it stays in memory while the registry is asked
+			lease := f.store.Disk.Documents.NewLease(nil)
+			defer lease.Release()
+			lease.Charge(doc.Size)
+		}
 		if err := f.authorize(ctx, req, stored(doc.Size)); !errors.Is(err, errNoProof) {
 			return store.ResultOf(doc, from), err
 		}
@@ -71,8 +75,8 @@ func (f *Fetcher) Receive(ctx context.Context, req Request, a content.Answer) (*
 	if ref.Kind != content.KindManifest {
 		limit = store.MaxList
 	}
-	data, err := io.ReadAll(io.LimitReader(a.Body, limit+1))
-	err = cmp.Or(err, a.Body.Close())
+	data, release, err := f.readBody(ctx, a, limit)
+	defer release()
 	f.Fetched.Add(uint64(len(data)))
 	switch {
 	case err != nil:

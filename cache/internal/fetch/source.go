@@ -1,15 +1,14 @@
 package fetch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Resolve asks the source for the digest of a tag or a list, or whether a digest exists. It ignores what is stored here.
@@ -36,14 +35,17 @@ func (f *Fetcher) send(ctx context.Context, req Request, want content.Want, call
 	}
 	if req.Anonymous { // the response says nothing about what tidepool's credentials may read
 		req.Evidence = nil
-		return call.do(req.Context(ctx), req.Ref, want)
+		return f.call(ctx, req, want, call)
 	}
 	if err := f.cachedDenial(req); err != nil {
 		return content.Answer{}, err
 	}
 	req.Evidence = f.Evidence
 	sent := f.permissions.Sending()
-	a, err := call.do(req.Context(ctx), req.Ref, want)
+	a, err := f.call(ctx, req, want, call)
+	if errors.Is(err, inflight.ErrExhausted) { // it says nothing about the registry
+		return a, err
+	}
 	isFirsthand := call.reachesRegistry && a.Via == "" && !a.Stale
 	f.permissions.Answered(req, sent, a, isFirsthand, err)
 	if req.DryRun == 0 {
@@ -97,6 +99,7 @@ func (f *Fetcher) ReadList(ctx context.Context, req Request, want content.Want) 
 	if err != nil {
 		return a, nil, err
 	}
-	data, err := io.ReadAll(io.LimitReader(a.Body, store.MaxList+1))
-	return a, data, cmp.Or(err, a.Body.Close())
+	data, release, err := f.readBody(ctx, a, store.MaxList)
+	release() // whoever sends the list holds it from here on
+	return a, data, err
 }

@@ -180,31 +180,32 @@ func (u *Upload) append(body io.Reader, at int64) error {
 // receive writes the body to the file, and hashes it at the same time. broken means that it could not be written.
 func (u *Upload) receive(f disk.File, body io.Reader) (broken bool, err error) {
 	const ahead = 2 // pieces that may wait for the hash
-	full, free := make(chan []byte, ahead), make(chan []byte, ahead+1)
-	for range ahead + 1 {
-		p := disk.Pieces.Get().(*[disk.PieceSize]byte)
-		defer disk.Pieces.Put(p)
-		free <- p[:]
+	type piece struct {
+		buf *[]byte
+		n   int
 	}
+	written := make(chan piece, ahead)
 	var hashing sync.WaitGroup
 	hashing.Go(func() {
-		for p := range full {
-			u.hash.Write(p)
-			free <- p[:cap(p)]
+		for p := range written {
+			u.hash.Write((*p.buf)[:p.n])
+			disk.Pieces.Put(p.buf)
 		}
 	})
 	defer hashing.Wait()
-	defer close(full)
+	defer close(written)
 	for off := u.Size(); err == nil; {
 		var n int
-		p := <-free
-		if n, err = readAll(body, p); n == 0 {
+		buf := disk.Pieces.Get() // one at a time, so that a stalled client holds no more than that
+		if n, err = readAll(body, *buf); n == 0 {
+			disk.Pieces.Put(buf)
 			break
 		}
-		if e := u.file.Write(f, p[:n], off); e != nil {
+		if e := u.file.Write(f, (*buf)[:n], off); e != nil {
+			disk.Pieces.Put(buf)
 			return true, e
 		}
-		full <- p[:n]
+		written <- piece{buf, n}
 		off += int64(n)
 		u.mu.Lock()
 		u.size = off

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"io"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 type (
@@ -141,6 +143,7 @@ func (s *Store) lookup(kind content.Kind, d Digest, isUse bool) (*Document, *dis
 		return nil, file, FromDisk
 	}
 	defer func() { _ = file.Close() }()
+	defer s.chargeRead(kind, file.Size, isUse).Release()
 	doc := readDocument(kind, d, file)
 	if doc == nil {
 		return nil, nil, 0
@@ -149,6 +152,21 @@ func (s *Store) lookup(kind content.Kind, d Digest, isUse bool) (*Document, *dis
 		s.Memory.Put(doc)
 	}
 	return doc, nil, FromDisk
+}
+
+// chargeRead charges the memory for reading a large document from the disk. A use waits for it, however long that takes: stored content
+// is always served. A peek does not wait, because its caller may hold a lock.
+func (s *Store) chargeRead(kind content.Kind, size int64, isUse bool) *inflight.Lease {
+	if kind == content.KindBlob || size <= inflight.Free || size > MaxList {
+		return nil
+	}
+	lease := s.Disk.Documents.NewLease(nil)
+	if isUse {
+		_ = lease.Await(context.Background(), size*inflight.Overhead) // it fails only if the context ends
+	} else {
+		lease.Charge(size * inflight.Overhead)
+	}
+	return lease
 }
 
 // readDocument reads and verifies a file. It returns nil if that is corrupt, or is not a document of this kind.

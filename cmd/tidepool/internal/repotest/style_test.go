@@ -59,6 +59,7 @@ var waits = map[string]string{
 	"cluster.Run":           "for members to compare with",
 	"cluster.lead":          "between reports to the owner",
 	"download.writeWindow":  "for readers to make room",
+	"inflight.Await":        "for memory, while it watches for transfers that have stalled",
 	"node.Close":            "for connections to end",
 	"receiver.awaitFlights": "for a layer that was just downloaded to be stored",
 	"receiver.find":         "for a delta to be made, while the layer is downloaded",
