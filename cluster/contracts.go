@@ -19,6 +19,11 @@ type (
 	confirmer     interface{ ConfirmedAt(content.Ref) time.Time }
 )
 
+// copyRanker is a store that evicts copies by what they save.
+type copyRanker interface {
+	RankCopy(d content.Digest, isInZone bool)
+}
+
 var _ interface {
 	Keeper
 	PushStore
@@ -35,6 +40,7 @@ var (
 	_ = wiringOf((*cache.Cache)(nil)).(mover)
 	_ = wiringOf((*cache.Cache)(nil)).(protector)
 	_ = wiringOf((*cache.Cache)(nil)).(confirmer)
+	_ = wiringOf((*cache.Cache)(nil)).(copyRanker)
 )
 
 // A download looks for this interface in the body of a response.

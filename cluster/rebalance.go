@@ -112,6 +112,7 @@ func (c *Copies) offer(ctx context.Context, v *View, before *Ring, objects []cac
 		isOwner := isAmong(owners, v.Self)
 		switch {
 		case x.HotCopy && !isOwner && !c.Router.alone(x.Ref) && slices.EqualFunc(owners, c.ownersOf(before, x.Ref), sameMember):
+			c.rankCopy(x.Ref) // the zone may have another keeper now
 			continue
 		case x.HotCopy && isOwner:
 			c.Store.Rank(x.Ref.Digest, false)
@@ -131,6 +132,7 @@ func (c *Copies) offer(ctx context.Context, v *View, before *Ring, objects []cac
 	for _, x := range notOwned {
 		if !missed[x.Ref.Digest] && !urgent && ctx.Err() == nil {
 			c.Store.Rank(x.Ref.Digest, true)
+			c.rankCopy(x.Ref)
 		}
 	}
 	return result

@@ -93,6 +93,7 @@ func (c *Copies) prepare() {
 func (c *Copies) Landed(ref content.Ref, d content.Desc, k cache.Keeping) {
 	c.prepare()
 	if k == cache.HotCopy && ref.Kind == content.KindBlob {
+		c.rankCopy(ref)
 		select {
 		case c.newCopies <- cache.StoredObject{Ref: ref, Size: d.Size}:
 		default: // it crosses into this zone once more

@@ -34,6 +34,30 @@ func (r *Router) zoneKeeper(v *View, ref content.Ref) (keeper Member, ok bool) {
 	return order[i], true
 }
 
+// isInZone reports whether another member of this zone has a blob, as its owner or its keeper. Members that know no zone are taken to
+// share one.
+func (r *Router) isInZone(v *View, ref content.Ref) bool {
+	own := zones.Of(v.Members[v.Self].Zone)
+	if own == "" {
+		return true
+	}
+	order := r.order(v, ref)
+	i := slices.IndexFunc(order, func(m Member) bool { return zones.Of(m.Zone) == own })
+	return i >= 0 && order[i].Name != v.Self
+}
+
+// rankCopy tells the store what a copy saves. One that the zone has anyway must not displace content that would have to be downloaded
+// again. Manifests are small, and with access: caller the owner may not have the blob.
+func (c *Copies) rankCopy(ref content.Ref) {
+	store, ok := wiringOf(c.Store).(copyRanker)
+	if !ok || ref.Kind != content.KindBlob || c.Router.alone(ref) {
+		return
+	}
+	if v := c.Router.view(); v != nil {
+		store.RankCopy(ref.Digest, c.Router.isInZone(v, ref))
+	}
+}
+
 // askZoneKeeper returns a blob from within this member's zone, if it is there.
 func (r *Router) askZoneKeeper(ctx context.Context, v *View, q peerRequest) (a content.Answer, ok bool) {
 	if q.resolve || q.corruptRetries > 0 {

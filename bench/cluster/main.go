@@ -28,13 +28,14 @@ type options struct {
 	netns.Options
 	rows     []string // empty: all
 	short    bool
-	trace    string // a file; empty: none
-	earlier  string // a binary to compare with; empty: none
-	requests int    // of the trace, for full disks
-	disk     int64  // of each member; 0: ample
-	output   string // "table" or "json"
-	write    string // a file that gets the table; empty: none
-	profile  string // a directory for perf's records of the two members of a hop; empty: none
+	trace    string   // a file; empty: none
+	earlier  []string // binaries to compare with
+	zones    int      // 0: zoneCount
+	requests int      // of the trace, for full disks
+	disk     int64    // of each member; 0: ample
+	output   string   // "table" or "json"
+	write    string   // a file that gets the table; empty: none
+	profile  string   // a directory for perf's records of the two members of a hop; empty: none
 }
 
 func main() {
@@ -53,7 +54,10 @@ func parse(args []string) (options, error) {
 	f.StringVar(&rows, "rows", "", "what to measure, of "+strings.Join(keys(), ",")+" (all)")
 	f.BoolVar(&o.short, "short", false, "fewer members and pulls")
 	f.StringVar(&o.trace, "trace", "", "a trace of requests: a path a line, zstd or plain")
-	f.StringVar(&o.earlier, "earlier", "", "the binary of an earlier release, to compare with on full disks")
+	f.Func("earlier", "the binary of an earlier release, to compare with on full disks; repeatable", func(binary string) error {
+		o.earlier = append(o.earlier, binary)
+		return nil
+	})
 	f.IntVar(&o.requests, "requests", 15_000, "how many of the trace's blob requests to replay on full disks")
 	o.AddFlags(f)
 	netns.AddOutput(f, &o.output)
@@ -81,7 +85,9 @@ type subject struct {
 }
 
 // subjects are in the order of the table.
-var subjects = []subject{{"pulls", pulls}, {"hop", hop}, {"repeats", repeats}, {"full", fullDisks}, {"load", load}, {"moves", moves}}
+var subjects = []subject{
+	{"pulls", pulls}, {"hop", hop}, {"repeats", repeats}, {"full", fullDisks}, {"copies", copyCosts}, {"load", load}, {"moves", moves},
+}
 
 func keys() (all []string) {
 	for _, s := range subjects {

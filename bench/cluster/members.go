@@ -121,7 +121,7 @@ func (p *pool) certify(n int) ([]string, error) {
 // start starts a member, which meets the others at seed.
 func (p *pool) start(o options, i int, seed string, more []string) error {
 	m := &member{name: "m" + strconv.Itoa(i)}
-	config := fmt.Sprintf("cluster: {name: %s, zone: zone%d/%[1]s}\n", m.name, i%zoneCount)
+	config := fmt.Sprintf("cluster: {name: %s, zone: zone%d/%[1]s}\n", m.name, i%cmp.Or(o.zones, zoneCount))
 	disk := fmt.Sprint(cmp.Or(o.disk, 20<<30), "B")
 	m.Server = programtest.Server{Binary: o.Binary, Dir: p.file(m.name), Config: config,
 		Flags: []string{"--upstream", "docker.io=" + p.registry.URL, "--cluster-secret-file", p.file("secret"), "--log-level", "warn", "--disk", disk}}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -117,7 +118,7 @@ func repeatRate(ctx context.Context, o options, r *report) error {
 
 // fullDisks replays the blob requests of a trace on disks that hold only a part of them, beside an earlier release.
 func fullDisks(ctx context.Context, o options, r *report) error {
-	if o.trace == "" || o.earlier == "" {
+	if o.trace == "" || len(o.earlier) == 0 {
 		r.skip("full disks, which need -trace FILE and -earlier BINARY")
 		return nil
 	}
@@ -138,11 +139,11 @@ func fullDisks(ctx context.Context, o options, r *report) error {
 	for _, n := range []int{3, 30} {
 		for _, percent := range []int64{5, 20, 100} {
 			o.disk = footprint * percent / 100 / int64(n)
-			now, err := replayOn(ctx, o, o.Binary, n, trace)
+			now, err := replayOn(ctx, o, o.Binary, n, trace, scaledSize)
 			if err != nil {
 				return err
 			}
-			then, err := replayOn(ctx, o, o.earlier, n, trace)
+			then, err := replayOn(ctx, o, o.earlier[0], n, trace, scaledSize)
 			if err != nil {
 				return err
 			}
@@ -166,7 +167,7 @@ func compareCosts(r *report, prefix string, n int, now, then costs) {
 }
 
 // replayOn sends each request to a random member. The first third only warms the cache.
-func replayOn(ctx context.Context, o options, binary string, n int, trace []ask) (c costs, err error) {
+func replayOn(ctx context.Context, o options, binary string, n int, trace []ask, sizeAt func(float64) int64) (c costs, err error) {
 	o.Binary = binary
 	p, err := gather(ctx, o, n)
 	if err != nil {
@@ -174,8 +175,9 @@ func replayOn(ctx context.Context, o options, binary string, n int, trace []ask)
 	}
 	defer p.stop()
 	random := rand.New(rand.NewPCG(1, 1))
+	zones := cmp.Or(o.zones, zoneCount)
 	var pulled, viaOwner, warmup float64
-	for i, x := range stock(p.origin, trace, scaledSize) {
+	for i, x := range stock(p.origin, trace, sizeAt) {
 		if i == len(trace)/3 {
 			p.origin.Forget()
 			if warmup, err = p.sum(crossZoneMetric); err != nil {
@@ -191,7 +193,7 @@ func replayOn(ctx context.Context, o options, binary string, n int, trace []ask)
 			continue
 		}
 		pulled += float64(a.size)
-		if isLocal := a.tier == cache.FromMemory.String() || a.tier == cache.FromDisk.String(); !isLocal && p.owner(x.ref)%zoneCount != at%zoneCount {
+		if isLocal := a.tier == cache.FromMemory.String() || a.tier == cache.FromDisk.String(); !isLocal && p.owner(x.ref)%zones != at%zones {
 			viaOwner += float64(a.size)
 		}
 	}

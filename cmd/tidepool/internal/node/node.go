@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.uber.org/zap"
-
 	"github.com/hashicorp/memberlist"
+	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -141,6 +141,9 @@ func (n *Node) Connect(o *cache.Options, claims cluster.ClaimOptions) {
 // Open gives the Node its cache, and what answers the requests that other members pass on for clients and operators.
 func (n *Node) Open(store *cache.Cache, clients, operators http.Handler) {
 	n.store, n.Copies.Store, n.Router.Sharing.Store = store, store, store
+	if zone, _, _ := strings.Cut(n.cfg.Zone, "/"); zone == "" {
+		n.log.Info("this member knows no zone, so a full disk keeps few copies: if the members are in several zones, set cluster.zone")
+	}
 	n.Claims.Open(n.ends, store)
 	n.Peer = &cluster.Peer{Store: store, Identity: n.identity, Traffic: &n.Traffic, Claims: n.Claims,
 		Taker:   &cluster.CopyReceiver{Store: store, Rate: n.Router.RepairRate, Leaving: n.isLeaving.Load, Log: n.log},
