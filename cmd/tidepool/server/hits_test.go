@@ -1,11 +1,13 @@
 package server
 
 import (
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"runtime/debug"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -123,5 +125,11 @@ func (s *wholeSite) allocationsPerHit(member *pool, method, path string) float64
 		hit()
 		time.Sleep(200 * time.Millisecond)
 	}
-	return testing.AllocsPerRun(100, hit)
+	// The count includes all goroutines, and a busy host lets the members' background work run in between. That can only add to it.
+	fewest := math.Inf(1)
+	for range 5 {
+		synctest.Wait()
+		fewest = min(fewest, testing.AllocsPerRun(100, hit))
+	}
+	return fewest
 }
