@@ -26,18 +26,17 @@ var suiteOf = map[string]string{
 
 // withoutSuite says why the suite does not run on a content.Source.
 var withoutSuite = map[string]string{
-	"feature.SourceOf":       "it passes each call on to one of the others",
-	"feature.timedSource":    "it passes each call on to one of the others",
-	"cache.cacheForResolver": "it passes each call on to one of the others",
-	"buckets.unlessDenied":   "it passes each call on to one of the others",
-	"buckets.withFallbacks":  "it passes each call on to one of the others",
-	"pins.rolledBack":        "it passes each call on to one of the others",
-	"bundle.withoutFailed":   "it passes each call on to one of the others",
-	"restore.Admin":          "it reads only stored content by digest, for a backup",
-	"resolver.Resolver":      "it is no Source: its Resolve chooses among the digests of a tag",
-	"transfer.ownImage":      "it passes each call on to one of the others",
-	"images.viewer":          "it only shows the web UI what is stored, and has neither ranges nor lists of tags",
-	"bundle.store":           "it is read only to list and copy the images of a file, and has neither repositories nor lists of tags",
+	"feature.SourceOf":      "it passes each call on to one of the others",
+	"feature.timedSource":   "it passes each call on to one of the others",
+	"buckets.unlessDenied":  "it passes each call on to one of the others",
+	"buckets.withFallbacks": "it passes each call on to one of the others",
+	"pins.rolledBack":       "it passes each call on to one of the others",
+	"bundle.withoutFailed":  "it passes each call on to one of the others",
+	"restore.Admin":         "it reads only stored content by digest, for a backup",
+	"fetch.Fetcher":         "it passes each call on to one of the others",
+	"transfer.ownImage":     "it passes each call on to one of the others",
+	"images.viewer":         "it only shows the web UI what is stored, and has neither ranges nor lists of tags",
+	"bundle.store":          "it is read only to list and copy the images of a file, and has neither repositories nor lists of tags",
 }
 
 // TestEachSourceRunsTheSuite fails for a new content.Source until cache/sourcetest runs on it.
