@@ -196,7 +196,7 @@ func TestVanishedImagesRankBetweenListedAndRegularOnes(t *testing.T) {
 		o.PutImage(repo, "listed", largeImage(5, 900<<10))
 		w.replacesList(listOf("app:listed"))
 		time.Sleep(time.Minute)
-		w.hasVanished("c kept", "b kept", "once evictable") // a was evicted
+		w.hasVanished("c kept", "b kept", "a evictable", "once evictable") // the listed image has taken the protected room of a
 		w.survives("1 of 2, no room")
 	})
 }
