@@ -40,8 +40,8 @@ func TestRestoreKeepsPushOrderAndNewerTags(t *testing.T) {
 	awaitRetention(0, running, empty)
 	empty.wantTags(byCount, "b5", "c4", "d3", "e2", "f1") // retention periods start again
 
-	if output := running.run("import", file); !strings.Contains(output, "--as-newest") {
-		t.Errorf("the output should say how to move latest back: %s", output)
+	if code, output := running.try("import", file); code != 3 || !strings.Contains(output, "--as-newest") {
+		t.Errorf("exit code %d, want 3 and how to move latest back: %s", code, output)
 	}
 	awaitRetention(1, running, empty)
 	for _, s := range []*retaining{running, empty} {

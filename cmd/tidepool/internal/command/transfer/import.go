@@ -195,6 +195,9 @@ func (x *importing) push(cmd *cobra.Command, need int64) (*Imported, error) {
 		err := x.restoreBackup(cmd, b, func(result bundle.Result) {
 			if errors.Is(result.Err, restore.ErrNewer) {
 				skip(airgap.Skipped{Image: result.Name, Digest: result.Digest.String(), Why: result.Err.Error()})
+				if b.Catalog.Decisions == nil { // export --pushed also carries images to other sites, where a script expects the tags to move
+					r.unmoved++
+				}
 			} else {
 				report(airgap.Outcome{Result: result, Bring: result.Lacks})
 			}

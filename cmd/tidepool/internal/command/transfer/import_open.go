@@ -50,7 +50,7 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.lists, err = x.readLists(cmd.Context()); err != nil {
 		return fmt.Errorf("%w; nothing was imported", err)
 	}
-	others := slices.Concat(x.lists.Registries(), recalledIn(x.archives), x.replacedImages(cmd.Context()).registries())
+	others := slices.Concat(x.lists.Registries(), recalledIn(x.archives), x.replacedImages(cmd.Context(), "").registries())
 	x.to, err = x.registry.Open(x.cfg, slices.Concat(x.registries, others, []string{content.ListsRegistry}), true)
 	return err
 }

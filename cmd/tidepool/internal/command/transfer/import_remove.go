@@ -27,13 +27,14 @@ type replacedImages struct {
 
 	disks    []images.Room
 	replicas int
+	users    map[content.Digest][]string // see images.Replaced
 
 	only   map[content.Ref]bool // their manifests, if nothing else keeps the image
 	notDue map[content.Ref]bool // their manifests, if push.replaced has not passed
 }
 
 // replacedImages asks the admin listener. Only the server knows when an image was last pulled by its digest.
-func (x *importing) replacedImages(ctx context.Context) replacedImages {
+func (x *importing) replacedImages(ctx context.Context, query string) replacedImages {
 	ctx, cancel := context.WithTimeout(ctx, cli.ChangeTimeout)
 	defer cancel()
 	var doc images.Replaced
@@ -41,7 +42,7 @@ func (x *importing) replacedImages(ctx context.Context) replacedImages {
 	if err == nil {
 		var status int
 		var body []byte
-		if status, body, err = t.AskFor(ctx, http.MethodGet, images.ReplacedPath, nil, cli.MaxInventory); err == nil {
+		if status, body, err = t.AskFor(ctx, http.MethodGet, images.ReplacedPath+query, nil, cli.MaxInventory); err == nil {
 			_, err = t.Read(images.ReplacedPath, status, body, &doc)
 		}
 	}
@@ -53,7 +54,8 @@ func (x *importing) replacedImages(ctx context.Context) replacedImages {
 	case len(doc.Silent) > 0:
 		return replacedImages{unknown: fmt.Errorf("%s did not respond", strings.Join(doc.Silent, ", "))}
 	}
-	r := replacedImages{all: doc.Images, disks: doc.Disks, replicas: doc.Replicas, only: map[content.Ref]bool{}, notDue: map[content.Ref]bool{}}
+	r := replacedImages{all: doc.Images, disks: doc.Disks, replicas: doc.Replicas, users: doc.Users,
+		only: map[content.Ref]bool{}, notDue: map[content.Ref]bool{}}
 	for _, i := range doc.Images {
 		for _, ref := range manifestRefs(i) {
 			r.only[ref], r.notDue[ref] = r.only[ref] || !i.InUse, r.notDue[ref] || !i.Due
@@ -104,7 +106,7 @@ func (r removal) isEmpty() bool { return r.unlisted.IsEmpty() && r.replaced.IsEm
 
 // planRemoval finds out what --remove would delete now.
 func (x *importing) planRemoval(ctx context.Context) (r removal, err error) {
-	replaced := x.replacedImages(ctx)
+	replaced := x.replacedImages(ctx, "")
 	if r.found, err = x.lists.Unlisted(ctx, func(ref content.Ref) bool { return replaced.only[ref] }); err != nil {
 		return r, err
 	}

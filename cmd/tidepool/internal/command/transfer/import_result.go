@@ -37,6 +37,8 @@ type Imported struct {
 	NeverListed []string          `json:"never_listed,omitempty"` // what the signer has brought without a list
 
 	done []airgap.Outcome
+
+	unmoved int // tags of a bundle from export --pushed that newer images keep
 }
 
 // importEvent is how the import of an image ended.
@@ -156,6 +158,9 @@ func (r *Imported) end(cmd *cobra.Command, asJSON bool, deleteCommand func(names
 	err = cli.SomeFailed(r.Failed, r.Images, "imported")
 	if r.Failed == r.Images && slices.ContainsFunc(r.done, func(o airgap.Outcome) bool { return o.Damaged }) {
 		err = cli.Partial(fmt.Errorf("%s could not be imported completely", cli.Count(r.Failed, "image")))
+	}
+	if r.unmoved > 0 && r.Failed == 0 {
+		err = cli.Partial(fmt.Errorf("%s not moved, because a newer image was pushed here: pass --as-newest to move them back", cli.Count(r.unmoved, "tag")))
 	}
 	return errors.Join(err, r.misdated())
 }

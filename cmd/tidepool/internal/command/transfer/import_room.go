@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -23,13 +24,18 @@ import (
 // nothing else does. It names the replaced images that may go, and returns them.
 func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
 	ctx := cmd.Context()
-	replaced := x.replacedImages(ctx)
+	replaced := x.replacedImages(ctx, "")
 	space, known := x.diskSpace(ctx, replaced)
 	if !known || need <= space.leastFree {
 		return nil, nil // the server rejects what it has no room for
 	}
+	if detailed := x.replacedImages(ctx, "?users=true"); detailed.unknown == nil { // only now is it worth its size
+		replaced = detailed
+		space, _ = x.diskSpace(ctx, replaced)
+	}
 	free := space.free
-	peak, moving := x.peakNeed(ctx)
+	space.withReplaced = max(free, space.withReplaced-x.reusedBytes(replaced.users))
+	peak, moving := x.peakNeed(ctx, replaced.users)
 	if peak > space.withReplaced {
 		return nil, fmt.Errorf("the images need %s, and tidepool has room for %s more, so nothing was imported: %s",
 			humanize.IBytes(cli.Positive(peak)), humanize.IBytes(cli.Positive(space.withReplaced)), x.adviseOnRoom(ctx))
@@ -103,9 +109,13 @@ func (i sizedImage) String() string {
 }
 
 // peakNeed returns the most room that the import needs at one time, and the images that it replaces: each of these can give way to the
-// images after it.
-func (x *importing) peakNeed(ctx context.Context) (peak int64, replaced []sizedImage) {
+// images after it, except for the blobs that still have other users.
+func (x *importing) peakNeed(ctx context.Context, users map[content.Digest][]string) (peak int64, replaced []sizedImage) {
 	counted := x.blobsOfArchives()
+	moved := map[string]bool{images.ReplacedUser: true}
+	hasUsers := func(blob content.Digest) bool {
+		return slices.ContainsFunc(users[blob], func(name string) bool { return !moved[name] })
+	}
 	var need int64
 	im := &bundle.Importer{To: x.to, From: x.lists.Select(x.archives)}
 	im.Preview(ctx, func(r bundle.Result) {
@@ -113,12 +123,29 @@ func (x *importing) peakNeed(ctx context.Context) (peak int64, replaced []sizedI
 		peak = max(peak, need)
 		if old := x.lists.Current(r.Name); r.Err == nil && !old.IsZero() && old != r.Digest {
 			ref, _ := r.Ref()
-			if image := x.sized(ctx, ref.At(old), counted); image.bytes > 0 && !x.keepsATag(ctx, ref.At(old)) {
+			moved[ref.String()] = true
+			if image := x.sized(ctx, ref.At(old), counted, hasUsers); image.bytes > 0 && !x.keepsATag(ctx, ref.At(old)) {
 				need, replaced = need-image.bytes, append(replaced, image)
 			}
 		}
 	})
 	return peak, replaced
+}
+
+// reusedBytes returns the size of the blobs that only replaced images have now, but that the archives' images need again.
+func (x *importing) reusedBytes(users map[content.Digest][]string) (n int64) {
+	counted := map[content.Digest]bool{}
+	for _, a := range x.lists.Select(x.archives) {
+		for _, i := range a.Held() {
+			for _, b := range i.Blobs {
+				if !counted[b.Digest] && slices.Equal(users[b.Digest], []string{images.ReplacedUser}) {
+					counted[b.Digest] = true
+					n += b.Size
+				}
+			}
+		}
+	}
+	return n
 }
 
 // keepsATag reports whether an image has a tag at the site that the archives do not move.
@@ -149,11 +176,11 @@ func (x *importing) blobsOfArchives() map[content.Digest]bool {
 	return blobs
 }
 
-// sized returns an image of the site with the size of its blobs that are not counted yet, and counts them.
-func (x *importing) sized(ctx context.Context, image content.Ref, counted map[content.Digest]bool) sizedImage {
+// sized returns an image of the site with the size of its blobs that are not counted yet, and counts them. isKept may be nil.
+func (x *importing) sized(ctx context.Context, image content.Ref, counted map[content.Digest]bool, isKept func(content.Digest) bool) sizedImage {
 	sized := sizedImage{name: image.String()}
 	for _, b := range stored(ctx, x.to, bundle.Image{Name: sized.name, Digest: image.Digest}).Blobs {
-		if !counted[b.Digest] {
+		if !counted[b.Digest] && (isKept == nil || !isKept(b.Digest)) {
 			counted[b.Digest], sized.bytes = true, sized.bytes+b.Size
 		}
 	}
@@ -176,7 +203,7 @@ func (x *importing) adviseOnRoom(ctx context.Context) string {
 		}
 		image := sizedImage{name: i.Name}
 		if !x.lists.WantedDigests()[ref.At(i.Digest)] {
-			image.bytes = x.sized(ctx, ref.At(i.Digest), counted).bytes
+			image.bytes = x.sized(ctx, ref.At(i.Digest), counted, nil).bytes
 		}
 		if !x.lists.Names(ref.At(i.Digest)) {
 			table, names = append(table, "  "+cli.Printable(image.String())), append(names, cli.Printable(i.Name))
@@ -203,7 +230,7 @@ func (x *importing) sayEvicted(cmd *cobra.Command, atRisk []string, r *Imported)
 	if len(atRisk) == 0 || x.dryRun {
 		return
 	}
-	kept := x.replacedImages(context.WithoutCancel(cmd.Context()))
+	kept := x.replacedImages(context.WithoutCancel(cmd.Context()), "")
 	for _, name := range atRisk {
 		ref, _ := bundle.Image{Name: name}.Ref()
 		if _, isKept := kept.only[ref]; kept.unknown == nil && !isKept && !remote.Exists(context.WithoutCancel(cmd.Context()), x.to, ref) {

@@ -33,6 +33,8 @@ paths:
   /api/v1/replaced:
     get:
       summary: List the pushed and imported images that are kept by digest after their tag has moved, on any member
+      parameters:
+        - {name: users, in: query, schema: {type: boolean}, description: Also list which images share blobs.}
       responses:
         "200":
           description: The images, oldest first, which is the order in which a full disk evicts them.
@@ -47,6 +49,10 @@ paths:
                   ids: {type: array, items: {type: string}, description: The IDs of the servers that responded.}
                   silent: {type: array, items: {type: string}, description: Members that did not respond.}
                   replicas: {type: integer, description: How many members store each image.}
+                  users:
+                    type: object
+                    description: The images that need a blob, by its digest, for blobs that have several or belong to a replaced image.
+                    additionalProperties: {type: array, items: {type: string}}
                   disks:
                     type: array
                     description: The space that an import can use on each server that responded.

@@ -2,6 +2,7 @@ package images
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -24,7 +25,16 @@ type Replaced struct {
 
 	Disks    []Room `json:"disks"`    // of the servers that have answered
 	Replicas int    `json:"replicas"` // how many of these store each image
+
+	// Users is sent with ?users=true. It has the images that need a blob, for blobs that have several or belong to a replaced image.
+	Users map[content.Digest][]string `json:"users,omitempty"`
 }
+
+// ReplacedUser stands among the users of a blob for all replaced images that a full disk may delete.
+const ReplacedUser = "replaced"
+
+// maxUsers limits the size of the document. The last name of such a list is manyUsers.
+const maxUsers, manyUsers = 64, "others"
 
 // Room is the disk space that an import can use at one server.
 type Room struct {
@@ -69,9 +79,13 @@ func (s *service) replaced(r *http.Request) (Replaced, error) {
 		x, _ := records.Get(image.String())
 		return x.IsListed(s.Now())
 	}
+	if r.URL.Query().Get("users") == "true" {
+		doc.Users = usersOf(pins, isListed)
+		doc.Disks[0].Replaced -= listedBytes(pins, needed, isListed)
+	}
 	keep := s.Live().Config.Push.UnusedFor(cache.Replaced)
 	for _, p := range pins {
-		if p.Unused != cache.Replaced && p.Unused != cache.ReplacedByImport || p.Ref.Registry == content.ListsRegistry {
+		if !isReplaced(p) || p.Ref.Registry == content.ListsRegistry {
 			continue
 		}
 		image := ReplacedImage{Image: p.Ref.String(), Since: p.At.UTC(), Imported: p.Unused == cache.ReplacedByImport,
@@ -90,6 +104,64 @@ func (s *service) replaced(r *http.Request) (Replaced, error) {
 	return doc, nil
 }
 
+func isReplaced(p cache.Pin) bool {
+	return p.Unused == cache.Replaced || p.Unused == cache.ReplacedByImport
+}
+
+// usersOf returns the value of Replaced.Users.
+func usersOf(pins []cache.Pin, isListed func(image content.Ref) bool) map[content.Digest][]string {
+	users := map[content.Digest][]string{}
+	for _, p := range pins {
+		var names []string
+		switch image := p.Ref.At(p.Manifest()); {
+		case p.IsPushed() && isListed(image): // it stays when its tag has moved
+			names = []string{p.Ref.String(), image.String()}
+		case p.IsPushed(), isReplaced(p) && isListed(image):
+			names = []string{p.Ref.String()}
+		case isReplaced(p):
+			names = []string{ReplacedUser}
+		case !p.IsUnused():
+			names = []string{p.Owner + " " + p.Ref.String()}
+		}
+		for _, d := range p.Digests() {
+			users[d] = withUsers(users[d], names)
+		}
+	}
+	maps.DeleteFunc(users, func(_ content.Digest, names []string) bool {
+		return len(names) < 2 && !slices.Contains(names, ReplacedUser)
+	})
+	return users
+}
+
+func withUsers(users, more []string) []string {
+	for _, name := range more {
+		if len(users) >= maxUsers {
+			name = manyUsers
+		}
+		if !slices.Contains(users, name) {
+			users = append(users, name)
+		}
+	}
+	return users
+}
+
+// listedBytes returns the size of the replaced images that a full disk keeps, because a list of images in use has them.
+func listedBytes(pins []cache.Pin, needed map[content.Digest]bool, isListed func(image content.Ref) bool) (n int64) {
+	counted := map[content.Digest]bool{}
+	for _, p := range pins {
+		if !isReplaced(p) || !isListed(p.Ref) {
+			continue
+		}
+		for _, part := range p.Parts {
+			if !needed[part.Digest] && !counted[part.Digest] {
+				counted[part.Digest] = true
+				n += part.Size
+			}
+		}
+	}
+	return n
+}
+
 func longestUnusedFirst(a, b ReplacedImage) int {
 	return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Image, b.Image))
 }
@@ -99,6 +171,9 @@ func mergeReplaced(doc *Replaced, others map[string]Replaced, silent []string) {
 	lists := [][]ReplacedImage{doc.Images}
 	for _, other := range others {
 		lists, doc.IDs, doc.Disks = append(lists, other.Images), append(doc.IDs, other.IDs...), append(doc.Disks, other.Disks...)
+		for d, names := range other.Users { // it was asked with the same query, so doc.Users exists
+			doc.Users[d] = withUsers(doc.Users[d], names)
+		}
 	}
 	doc.Images = feature.AddUp(func(i ReplacedImage) string { return i.Image }, func(to *ReplacedImage, from ReplacedImage) {
 		if from.Since.After(to.Since) {
