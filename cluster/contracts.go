@@ -41,6 +41,7 @@ var (
 	_ = wiringOf((*cache.Cache)(nil)).(protector)
 	_ = wiringOf((*cache.Cache)(nil)).(confirmer)
 	_ = wiringOf((*cache.Cache)(nil)).(copyRanker)
+	_ = wiringOf((*cache.Cache)(nil)).(historian)
 )
 
 // A download looks for this interface in the body of a response.

@@ -212,10 +212,28 @@ func (c *Copies) sendAllTags(ctx context.Context) (all bool) {
 		batch = batch[:0]
 	}
 	c.Store.Names(func(ref content.Ref, d content.Desc, asOf time.Time) {
-		if batch = append(batch, namedOf(ref, d, asOf)); len(batch) == maxObjects {
+		n := namedOf(ref, d, asOf)
+		n.History = c.historyOf(ref)
+		if batch = append(batch, n); len(batch) == maxObjects {
 			tell()
 		}
 	})
 	tell()
 	return all && ctx.Err() == nil
+}
+
+// historian is a store that knows the earlier digests of tags, as a cache.Cache does.
+type historian interface {
+	History(tag content.Ref) []cache.TagVersion
+	AddHistory(tag content.Ref, versions []cache.TagVersion)
+}
+
+// historyOf returns the digests of a tag that has had more than one.
+func (c *Copies) historyOf(tag content.Ref) []cache.TagVersion {
+	if store, ok := wiringOf(c.Store).(historian); ok {
+		if versions := store.History(tag); len(versions) > 1 {
+			return versions
+		}
+	}
+	return nil
 }

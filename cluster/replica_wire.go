@@ -3,6 +3,7 @@ package cluster
 import (
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
@@ -50,6 +51,8 @@ type named struct {
 	Size     int64     `json:"size"`
 	Type     string    `json:"type,omitempty"`
 	AsOf     time.Time `json:"as_of"` // when the registry said so
+
+	History []cache.TagVersion `json:"history,omitempty"` // the newest first, from which a recall chooses its fallback
 }
 
 func (n named) ref() (content.Ref, error) {

@@ -88,12 +88,12 @@ func (c *Copies) replicatePins(ctx context.Context, v *View, pins []cache.Pin, s
 		if ctx.Err() != nil {
 			return accepted, false
 		}
-		holders, owner, moved := c.placeOf(v, p)
+		holders, moved := c.placeOf(v, p)
 		doc, all := transport.PinOf(p), true
-		doc.Owner = owner
 		for _, m := range holders {
+			doc.Owner = ownerAt(m.Name, p, v.Self)
 			key := m.Name + "\x00" + doc.Owner + "\x00" + p.Ref.String() + "\x00" + p.At.String()
-			if _, there := sent[key]; there {
+			if _, there := sent[key]; there && !moved { // an earlier confirmation is no reason to drop what may be the last copy by now
 				continue
 			}
 			if err := c.sendPin(ctx, m, doc, p); err != nil {
@@ -112,31 +112,45 @@ func (c *Copies) replicatePins(ctx context.Context, v *View, pins []cache.Pin, s
 	return accepted, complete
 }
 
-// placeOf returns the members to which this one copies a pin, and the owner's name there. moved means that this member should not have
-// it any more.
-func (c *Copies) placeOf(v *View, p cache.Pin) (holders []Member, owner string, moved bool) {
+// ownerAt returns the owner's name under which a member holds a pin that self has.
+func ownerAt(member string, p cache.Pin, self string) string {
+	home, owner := homeOf(p, self)
+	if member == home || IsPushed(owner) {
+		return owner
+	}
+	return HeldFor(home, owner)
+}
+
+// placeOf returns the members to which this one copies a pin. moved means that this member should not have it any more.
+func (c *Copies) placeOf(v *View, p cache.Pin) (holders []Member, moved bool) {
+	ready := v.Ring.All()
+	isStaying := isAmong(ready, v.Self)
 	if IsPushed(p.Owner) {
 		if c.Router.claims.Decides(p.Ref.Registry) {
-			return nil, "", false
+			return nil, false
 		}
 		// A member that leaves forgets nothing: the others may leave too, and the last one would have the only copy. Nor does one during
 		// an upgrade: a repair has it forget later, when the owners are sure to keep their copies.
 		owners := c.ownersOf(v.Ring, p.Ref)
-		keeps := !isAmong(v.Ring.All(), v.Self) || c.Router.claims != nil && c.Router.claims.protocol.HasOlder()
-		return without(owners, v.Self), p.Owner, !keeps && !isAmong(owners, v.Self)
+		keeps := !isStaying || c.Router.claims != nil && c.Router.claims.protocol.HasOlder()
+		return without(owners, v.Self), !keeps && !isAmong(owners, v.Self)
 	}
 	if c.Router.alone(p.Ref) {
-		return nil, "", false
+		return nil, false
 	}
-	home, owner := homeOf(p, v.Self)
+	home, _ := homeOf(p, v.Self)
 	holders = c.pinHolders(v, p.Ref, home)
-	if _, there := v.Members[home]; home != v.Self && there {
-		ready := v.Ring.All()
-		if moved = isAmong(ready, home) && isAmong(ready, v.Self) && !isAmong(holders, v.Self); !moved {
-			return nil, "", false // its home makes the copies
-		}
+	homeMember, isHomeThere := v.Members[home]
+	switch {
+	case home == v.Self || !isHomeThere:
+	case isAmong(ready, home):
+		// It may have returned with an empty disk, so it counts as a holder only once it has confirmed the pin.
+		moved = isStaying && !isAmong(holders, v.Self)
+		holders = append(holders, homeMember)
+	case isStaying:
+		return nil, false // its home is starting, or is handing over itself
 	}
-	return without(holders, v.Self), HeldFor(home, owner), moved
+	return without(holders, v.Self), moved
 }
 
 // pinHolders returns the members that should have a copy of a pin from member home. If home is leaving, there is at

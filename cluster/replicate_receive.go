@@ -226,6 +226,9 @@ func (t *CopyReceiver) names(_ context.Context, body *json.Decoder) (any, error)
 		if err = errors.Join(err, bad); err != nil || !ref.Mutable() || ref.Kind != content.KindManifest {
 			return nil, transport.ErrInvalidRequest
 		}
+		if store, ok := wiringOf(t.Store).(historian); ok && len(n.History) > 0 {
+			store.AddHistory(ref, n.History)
+		}
 		t.Store.Learn(ref, content.Desc{MediaType: content.OneLine(n.Type), Digest: d, Size: n.Size}, n.AsOf)
 	}
 	return struct{}{}, nil
@@ -241,15 +244,22 @@ func (t *CopyReceiver) pin(ctx context.Context, body *json.Decoder, from string)
 	if err != nil {
 		return nil, err
 	}
+	if err := t.storePin(ctx, p, from); err != nil {
+		return nil, err
+	}
+	return struct{}{}, t.checkStaying() // last, because this member's own handover may have missed the pin
+}
+
+func (t *CopyReceiver) storePin(ctx context.Context, p cache.Pin, from string) error {
 	newer := p
 	newer.At = p.At.Add(1)
 	if t.Unpin != nil && t.Unpin(p) || t.hasPin(newer) { // it was removed or replaced since
-		return struct{}{}, nil
+		return nil
 	}
 	if store, ok := wiringOf(t.Store).(protector); ok {
 		release, err := store.Protect(p.Parts...)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", p.Ref, err)
+			return fmt.Errorf("%s: %w", p.Ref, err)
 		}
 		defer release()
 	}
@@ -263,16 +273,16 @@ func (t *CopyReceiver) pin(ctx context.Context, body *json.Decoder, from string)
 			done()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s, a part of the pinned image %s: %w", x.Ref, p.Ref, err)
+			return fmt.Errorf("%s, a part of the pinned image %s: %w", x.Ref, p.Ref, err)
 		}
 	}
 	if t.hasPin(p) { // only parts were missing, because of a damaged disk
-		return struct{}{}, nil
+		return nil
 	}
 	if err := t.Store.Pin(ctx, p); !errors.Is(err, cache.ErrRemoved) {
-		return struct{}{}, err
+		return err
 	}
-	return struct{}{}, nil // it was deleted while the copy was under way
+	return nil // it was deleted while the copy was under way
 }
 
 // hasPin reports whether p or a later version of it is stored.

@@ -76,6 +76,30 @@ func (r *Router) askDuringOutage(ctx context.Context, members []Member, q peerRe
 	return a, err
 }
 
+// isForPin reports whether a request is for pinned content. Pins apply only to requests with tidepool's own credentials.
+func (r *Router) isForPin(ctx context.Context, q peerRequest) bool {
+	isPlain := !q.ref.Mutable() && !q.want.HeldOnly && content.CallerOf(ctx) == ""
+	return isPlain && r.IsPinned != nil && r.IsPinned(q.ref)
+}
+
+// askEveryone asks all other members for stored content, beginning with the owners of its repository, who hold most pins.
+func (r *Router) askEveryone(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+	members := v.Ring.Owners(KeyOf(q.ref.Repository()), maxPushHolders)
+	likely := len(members)
+	members = slices.Clone(members)
+	for _, m := range v.Members {
+		if !isAmong(members[:likely], m.Name) {
+			members = append(members, m)
+		}
+	}
+	for some := range slices.Chunk(without(members, v.Self), askAtOnce) {
+		if a, err := r.askDuringOutage(ctx, some, q); err == nil || ctx.Err() != nil {
+			return a, err
+		}
+	}
+	return content.Answer{}, content.ErrNotHeld
+}
+
 // previousOwners returns the members that may still have the object: the next ones on the ring and, if this member
 // answers for unreachable owners, the ones before it. Those may be unreachable only for the member that asked.
 func (r *Router) previousOwners(v *View, ref content.Ref, ownerFailed bool) []Member {

@@ -30,6 +30,9 @@ type Router struct {
 	Replicas   int         // number of members that store an object; default 1
 	RepairRate int64       // bytes per second at which a member accepts replicas that are not urgent; 0: no limit
 	Log        *zap.Logger // optional
+	// IsPinned reports whether a manifest or a blob belongs to an image that is pinned at any member. If its registry does not supply it, all
+	// members are asked, because a pin stays where it is when the ring changes. Optional.
+	IsPinned func(content.Ref) bool
 
 	claims *Claims // optional; set by NewClaims
 	count  counters
@@ -148,6 +151,11 @@ func (r *Router) routeAmongMembers(ctx context.Context, q peerRequest) (content.
 	if q.ref.Kind == content.KindBlob && !q.resolve && !q.want.HeldOnly && (errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrOffline)) {
 		if pushed, e := r.askPushed(ctx, v, q); e == nil {
 			return pushed, nil
+		}
+	}
+	if err != nil && r.isForPin(ctx, q) {
+		if pinned, e := r.askEveryone(ctx, v, q); e == nil {
+			return pinned, nil
 		}
 	}
 	return a, err

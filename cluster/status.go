@@ -17,6 +17,8 @@ type Doing struct {
 	Disk   int64 `json:"disk"`   // bytes stored
 	Budget int64 `json:"budget"` // disk budget in bytes
 
+	Now time.Time `json:"now,omitzero"` // by its clock
+
 	Offline  string    `json:"offline,omitempty"` // which upstreams are offline: all, or their names
 	Rollouts []Rollout `json:"rollouts,omitempty"`
 }

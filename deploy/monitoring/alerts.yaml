@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejected its changed configuration"
           description: "It keeps running with the previous configuration, but would fail to restart. /healthz?verbose and the log show the error."
+      - alert: TidepoolImagesLost
+        expr: tidepool_lost_images > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost {{ $value }} pinned or pushed images"
+          description: "Neither another member nor a registry supplies them. tidepool status lists them. Push them again or restore a backup."
       - alert: TidepoolBucketDown
         expr: tidepool_bucket_down > 0
         for: 5m

@@ -829,6 +829,8 @@ components:
         offline: {type: string, description: "The upstreams that are offline on that member: all, or their names. Absent if there are none."}
         silent: {type: integer, minimum: 1, description: "How often this member has paused requests to that member since it joined, because it
           did not respond. Absent if never."}
+        clock_ahead_seconds: {type: integer, format: int64, description: "How far that member's clock is ahead of this one's, or behind it if
+          negative. Absent if the difference is less than ten seconds."}
     Pins:
       type: object
       additionalProperties: false
@@ -946,6 +948,18 @@ components:
         sigstore: {type: boolean, description: Whether the binary verifies keyless signatures by issuer and subject.}
         now: {type: string, format: date-time}
         started: {type: string, format: date-time}
+        lost:
+          type: array
+          description: Pinned and pushed images that are incomplete, and that this server cannot fetch again.
+          items:
+            type: object
+            additionalProperties: false
+            required: [image, reason, remedy]
+            properties:
+              image: {type: string}
+              reason: {type: string}
+              remedy: {type: string}
+        decisions: {type: string, description: "Why this server may lack some pins, rollbacks, recalls or other lists, now or after a restart."}
         hits:
           type: object
           description: >-

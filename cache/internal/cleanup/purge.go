@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
@@ -39,7 +40,11 @@ func (c *Cleaner) Purge(ctx context.Context, scope Ref, pins []hosted.Pin, upTo 
 	if !dry {
 		c.inUse.End(scope, upTo)
 	}
-	return c.execute(ctx, p, dry)
+	done, err := c.execute(ctx, p, dry)
+	if !dry && c.policy.Keeps(scope) { // no other member knows whether another tag needs them
+		c.inUse.EndDigests(scope, done.Digests, upTo)
+	}
+	return done, err
 }
 
 // deletedIn returns the pins of deleted content in scope. pins are those that PinsIn returns for it.
@@ -114,6 +119,26 @@ func (c *Cleaner) Drop(ctx context.Context, gone map[Ref][]Digest, upTo time.Tim
 	return c.execute(ctx, p, false)
 }
 
+// DropPushed is Drop for copies of pushed content that was deleted at another member. No tag keeps such a manifest, and the repository
+// loses it even if another one has it too.
+func (c *Cleaner) DropPushed(ctx context.Context, repo Ref, digests []Digest, upTo time.Time) error {
+	p := c.plan(repo, upTo)
+	p.from = map[Digest][]Ref{}
+	p.isPushed = true
+	for _, d := range digests {
+		p.from[d] = []Ref{repo}
+		p.add(d, false)
+	}
+	c.catalog.EachTag(repo, func(name Ref, tag catalog.Tag) {
+		if p.from[tag.Digest] != nil && p.covers(tag.AsOf) {
+			p.tagKeys[catalog.TagKey(Request{Ref: name})] = true
+		}
+	})
+	c.pins.Wait()
+	_, err := c.execute(ctx, p, false)
+	return err
+}
+
 // PinsIn returns the pins that a purge of scope would damage, by name and owner.
 func (c *Cleaner) PinsIn(scope Ref) []hosted.Pin {
 	return c.pins.In(scope, func(p hosted.Pin) bool { return isWithin(p, scope) })
@@ -137,6 +162,9 @@ type purge struct {
 	scope Ref
 	from  map[Digest][]Ref // the repositories from which given content goes; nil: scope says what goes
 	upTo  time.Time
+	now   time.Time
+
+	isPushed bool // see DropPushed
 
 	tagKeys       map[string]bool           // keys of tag records
 	confirmations []permission.Confirmation // the access records that may be deleted
@@ -147,7 +175,7 @@ type purge struct {
 }
 
 func (c *Cleaner) plan(scope Ref, upTo time.Time) *purge {
-	return &purge{scope: scope, upTo: upTo, tagKeys: map[string]bool{}, going: map[Digest]bool{}, unpinned: map[Digest]int{}}
+	return &purge{scope: scope, upTo: upTo, now: c.policy.Now(), tagKeys: map[string]bool{}, going: map[Digest]bool{}, unpinned: map[Digest]int{}}
 }
 
 func (p *purge) add(d Digest, named bool) {
@@ -155,6 +183,11 @@ func (p *purge) add(d Digest, named bool) {
 		p.going[d] = named
 		p.found = append(p.found, d)
 	}
+}
+
+// covers reports whether a record is too old to survive the purge. One from the future has the time of another member's clock.
+func (p *purge) covers(at time.Time) bool {
+	return !at.After(p.upTo) || at.After(p.now.Add(time.Second))
 }
 
 // whole reports whether the complete repository is purged.
@@ -180,7 +213,7 @@ func (c *Cleaner) findTags(p *purge) {
 	}
 	c.metadata.Each(prefix, func(key string, value []byte) {
 		n, ok := catalog.DecodeTag(value)
-		if rest := key[len(prefix):]; !ok || n.AsOf.After(p.upTo) || !p.whole() && rest != "" && rest[0] != 0xff {
+		if rest := key[len(prefix):]; !ok || !p.covers(n.AsOf) || !p.whole() && rest != "" && rest[0] != 0xff {
 			return // newer, or another tag with the same beginning
 		}
 		p.tagKeys[key] = true
@@ -270,7 +303,7 @@ func (c *Cleaner) keep(p *purge, d Digest, always bool) {
 func (c *Cleaner) keepAccessible(p *purge) {
 	c.access.Each(Ref{}, func(x permission.Confirmation) bool {
 		isOwn := slices.Contains(p.repos(x.Ref.Digest), x.Ref.Repository())
-		if isOwn && !x.At.After(p.upTo) {
+		if isOwn && p.covers(x.At) {
 			p.confirmations = append(p.confirmations, x)
 		} else {
 			c.keep(p, x.Ref.Digest, isOwn)
@@ -303,7 +336,8 @@ func (c *Cleaner) forgetNames(p *purge) {
 		c.metadata.Put(key, nil)
 	}
 	for _, x := range p.confirmations {
-		if _, goes := p.going[x.Ref.Digest]; goes || p.whole() {
+		isDeleted := p.isPushed && x.Ref.Kind == content.KindManifest
+		if _, goes := p.going[x.Ref.Digest]; goes || p.whole() || isDeleted {
 			c.access.Delete(x)
 		}
 	}

@@ -84,6 +84,8 @@ type Store struct {
 	displaced   atomic.Pointer[error] // see CheckPlace
 	failedSince atomic.Pointer[time.Time]
 	writes      writes
+
+	openFailure atomic.Pointer[openFailure] // the last one, see OpenError
 }
 
 // In returns the path of name in the store's directory.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -53,6 +54,7 @@ func (d *Store) open(k Key, use bool) (*StoredFile, bool) {
 	}
 	defer d.Index.ReleaseReader(e) // e must not be used after that
 	if IsSystemError(err) && !errors.Is(err, fs.ErrNotExist) {
+		d.openFailure.Store(&openFailure{err, time.Now()})
 		return nil, false // the file itself may be good
 	}
 	d.dropFile(e, err)
@@ -60,6 +62,19 @@ func (d *Store) open(k Key, use bool) (*StoredFile, bool) {
 		return nil, false
 	}
 	return d.open(k, use)
+}
+
+type openFailure struct {
+	err error
+	at  time.Time
+}
+
+// OpenError returns why a stored file could not be opened within the last few seconds, for example for lack of file descriptors.
+func (d *Store) OpenError() error {
+	if last := d.openFailure.Load(); last != nil && time.Since(last.at) < 10*time.Second {
+		return last.err
+	}
+	return nil
 }
 
 // dropFile removes content that turned out to be damaged, or that cannot be read. Nobody else may have pinned content, so its file

@@ -2,6 +2,7 @@ package hosted
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -31,7 +32,20 @@ func (s *Pins) DoubtAbout(ref content.Ref) error {
 	if s.unreadableError() == nil && !s.Has(ref) && !s.IsPushed(ref) {
 		return nil
 	}
-	return s.Doubt()
+	if err := s.Doubt(); err != nil {
+		return err
+	}
+	if tagged, ok := s.Pushed(ref); ok {
+		ref = ref.At(tagged.Manifest())
+	}
+	switch {
+	case !s.IsFromHere(ref):
+	case s.disk.OpenError() != nil:
+		return &DoubtError{s.disk.OpenError()}
+	case !s.disk.Holds(ref.Digest): // not a DoubtError, because a push can replace only what is reported as missing
+		return fmt.Errorf("it was pushed, but its file is lost: push it again or restore a backup: %w", content.ErrNotFound)
+	}
+	return nil
 }
 
 // Displaced returns a *DoubtError if the data directory was not in its place at the last look.

@@ -68,7 +68,7 @@ func (s *Store) merge(ctx context.Context, e Entries) error {
 }
 
 // isReleased reports whether p holds a tag that was pushed since.
-func (s *Store) isReleased(p Pin) bool {
+func (s *Pins) isReleased(p Pin) bool {
 	if p.Owner != OverrideOwner {
 		return false
 	}

@@ -25,7 +25,8 @@ type Pins struct {
 	unreadable atomic.Pointer[error] // the first of them that may hide pushed content: see Doubt
 	clock      *clock
 	sealed     sealedCopies
-	written    sync.Map // the fileNames of pins whose files writeAhead has written
+	records    atomic.Pointer[Records] // nil: only the files count
+	written    sync.Map                // the fileNames of pins whose files writeAhead has written
 
 	changing Locks         // one pin of a repository at a time is changed
 	notEmpty atomic.Bool   // checked on each request, before the mutex is locked
@@ -51,7 +52,12 @@ func (s *Pins) LoadError() error {
 func (s *Pins) Empty() bool { return !s.notEmpty.Load() }
 
 // Changes returns a number that is greater after each change of a pin.
-func (s *Pins) Changes() uint64 { return s.changes.Load() }
+func (s *Pins) Changes() uint64 {
+	if r := s.records.Load(); r != nil {
+		return s.changes.Load() + (*r).Change()
+	}
+	return s.changes.Load()
+}
 
 // Put writes p to disk and replaces the older pin of its owner and name. If left is true, it failed but the file may exist. The
 // error is ErrRemoved if p is a copy of what was removed or replaced since.
@@ -91,6 +97,7 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 func (s *Pins) newTime(p Pin) time.Time {
 	old, _ := s.Find(p.Owner, p.Ref)
 	last := later(later(old.At, s.removedAt(p)), s.DeletedAt(p.Ref))
+	last = later(last, s.decidedAt(p.Owner, p.Ref))
 	if p.At.After(last) {
 		return p.At
 	}
@@ -219,8 +226,8 @@ func (s *Pins) find(owner string, name content.Ref) (found *stored) {
 	return found
 }
 
-// Name returns what a pinned tag or list stood for when the registry last confirmed it.
-func (s *Pins) Name(ref content.Ref) (now Part, ok bool) {
+// ownName is Name for the pins on this disk.
+func (s *Pins) ownName(ref content.Ref) (now Part, ok bool) {
 	s.in(ref, keyOfName(ref), func(p *stored) bool {
 		p.each(func(x Part) bool {
 			is := x.Ref == ref && x.Ref.Mutable()
@@ -394,6 +401,24 @@ func (s *Pins) eachOf(owner string, fn func(*stored) bool) {
 	defer s.mu.Unlock()
 	first := item{key: maphash.Comparable(s.index.seed, key{by: byOwner, text: owner})}
 	s.index.keys.AscendGreaterOrEqual(first, func(i item) bool { return i.key == first.key && (i.pin.Owner != owner || fn(i.pin)) })
+}
+
+// EachMissingPart calls fn for the parts that are not on the disk, until fn returns false. It leaves out content that was deleted, or that
+// waits for its manifest.
+func (s *Pins) EachMissingPart(fn func(p Pin, x Part) bool) {
+	for _, p := range s.list(nil) {
+		if p.IsUnused() && p.Unused.class() != Replaced {
+			continue
+		}
+		more := true
+		p.each(func(x Part) bool {
+			more = s.disk.Holds(x.Digest) || fn(p.pin(), x)
+			return more
+		})
+		if !more {
+			return
+		}
+	}
 }
 
 // Manifests returns all pushed manifests, sorted by name.

@@ -61,6 +61,7 @@ func (s *Store) Push(ctx context.Context, p Push) (Pushed, error) {
 	if err := s.change(ctx, p.Ref, func(c Change) error { return s.push(ctx, c, p, doc) }); err != nil {
 		return Pushed{}, err
 	}
+	s.publishReleases(ctx, p.Names(doc.Digest))
 	return Pushed{doc.Desc, doc.Subject()}, nil
 }
 
@@ -86,6 +87,9 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 	}
 	e := Entries{Manifests: map[content.Digest][]byte{doc.Digest: doc.Data}}
 	at := later(s.timeOf(c), s.lastPushed(p.Ref).Add(1)) // retention goes by this order, whatever the clock has done
+	for _, name := range names {
+		at = later(at, s.decidedAt(OverrideOwner, name).Add(1))
+	}
 	for _, name := range names {
 		if IsRestore(p) && s.hasAll(name, parts.found) {
 			continue
@@ -357,14 +361,17 @@ func (w *parts) addChild(ref content.Ref, k manifest.Child) {
 
 // Tag returns what a pushed tag stands for, if no registry has to be asked about it.
 func (s *Store) Tag(tag content.Ref) (Part, bool) {
-	if s.Empty() || tag.Kind != content.KindManifest {
+	if tag.Kind != content.KindManifest {
 		return Part{}, false
 	}
-	if override, ok := s.Override(tag); ok {
+	if override, ok := s.rollback(tag); ok {
 		return Part{Ref: tag, Desc: override.Parts[0].Desc, AsOf: override.At}, true
 	}
+	if s.Empty() {
+		return Part{}, false
+	}
 	if s.Hosted(tag.Registry) || s.IsPushed(tag) && s.TagRule(tag).Wins {
-		return s.Name(tag)
+		return s.ownName(tag)
 	}
 	return Part{}, false
 }

@@ -34,7 +34,7 @@ func (s *Store) dropOldest(why Unused, n int64) (freed int64) {
 		if why == Replaced {
 			s.log.Warn("the disk is full: deleting a replaced image before its retention period ends", zap.Stringer("image", p.Ref))
 		}
-		s.Drop(p)
+		s.discard(p)
 		freed += s.disk.RemoveNow(p.Digests()) // first, because the deletion of what belongs to it is recorded
 		for _, x := range s.dropAttachedTo(p) {
 			freed += s.disk.RemoveNow(x.Digests())

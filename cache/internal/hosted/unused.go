@@ -113,7 +113,7 @@ func (s *Store) discardDeleted(ctx context.Context) {
 
 // DropUnused deletes a pin of unused content, and what belongs to that. It returns all deleted pins.
 func (s *Store) DropUnused(p Pin) []Pin {
-	s.Drop(p)
+	s.discard(p)
 	return append(s.dropAttachedTo(p), p)
 }
 

@@ -225,6 +225,9 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 			s.missing = slices.DeleteFunc(s.missing, func(e Entry) bool { return !isDocument(e) })
 		}
 		for _, part := range s.missing {
+			if !u.records.Find(x.Ref()).IsLive(u.now()) {
+				return Problem{} // it was purged meanwhile
+			}
 			fetched[part.in(at.image)] = true
 			problem := u.order(ctx, Order{Part: part.in(at.image), Size: part.Size})
 			if problem.Reason == Withdrawn && part.isAttestation() {

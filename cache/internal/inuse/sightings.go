@@ -21,6 +21,7 @@ type sighting struct {
 type sighted struct {
 	sighting
 	last       tagUse
+	at         time.Time
 	isRepeated bool
 }
 
@@ -30,7 +31,7 @@ func (u *Tracker) sight(s sighting) {
 	}
 	u.seen.Begin(s, time.Hour)
 	last, _ := u.lastTags.Peek(clientRepo{s.client, s.manifest.Repository()})
-	u.enqueue(sighted{sighting: s, last: last})
+	u.enqueue(sighted{sighting: s, last: last, at: u.now()})
 }
 
 func (u *Tracker) enqueue(s sighted) {
@@ -123,6 +124,9 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 		return
 	}
 	indexes := u.indexesWith(ctx, s.manifest, recent)
+	if ended, _ := u.ended.Peek(s.manifest.Repository()); !s.at.After(ended) && !u.store.Holds(d) {
+		return // it was purged since
+	}
 	if platform, isPart := indexes[s.last.Digest]; !isRuntime && (isPart || s.last.Digest == d) {
 		u.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform, s.isBulk)
 		return

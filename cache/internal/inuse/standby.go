@@ -21,6 +21,8 @@ type placement interface {
 	IsStandby(part Ref) bool
 	// IsSettled is false for a while after a member has left, since it is probably just restarting.
 	IsSettled() bool
+	// HasAllMembers reports whether as many members are ready as before this one has restarted.
+	HasAllMembers() bool
 	// CopyRate is the limit for copying, in bytes per second; 0: there is none.
 	CopyRate() int64
 	// HaveTwoCopies reports for each part whether both its owner and its standby can serve it.
@@ -34,7 +36,8 @@ const coldStart = 5 * time.Minute
 
 // expectsMembers reports whether missing content is probably at a member that is about to return.
 func (u *Tracker) expectsMembers() bool {
-	return !u.isSettled() || u.placement != nil && time.Since(u.restarted) < coldStart
+	isColdStart := u.placement != nil && time.Since(u.restarted) < coldStart && !u.placement.HasAllMembers()
+	return isColdStart || !u.isSettled()
 }
 
 // MayDisplace reports whether content that another member gives up ranks higher than what this member would evict for it.
@@ -95,7 +98,7 @@ func (u *Tracker) fetchCopies(ctx context.Context) (isDone bool) {
 				wake(u.wakeTracker) // the next plan has the rest
 				return true
 			}
-			if !found[i].Servable {
+			if !found[i].Servable || !u.HasPart(part.Ref) { // the plan may be older than a purge
 				continue
 			}
 			if err := u.fetchCopy(ctx, part); err != nil {

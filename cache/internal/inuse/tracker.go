@@ -64,6 +64,7 @@ type Tracker struct {
 	wasUnfit   bounded.Cooldowns[Ref]                 // the same for longer, for dry runs
 	lastTags   simplelru.LRUCache[clientRepo, tagUse] // of clients that are no runtimes, in case they go on to fetch a layer
 	platforms  simplelru.LRUCache[string, string]     // by client
+	ended      simplelru.LRUCache[Ref, time.Time]     // when a use last ended in a repository
 	pulls      map[clientRepo]*pull                   // used only by track
 	looks      merge.Group[look, state]
 	probes     merge.Group[Ref, struct{}]
@@ -94,7 +95,7 @@ func Open(h Host, o Options) *Tracker {
 		seen: bounded.NewCooldowns[sighting](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
 		fit: bounded.NewCooldowns[Ref](maxSightings), unfit: bounded.NewCooldowns[Ref](maxSightings),
 		lastTags: bounded.NewLRU[clientRepo, tagUse](maxClients), platforms: bounded.NewLRU[string, string](maxClients),
-		pulls:       map[clientRepo]*pull{},
+		ended: bounded.NewLRU[Ref, time.Time](maxClients), pulls: map[clientRepo]*pull{},
 		wakeTracker: make(chan struct{}, 1), wakeCopier: make(chan struct{}, 1), completers: newLanes(), confirmers: newLanes(),
 		wasUnfit: bounded.NewCooldowns[Ref](maxSightings), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
 	}

@@ -167,6 +167,9 @@ func (u *Tracker) End(scope Ref, upTo time.Time) {
 	if u == nil {
 		return
 	}
+	if last, _ := u.ended.Peek(scope.Repository()); upTo.After(last) {
+		u.ended.Add(scope.Repository(), upTo)
+	}
 	var covered []*Record
 	switch {
 	case scope == scope.Repository():
@@ -176,7 +179,23 @@ func (u *Tracker) End(scope Ref, upTo time.Time) {
 	default:
 		covered = slices.DeleteFunc(u.records.withVersion(scope), func(x *Record) bool { return x.Newest().Digest != scope.Digest })
 	}
-	for _, was := range covered {
+	u.end(covered, upTo)
+}
+
+// EndDigests is End for the images that are in use under some digests of a repository. Completion would otherwise undo their purge.
+func (u *Tracker) EndDigests(repo Ref, digests []Digest, upTo time.Time) {
+	if u == nil {
+		return
+	}
+	var covered []*Record
+	for _, d := range digests {
+		covered = append(covered, u.records.Find(repo.Repository().At(d)))
+	}
+	u.end(covered, upTo)
+}
+
+func (u *Tracker) end(records []*Record, upTo time.Time) {
+	for _, was := range records {
 		if was != nil && len(was.Versions) > 0 && !was.Used.After(upTo) {
 			u.amend(was, func(next *Record) { next.Ended = upTo.UTC() })
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"sync/atomic"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
@@ -44,7 +45,8 @@ func (machine) Replace(path string, text []byte) error {
 // file has one entry a line. Changes are appended, and it is written anew when most lines are outdated.
 type file struct {
 	Files
-	path string
+	path    string
+	failure atomic.Pointer[error] // of the last Save
 
 	busy     chan struct{} // full while it is written, and guards the rest; time would stand still at a mutex in simulations
 	saved    uint64        // the last change that it has
@@ -142,8 +144,22 @@ func (l *List[E]) mergeLines(r *bufio.Reader, d *decoder[E], trim func(*List[E])
 // Save returns when all changes are on disk. A file that could not be read is read again, and never replaced before that has worked.
 // Save also compacts a file whose lines are mostly outdated or forgotten.
 func (l *List[E]) Save() error {
+	defer l.file.lock()()
+	err := l.save()
+	l.file.failure.Store(&err)
+	return err
+}
+
+// Unsaved returns the error of the last Save. It does not wait for the disk.
+func (l *List[E]) Unsaved() error {
+	if err := l.file.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (l *List[E]) save() error {
 	f := &l.file
-	defer f.lock()()
 	if f.unread {
 		err := l.read(nil)
 		if f.unread {

@@ -2,6 +2,7 @@
 package recall
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -61,6 +62,9 @@ func (r Record) Merge(other Record) Record {
 		return r
 	}
 	r.Undone = r.Undone || other.Undone
+	if cmp.Or(cmp.Compare(len(other.Extra), len(r.Extra)), cmp.Compare(other.Extra, r.Extra)) > 0 { // it only grows
+		r.Extra = other.Extra
+	}
 	return r.With(other.Manifests, other.Shared, other.Blobs)
 }
 

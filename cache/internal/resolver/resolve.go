@@ -60,18 +60,30 @@ func (r *Resolver) notRecalled(ctx context.Context, req Request, a store.Result)
 	if !r.isRecalled(req.Ref, a) || req.Caller != "" {
 		return a
 	}
-	var stored []Digest
-	for _, was := range r.catalog.History(req.Ref) {
-		if was.Digest != a.Digest && r.store.PeekDocument(content.KindManifest, was.Digest) != nil {
-			stored = append(stored, was.Digest)
-		}
+	good, _, err := r.firstServable(ctx, req, r.fallbacks(req.Ref, a.Digest, r.policy.Clustered()), a)
+	if err != nil && r.policy.Clustered() {
+		good, _, err = r.firstServable(ctx, req, r.fallbacks(req.Ref, a.Digest, false), a)
 	}
-	good, _, err := r.firstServable(ctx, req, stored, a)
 	if err != nil || !good.Exists() {
 		return a
 	}
 	good.Reason = r.whyEarlier(req.Ref, a.Digest, time.Time{})
 	return good
+}
+
+// fallbacks returns the stored digests that a tag had before its current one, the newest first. mayFetch adds the newest one that is not
+// recalled even if it is not stored: in a cluster, it is usually at the member that owned the tag before.
+func (r *Resolver) fallbacks(tag Ref, current Digest, mayFetch bool) (digests []Digest) {
+	for _, was := range r.catalog.History(tag) {
+		if was.Digest == current || r.isRecalled(tag, store.DigestOnly(was.Digest)) {
+			continue
+		}
+		if mayFetch || r.store.PeekDocument(content.KindManifest, was.Digest) != nil {
+			digests = append(digests, was.Digest)
+		}
+		mayFetch = false
+	}
+	return digests
 }
 
 func (r *Resolver) isRecalled(tag Ref, a store.Result) bool {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/dustin/go-humanize"
@@ -10,19 +9,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
-
-var errDraining = errors.New("shutting down")
-
-// ready returns an error if clients should not come.
-func (r *Server) ready() error {
-	if r.draining.Load() {
-		return errDraining
-	}
-	if r.host.Cluster != nil {
-		return r.host.Cluster.Ready()
-	}
-	return nil
-}
 
 // health returns the checks of the cache, of all features and of the configuration.
 func (r *Server) health() []admin.Check {
@@ -33,6 +19,7 @@ func (r *Server) health() []admin.Check {
 	for _, f := range r.features {
 		checks = append(checks, f.Health()...)
 	}
+	checks = append(checks, r.listsHealth()...)
 	return append(checks, r.configHealth())
 }
 

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +68,36 @@ func TestRecallsReachConnectedSites(t *testing.T) {
 	})
 }
 
+func TestUpgradedSiteAsksForRecallsWithoutAPull(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		img := o.PutImage(repo, "1", origintest.Spec{})
+		central := inBubble(t, o)
+		s := siteOf(t, central, 0)
+		s.pulls(img.Top.Digest.String(), img)
+		s.close()
+		central.close()
+		s.plan.registries = map[string]string{"other.test": "http://hub.test"} // so that nothing leaves these hints again
+		s.open()
+		s.store.LeaveHint("tidepools of docker.io", "")
+		s.store.LeaveHint("tidepools discovered", "") // as earlier versions have left the data directory
+		s.close()
+		s.plan.registries = map[string]string{"docker.io": central.url}
+		s.open()
+		time.Sleep(twoPolls)
+		if doc := docOf[Recalls](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) != 1 {
+			t.Errorf("while the central cache is down, the site reports %+v, want it to say that it does not know", doc)
+		}
+		central.open()
+		central.recall("app", img.Top.Digest.String(), "")
+		time.Sleep(5 * twoPolls)
+		s.isRecalled(t, digestPath(img.Top.Digest))
+		if doc := docOf[Recalls](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) > 0 {
+			t.Errorf("the site still reports %q as unknown", doc.Unknown)
+		}
+	})
+}
+
 func TestSiteLearnsOnlyOfRepositoriesThatItMayPull(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
@@ -86,6 +118,23 @@ func TestSiteLearnsOnlyOfRepositoriesThatItMayPull(t *testing.T) {
 			t.Errorf("the site knows %+v, want only the recall in library/app", got)
 		}
 		central.get("/v2/_tidepool/recalls").is(t, http.StatusUnauthorized)
+
+		shared := content.Sum([]byte("in two repositories")).String()
+		central.command("recall", `{"because":"GHSA-1","images":["app@%s","secret/app@%[1]s"]}`, shared)
+		central.recall("secret/other", shared, "")
+		time.Sleep(twoPolls)
+		inApp := content.Ref{Registry: "docker.io", Repo: repo, Digest: content.Sum([]byte("in two repositories"))}
+		if s.store.Recalled(inApp) == nil {
+			t.Error("the site does not block a digest that was recalled under several names")
+		}
+		if known := fmt.Sprint(s.store.UpstreamRecallList().All()); strings.Contains(known, "secret") {
+			t.Errorf("the site has learned a name that it may not pull: %s", known)
+		}
+		central.recall("secret/app", shared, `,"undo":true`)
+		time.Sleep(twoPolls)
+		if err := s.store.Recalled(inApp); err != nil {
+			t.Errorf("%v, want the undo to reach the site under any name", err)
+		}
 
 		central.close() // permanently, so the site's operator decides
 		time.Sleep(twoPolls)

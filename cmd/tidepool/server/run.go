@@ -20,7 +20,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -53,6 +52,7 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 		return nil, errors.Join(err, r.abandon(ctx), open.close())
 	}
 	if h.Cluster != nil {
+		r.startLearning()
 		h.Cluster.Serve(func(s *http.Server, l net.Listener) { r.serve(byTLS(s), l) })
 	}
 	r.awaitLists()
@@ -96,32 +96,4 @@ func (r *Server) connect(ctx context.Context) (err error) {
 	r.activate(l)
 	r.makeServers(l)
 	return nil
-}
-
-// metHint is the key of a hint: there have been other members.
-const metHint = "recalls exchanged"
-
-// awaitLists waits until this server has the lists of another member and of the bucket, before it serves clients: its disk may be new.
-func (r *Server) awaitLists() {
-	defer r.host.Lists.AwaitBucket()
-	if r.host.Cluster == nil {
-		return
-	}
-	r.host.Lists.Go(func(ctx context.Context) {
-		if len(r.host.Lists.Await(ctx)) == 0 {
-			r.host.Store.LeaveHint(metHint, "yes")
-		}
-	})
-	limit := shared.StartTimeout
-	if r.host.Store.Hint(metHint) == "" {
-		if len(r.host.Config.Cluster.Join)+len(r.host.Cluster.Others()) == 0 {
-			return
-		}
-		limit = time.Second // it has never met another member
-	}
-	ctx, cancel := context.WithTimeout(r.host.Ends, limit)
-	defer cancel()
-	if unasked := r.host.Lists.Await(ctx); len(unasked) > 0 {
-		r.host.Log.Warn("no other member has sent its lists; using this member's copies", zap.Strings("lists", unasked))
-	}
 }

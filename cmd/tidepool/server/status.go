@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -34,6 +35,9 @@ type Status struct {
 	Vanished  *VanishedImages    `json:"vanished,omitempty"` // images that their registries have deleted
 	Outage    *cache.InUseReport `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
 	Nodes     *nodes.Report      `json:"nodes,omitempty"`    // whether a new Kubernetes node could start in one
+
+	Lost      []pins.LostImage `json:"lost,omitempty"`      // pinned and pushed images that this server cannot restore
+	Decisions string           `json:"decisions,omitempty"` // why it may lack some, now or after a restart
 }
 
 // Hits are the answers since the start, by where their content came from.
@@ -77,6 +81,9 @@ func (r *Server) status(ctx context.Context) Status {
 	if err := cmp.Or(h.Store.Health(), storeWarning(h.Store)); err != nil {
 		s.Disk.Error = err.Error()
 	}
+	if err := r.listsProblem(); err != nil {
+		s.Decisions = err.Error()
+	}
 	for _, f := range r.features {
 		switch part := f.Status(ctx).(type) {
 		case SavedStatus:
@@ -99,6 +106,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Vanished = part
 		case *cache.InUseReport:
 			s.Outage = part
+		case []pins.LostImage:
+			s.Lost = part
 		case nodes.Assessment:
 			s.Nodes = part(s.Outage)
 		case nil: // the feature has nothing to report

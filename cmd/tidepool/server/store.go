@@ -36,9 +36,10 @@ func (r *Server) openStore(ctx context.Context, w *feature.Wiring) (err error) {
 	}
 	h.Lists = shared.NewLists(ctx, h.Cluster, h.Log.Named("lists"))
 	if h.Bucket != nil {
-		h.Lists.UseBucket(func(folder string) shared.Objects { return h.Bucket.Texts(folder) }, h.Instance())
+		h.Lists.UseBucket(func(folder string) shared.Objects { return h.Bucket.Texts(folder) }, h.Instances()...)
 	}
 	if h.Cluster != nil {
+		h.Cluster.SecretsChanged = func() { h.Lists.Rename(h.Instances()...) }
 		h.Cluster.Open(h.Store, r.counting(r.current(func(l *live) http.Handler { return l.membersClients })),
 			r.counting(r.current(func(l *live) http.Handler { return l.routes.Members })))
 	}

@@ -3,6 +3,7 @@ package feature
 import (
 	"context"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -87,4 +88,20 @@ func PinOf(record Pin) cache.Pin {
 		p.Parts = append(p.Parts, part)
 	}
 	return p
+}
+
+// DecisionOf returns the pin of a record. If the record says that it was removed, the pin has no parts and the time of the removal.
+func DecisionOf(record Pin) (p cache.Pin, isValid bool) {
+	if !record.Undone {
+		p = PinOf(record)
+		return p, len(p.Parts) > 0 && p.Check() == nil
+	}
+	space := strings.LastIndexByte(record.Of, ' ') // such a record has only its key
+	name, digest, _ := strings.Cut(record.Of[space+1:], "@")
+	registry, rest, _ := strings.Cut(name, "/")
+	repo, tag, _ := strings.Cut(rest, ":")
+	p = cache.Pin{Owner: record.Of[:max(space, 0)], At: record.At}
+	p.Ref = content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest, Tag: tag}
+	p.Ref.Digest, _ = content.ParseDigest(digest) // zero for a tag
+	return p, PinKey(p.Owner, p.Ref) == record.Of
 }

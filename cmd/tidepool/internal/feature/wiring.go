@@ -12,6 +12,9 @@ import (
 
 // StoreWiring is the part of cache.Cache.Wiring that features use. Package cache describes the methods.
 type StoreWiring interface {
+	FollowRecords(PinRecords)
+	EachMissingPart(fn func(cache.Pin, cache.Part) bool)
+	DropPushed(ctx context.Context, repo content.Ref, digests []content.Digest, upTo time.Time) error
 	AddHistory(tag content.Ref, versions []cache.TagVersion)
 	Stage(ctx context.Context, parts []cache.Part, open func(cache.Part) (io.ReadCloser, error), use func() error) error
 	PushRecalled(context.Context, cache.Push) (cache.Pushed, error)
@@ -26,6 +29,15 @@ var (
 	_ = (*cache.Cache)(nil).Wiring().(StoreWiring)
 	_ = (*upstream.Registries)(nil).Wiring().(RegistriesWiring)
 )
+
+// PinRecords are the pins and rollbacks of all members, see cache/internal/hosted.
+type PinRecords = interface {
+	Find(owner string, name content.Ref) (cache.Pin, bool)
+	PinnedTag(tag content.Ref) (cache.Part, bool)
+	Change() uint64
+	Publish(context.Context)
+	Discarded(cache.Pin)
+}
 
 // ListEntry is an image on a list, see cache/internal/inuse.
 type ListEntry = struct {

@@ -38,6 +38,22 @@ func (n *Node) Others() []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(n.Gossip.View().Members)), func(name string) bool { return name == n.Name })
 }
 
+// ReadyOthers returns the names of the other members that are on the ring.
+func (n *Node) ReadyOthers() []string {
+	if n == nil {
+		return nil
+	}
+	members := n.Gossip.View().Members
+	return slices.DeleteFunc(n.Others(), func(name string) bool { return members[name].State != cluster.Ready })
+}
+
+// Down returns the names of the members that have stopped responding without leaving, the latest first.
+func (n *Node) Down() []string {
+	lost := n.Gossip.Lost()
+	names := slices.SortedFunc(maps.Keys(lost), func(a, b string) int { return lost[b].Compare(lost[a]) })
+	return slices.DeleteFunc(names, n.IsThere)
+}
+
 // IsThere reports whether a member is there now.
 func (n *Node) IsThere(member string) bool {
 	if n == nil {

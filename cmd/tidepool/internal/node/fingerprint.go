@@ -5,8 +5,21 @@ import (
 	"encoding/hex"
 )
 
-// Fingerprint tells this cluster from others. It is the same for all members, and changes with the secret.
-func (n *Node) Fingerprint() string {
-	sum := sha256.Sum256(append([]byte("tidepool instance\x00"), n.secrets[0]...))
-	return hex.EncodeToString(sum[:4])
+// Fingerprints tell this cluster from others. There is one for each secret, in the order of the secret file.
+func (n *Node) Fingerprints() (all []string) {
+	for _, secret := range *n.secrets.Load() {
+		sum := sha256.Sum256(append([]byte("tidepool instance\x00"), secret...))
+		all = append(all, hex.EncodeToString(sum[:4]))
+	}
+	return all
+}
+
+func (n *Node) followSecrets(secrets [][]byte) error {
+	n.secrets.Store(&secrets)
+	// Open connections have certificates of the earlier first secret. Once it is removed, they would get forwarded pushes rejected.
+	n.Router.Remotes.Keep(nil)
+	if n.SecretsChanged != nil {
+		n.SecretsChanged()
+	}
+	return nil
 }

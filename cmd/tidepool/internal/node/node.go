@@ -41,14 +41,19 @@ type Node struct {
 	Server      *http.Server            // of Peer
 	BeforeReady []func(context.Context) // what this member waits for before it owns content
 
+	SecretsChanged func() // is called after the secret file was reloaded; optional
+
 	cfg        config.Cluster
 	store      *cache.Cache
 	departures departures
 	peerWait   peerWait
 	isLeaving  atomic.Bool
+	hasAll     atomic.Bool                            // see HasAllMembers
+	isPinned   atomic.Pointer[func(content.Ref) bool] // see FindPinsBy
 	identity   *cluster.Identity
 	listener   net.Listener // for other members
-	secrets    [][]byte
+	secrets    atomic.Pointer[[][]byte]
+	clocks     clocks
 	handlers   map[cluster.EventKind]func(context.Context, cluster.Event)
 	serving    chan struct{} // closed by Serve
 	log        *zap.Logger
@@ -80,13 +85,15 @@ func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 	}
 	n.Name = name
 	n.peerWait.start(cfg.Cluster.Join)
-	if n.secrets, err = cluster.ReadSecrets(cfg.Cluster.SecretFile); err != nil {
+	secrets, err := cluster.ReadSecrets(cfg.Cluster.SecretFile)
+	if err != nil {
 		return nil, config.Unusable(fmt.Errorf("cluster.secret_file: %w", err))
 	}
+	n.secrets.Store(&secrets)
 	if files, given := cfg.Cluster.TLSFiles(); given {
 		n.identity, err = cluster.IdentifyBy(name, files)
 	} else {
-		n.identity, err = cluster.IdentifyIn(cfg.Cluster.Label, name, n.secrets)
+		n.identity, err = cluster.IdentifyIn(cfg.Cluster.Label, name, secrets)
 	}
 	if err != nil {
 		return nil, err
@@ -97,7 +104,7 @@ func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 	}
 	n.Gossip, err = cluster.Join(ctx, cluster.Options{
 		Name: name, Cluster: cfg.Cluster.Label, Bind: string(cfg.Cluster.Bind), Advertise: cfg.Cluster.Advertise,
-		Secrets: n.secrets, Join: cfg.Cluster.Join, Lookup: lookupWith(net.DefaultResolver),
+		Secrets: secrets, Join: cfg.Cluster.Join, Lookup: lookupWith(net.DefaultResolver),
 		PeerAddr: n.listener.Addr().String(), Zone: cfg.Cluster.Zone, Weight: cfg.Cluster.Weight, Version: o.Version,
 		Claims: true, Heard: n.heard, Transport: o.Gossip, Log: log,
 	})
@@ -111,11 +118,18 @@ func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 			Refused: n.Gossip.Refresh, MinTimeout: MinTimeout}, Next: o.Next, Log: log, Alone: cfg.AsksCallers,
 		Sharing:  &cluster.Sharing{View: n.Gossip.View, Traffic: &n.Traffic, Log: log},
 		Replicas: cfg.Cluster.Replicas, RepairRate: int64(cfg.Cluster.RepairRate),
+		IsPinned: func(ref content.Ref) bool {
+			isPinned := n.isPinned.Load()
+			return isPinned != nil && (*isPinned)(ref)
+		},
 	}
 	n.Copies = &cluster.Copies{Router: n.Router, Changed: n.Gossip.Changed, Log: log}
 	n.ends, n.end = context.WithCancel(ctx)
 	return n, nil
 }
+
+// FindPinsBy sets cluster.Router.IsPinned, which the cache's background work may be using already.
+func (n *Node) FindPinsBy(isPinned func(content.Ref) bool) { n.isPinned.Store(&isPinned) }
 
 // beside returns a free port at the host of an address.
 func beside(addr string) string {
@@ -157,6 +171,7 @@ func (n *Node) Serve(serve func(*http.Server, net.Listener)) {
 	serve(n.Server, n.listener)
 	close(n.serving)
 	n.running.Go(n.Claims.Run)
+	n.running.Go(func() { n.rememberSize(n.ends) })
 	n.running.Go(func() { _ = n.Copies.Run(n.ends) })
 	n.running.Go(func() { n.OnChange(n.ends, func(v *cluster.View) { n.Router.Remotes.Keep(v.Members) }) })
 	n.running.Go(func() { n.OnChange(n.ends, func(v *cluster.View) { n.departures.observe(v.Ring.All()) }) })
@@ -168,7 +183,7 @@ func (n *Node) Serve(serve func(*http.Server, net.Listener)) {
 		} else {
 			follow = append(follow, n.identity.Follow)
 		}
-		cluster.FollowSecrets(n.ends, n.cfg.SecretFile, n.secrets, n.warnOfSecrets, follow...)
+		cluster.FollowSecrets(n.ends, n.cfg.SecretFile, *n.secrets.Load(), n.warnOfSecrets, append(follow, n.followSecrets)...)
 	})
 }
 

@@ -32,6 +32,8 @@ type Objects interface {
 // object at the same time, the one whose entries are lost finds that at its next comparison.
 type inBucket[E cache.KeyedEntry[E]] struct {
 	list    *cache.KeyedList[E]
+	lists   *Lists
+	folder  string
 	nameOf  func(E) string
 	idle    func() bool
 	lasting func(E) (E, bool)
@@ -42,6 +44,8 @@ type inBucket[E cache.KeyedEntry[E]] struct {
 
 	busy         chan struct{} // has a value during a comparison, and guards the rest
 	objects      Objects
+	instance     *instance       // to which objects belongs, if isOwn
+	others       []Objects       // under the instance's other names, until they are read
 	sent         uint64          // the last change whose object is written, or in pending
 	pending      map[string]bool // objects that may lack entries
 	stored       map[string]bool // the keys that the bucket has had: it must also learn when such an entry has no lasting part any more
@@ -49,13 +53,12 @@ type inBucket[E cache.KeyedEntry[E]] struct {
 }
 
 func newInBucket[E cache.KeyedEntry[E]](l *List[E], kind Kind, o Options[E]) *inBucket[E] {
-	b := &inBucket[E]{list: l.KeyedList, nameOf: o.Object, idle: o.Idle, lasting: l.lasting, isOwn: kind.Bucket == OwnInstance, log: l.log,
+	b := &inBucket[E]{list: l.KeyedList, lists: l.lists, folder: kind.Folder(), nameOf: o.Object, idle: o.Idle, lasting: l.lasting,
+		isOwn: kind.Bucket == OwnInstance, log: l.log,
 		begun: make(chan struct{}), busy: make(chan struct{}, 1), pending: map[string]bool{}, stored: map[string]bool{}}
-	folder := kind.Folder()
-	if b.isOwn {
-		folder += l.lists.instance + "/"
+	if !b.isOwn {
+		b.objects = l.lists.bucket(b.folder)
 	}
-	b.objects = l.lists.bucket(folder)
 	if b.nameOf == nil {
 		b.nameOf = func(e E) string { return fmt.Sprintf("%02x", sha256.Sum256([]byte(e.Key()))[0]%objectsPerList) }
 	}
@@ -114,10 +117,18 @@ func (b *inBucket[E]) compareWithin(ctx context.Context, limit time.Duration) er
 	if b.isSettled() {
 		return nil
 	}
-	texts, err := b.objects.Read(ctx)
-	if err != nil {
-		return err
+	var texts []string
+	for _, objects := range append(slices.Clip(b.others), b.objects) {
+		more, err := objects.Read(ctx)
+		if err != nil {
+			if len(b.others) > 0 {
+				b.instance = nil // Read returns each text only once, so begin anew
+			}
+			return err
+		}
+		texts = append(texts, more...)
 	}
+	b.others = nil
 	var read []E
 	for _, text := range texts {
 		entries, err := b.list.Decode([]byte(text))
@@ -141,20 +152,39 @@ func (b *inBucket[E]) compareWithin(ctx context.Context, limit time.Duration) er
 
 // isSettled reports whether a comparison would find nothing. The caller must hold busy.
 func (b *inBucket[E]) isSettled() bool {
+	b.followName()
 	b.noteChanges()
 	hasWork := len(b.pending) > 0 || b.isUnverified
 	return b.isOwn && b.isRead.Load() && !hasWork
 }
 
+// followName turns to the folders of the instance's current names, and has all entries written there. The caller must hold busy.
+func (b *inBucket[E]) followName() {
+	now := b.lists.instance.Load()
+	if !b.isOwn || now == b.instance {
+		return
+	}
+	b.instance = now
+	b.objects = b.lists.bucket(b.folder + now.names[0] + "/")
+	b.others = nil
+	for _, name := range now.names[1:] {
+		b.others = append(b.others, b.lists.bucket(b.folder+name+"/"))
+	}
+	b.sent = 0
+	b.isUnverified = true
+}
+
 // awaitChange waits until a comparison may find something, or ctx ends.
 func (b *inBucket[E]) awaitChange(ctx context.Context) {
 	changed := b.list.Changed()
+	renamed := b.lists.instance.Load().renamed
 	b.busy <- struct{}{} // every comparison has a time limit
 	isSettled := b.isSettled()
 	<-b.busy
 	if isSettled {
 		select {
 		case <-changed:
+		case <-renamed:
 		case <-ctx.Done():
 		}
 	}

@@ -12,6 +12,8 @@ type Kind struct {
 	Bucket  Scope
 	Backup  bool // tidepool export --backup includes it
 	Sites   bool // instances that pull through this one get it
+
+	IsDecision bool // it changes what clients get, so a member is not ready without it
 }
 
 // Scope says who reads a kind of state from the bucket.
@@ -27,11 +29,11 @@ const (
 // Kinds declares all state. Share, backups, the feed for sites and tidepool status follow it, and docs/backup.md prints it.
 var Kinds = []Kind{
 	{What: "pushed images and their push order", Members: true, Bucket: AllInstances, Backup: true},
-	{List: "recalls", What: "recalls", Members: true, Bucket: AllInstances, Backup: true, Sites: true},
-	{List: "upstream-recalls", What: "recalls by upstreams", Members: true, Bucket: OwnInstance, Backup: true, Sites: true},
-	{List: "admissions", What: "admissions and first-seen times", Members: true, Bucket: AllInstances, Backup: true},
+	{List: "recalls", What: "recalls", Members: true, Bucket: AllInstances, Backup: true, Sites: true, IsDecision: true},
+	{List: "upstream-recalls", What: "recalls by upstreams", Members: true, Bucket: OwnInstance, Backup: true, Sites: true, IsDecision: true},
+	{List: "admissions", What: "admissions and first-seen times", Members: true, Bucket: AllInstances, Backup: true, IsDecision: true},
 	{List: "in-use", What: "lists of images in use", Members: true, Bucket: OwnInstance, Backup: true},
-	{List: "pins", What: "pins and rollbacks", Members: true, Bucket: OwnInstance, Backup: true},
+	{List: "pins", What: "pins and rollbacks", Members: true, Bucket: OwnInstance, Backup: true, IsDecision: true},
 	{What: "the content of pinned and rolled-back images", Members: true, Bucket: IfCached, Backup: true},
 	{List: "refusals", What: "upstream deletions and denials", Members: true, Bucket: OwnInstance},
 	{List: "routes", What: "which member of a virtual upstream has a tag", Members: true, Bucket: OwnInstance},

@@ -49,7 +49,8 @@ func Share[E cache.KeyedEntry[E]](lists *Lists, own *cache.KeyedList[E], o Optio
 		l.lasting = func(e E) (E, bool) { return e, true }
 	}
 	kind := KindOf(o.Name)
-	one := anyList{untyped: l, name: o.Name, answer: Answer(l.Answer), asked: l.rounds.asked}
+	one := anyList{untyped: l, name: o.Name, answer: Answer(l.Answer), rounds: l.rounds}
+	lists.Go(l.keepSaved)
 	if lists.bucket != nil && kind.Bucket != NotInBucket {
 		l.bucket = newInBucket(l, kind, o)
 		one.compared = l.bucket.begun
@@ -83,6 +84,9 @@ func (l *List[E]) WasExchanged() bool {
 		return false
 	}
 }
+
+// HasUnawareMember reports whether a member is known to run a version without this list.
+func (l *List[E]) HasUnawareMember() bool { return l.rounds.hasUnaware.Load() }
 
 // TheBucket stands for the bucket among the names of members.
 const TheBucket = "the bucket"

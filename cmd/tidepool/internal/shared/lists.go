@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 )
@@ -21,7 +22,7 @@ type Lists struct {
 	running sync.WaitGroup
 
 	bucket   func(folder string) Objects // nil: there is none
-	instance string
+	instance atomic.Pointer[instance]
 
 	mu  sync.Mutex
 	all []anyList
@@ -32,7 +33,7 @@ type anyList struct {
 	untyped
 	name     string
 	answer   http.Handler
-	asked    <-chan struct{} // closed when another member has answered
+	rounds   *rounds
 	compared <-chan struct{} // closed when the bucket was asked; nil: it is in none
 }
 
@@ -40,6 +41,8 @@ type anyList struct {
 type untyped interface {
 	Tell(ctx context.Context, known ...string) (silent []string)
 	IsUnread() bool
+	WasExchanged() bool
+	Unsaved() error
 	snapshot() []json.RawMessage
 	restore([]json.RawMessage) error
 }
@@ -56,14 +59,33 @@ func NewLists(ctx context.Context, members Members, log *zap.Logger) *Lists {
 	return s
 }
 
-// UseBucket keeps the lists that are shared from now on in a bucket too. instance is the name of this server or cluster there.
-func (s *Lists) UseBucket(open func(folder string) Objects, instance string) {
-	s.bucket = open
-	s.instance = instance
+// instance has the names of this server or cluster in the bucket. Its lists are written under the first, and read from all.
+type instance struct {
+	names   []string
+	renamed chan struct{} // closed when these are replaced
 }
 
-// Instance returns the name that UseBucket was given.
-func (s *Lists) Instance() string { return s.instance }
+// UseBucket keeps the lists that are shared from now on in a bucket too. names are those of this server or cluster there, see Rename.
+func (s *Lists) UseBucket(open func(folder string) Objects, names ...string) {
+	s.bucket = open
+	s.instance.Store(&instance{names, make(chan struct{})})
+}
+
+// Rename has this instance's lists written under the first of some names from now on. What the others have is read once.
+func (s *Lists) Rename(names ...string) {
+	if old := s.instance.Load(); old != nil && !slices.Equal(old.names, names) {
+		s.instance.Store(&instance{names, make(chan struct{})})
+		close(old.renamed)
+	}
+}
+
+// Instance returns the name of this server or cluster in the bucket.
+func (s *Lists) Instance() string {
+	if now := s.instance.Load(); now != nil {
+		return now.names[0]
+	}
+	return ""
+}
 
 // Names returns the names of all lists.
 func (s *Lists) Names() (names []string) {
@@ -105,12 +127,10 @@ func (s *Lists) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func (s *Lists) Await(ctx context.Context) (unasked []string) {
 	for _, l := range s.each() {
 		select {
-		case <-l.asked:
+		case <-l.rounds.asked:
 		case <-ctx.Done():
 		}
-		select {
-		case <-l.asked:
-		default:
+		if !l.WasExchanged() {
 			unasked = append(unasked, l.name)
 		}
 	}

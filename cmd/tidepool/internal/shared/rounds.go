@@ -5,7 +5,9 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -20,7 +22,10 @@ type rounds struct {
 	wake  chan struct{}
 	turn  chan struct{} // full while a large page of records is expected, see awaitTurn
 
+	hasUnaware atomic.Bool // see finished
+
 	mu       sync.Mutex
+	finished map[string]bool    // the members that have answered, and whether they are unaware of the list
 	answered bool               // by any member
 	known    map[string]bool    // the members of the last round
 	pending  map[string]bool    // members with which the list must be exchanged
@@ -42,7 +47,7 @@ const fanOut = 3
 
 func newRounds() *rounds {
 	return &rounds{asked: make(chan struct{}), wake: make(chan struct{}, 1), turn: make(chan struct{}, 1),
-		pending: map[string]bool{}, failing: map[string]failure{}}
+		finished: map[string]bool{}, pending: map[string]bool{}, failing: map[string]failure{}}
 }
 
 // add begins a round with a member.
@@ -74,6 +79,8 @@ func (x *rounds) next(others []string, some int) (due []string) {
 	}
 	x.known = now
 	maps.DeleteFunc(x.pending, func(name string, _ bool) bool { return !now[name] })
+	maps.DeleteFunc(x.finished, func(name string, _ bool) bool { return !now[name] })
+	x.noteUnaware()
 	for name := range x.pending {
 		if !time.Now().Before(x.failing[name].retry) {
 			due = append(due, name)
@@ -83,7 +90,7 @@ func (x *rounds) next(others []string, some int) (due []string) {
 }
 
 // finish records that a member has answered.
-func (x *rounds) finish(member string) {
+func (x *rounds) finish(member string, isUnaware bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.answered {
@@ -92,6 +99,19 @@ func (x *rounds) finish(member string) {
 	}
 	delete(x.pending, member)
 	delete(x.failing, member)
+	x.finished[member] = isUnaware
+	x.noteUnaware()
+}
+
+func (x *rounds) noteUnaware() {
+	x.hasUnaware.Store(slices.Contains(slices.Collect(maps.Values(x.finished)), true))
+}
+
+func (x *rounds) hasFinished(member string) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	_, has := x.finished[member]
+	return has
 }
 
 // fail postpones the next exchange with a member by half of the time for which it has been failing.
@@ -106,11 +126,16 @@ func (x *rounds) fail(member string) {
 	x.failing[member] = f
 }
 
-// forgetFailures makes all pending members due.
+// forgetFailures makes all pending members due, and those that may have been upgraded.
 func (x *rounds) forgetFailures() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	clear(x.failing)
+	for name, isUnaware := range x.finished {
+		if isUnaware {
+			x.pending[name] = true
+		}
+	}
 }
 
 // pause returns the time until a pending member is due, or until the next regular round.
@@ -184,7 +209,7 @@ func (l *List[E]) exchangeWith(ctx context.Context, members []string) {
 				l.log.Debug("cannot exchange a list with another member", zap.String("member", member), zap.Error(err))
 			}
 			if err == nil || errors.Is(err, ErrUnknownQuestion) || errors.Is(err, errUnsaved) { // asking again would change nothing
-				l.rounds.finish(member)
+				l.rounds.finish(member, errors.Is(err, ErrUnknownQuestion))
 			} else {
 				l.rounds.fail(member)
 			}

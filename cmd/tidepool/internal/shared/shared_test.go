@@ -208,7 +208,7 @@ func TestAChangeSpreadsInALargeClusterWithFewRequests(t *testing.T) {
 	for i := range size {
 		names = append(names, strconv.Itoa(i))
 		all[names[i]] = newRounds()
-		all[names[i]].finish("")
+		all[names[i]].finish("", false)
 	}
 	exchanges := 0
 	for round := 1; len(knows) < size && round <= 60; round++ {
@@ -222,7 +222,7 @@ func TestAChangeSpreadsInALargeClusterWithFewRequests(t *testing.T) {
 			news[name] = false
 			for _, other := range all[name].next(slices.DeleteFunc(slices.Clone(names), func(x string) bool { return x == name }), some) {
 				exchanges++
-				all[name].finish(other)
+				all[name].finish(other, false)
 				if knows[name] != knows[other] {
 					news[name], news[other] = true, true
 					knows[name], knows[other] = true, true

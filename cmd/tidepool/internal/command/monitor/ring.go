@@ -83,6 +83,7 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 	}
 	fmt.Fprintln(p)
 	p.membersOf(c.Self, c.Members)
+	p.clocks(c)
 	p.lost(c.Lost, now)
 	p.pushes(c.Pushes, now)
 	p.rollouts(c.Rollouts)
@@ -93,6 +94,21 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 		cli.Size(c.Copies.Hot))
 	if c.Trouble != "" {
 		p.row(bad, c.Trouble)
+	}
+}
+
+// clocks writes which members' clocks differ from that of the member that reports.
+func (p page) clocks(c *server.ClusterStatus) {
+	for _, m := range c.Members {
+		ahead := time.Duration(m.ClockAhead) * time.Second
+		direction := "ahead of"
+		if ahead < 0 {
+			direction = "behind"
+		}
+		if ahead != 0 {
+			p.row(fair, fmt.Sprintf("The clock of %s is %v %s that of %s, so tags expire at the wrong time: check NTP.",
+				m.Name, ahead.Abs(), direction, c.Self))
+		}
 	}
 }
 

@@ -71,6 +71,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.heldBack(s)
 	p.logins(s.Logins, s.Now)
 	p.waiting(s.Waiting)
+	p.losses(s)
 	p.vanished(s.Vanished)
 	p.outage(s)
 	p.nodes(s.Nodes)

@@ -160,7 +160,8 @@ func (r *Imported) end(cmd *cobra.Command, asJSON bool, deleteCommand func(names
 		err = cli.Partial(fmt.Errorf("%s could not be imported completely", cli.Count(r.Failed, "image")))
 	}
 	if r.unmoved > 0 && r.Failed == 0 {
-		err = cli.Partial(fmt.Errorf("%s not moved, because a newer image was pushed here: pass --as-newest to move them back", cli.Count(r.unmoved, "tag")))
+		err = cli.Partial(fmt.Errorf("%s not moved, because a newer image was pushed here: pass --as-newest to move them back",
+			cli.Count(r.unmoved, "tag")))
 	}
 	return errors.Join(err, r.misdated())
 }

@@ -22,6 +22,9 @@ func (s *service) IsStandby(part content.Ref) bool {
 // IsSettled reports whether no member has just left the ring.
 func (s *service) IsSettled() bool { return s.Cluster.IsSettled() }
 
+// HasAllMembers reports whether the ring is as large as before the start.
+func (s *service) HasAllMembers() bool { return s.Cluster.HasAllMembers() }
+
 // CopyRate returns cluster.repair_rate.
 func (s *service) CopyRate() int64 { return s.Cluster.Router.RepairRate }
 

@@ -3,6 +3,7 @@ package members
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
@@ -32,7 +33,8 @@ func TestRing(t *testing.T) {
 	copies := &cluster.Copies{Router: router}
 	n := &node.Node{Name: "m1", Gossip: gossip, Router: router, Copies: copies, Claims: cluster.NewClaims(cluster.ClaimOptions{Copies: copies})}
 	n.Claims.Open(t.Context(), store)
-	c := &service{Host: &feature.Host{Store: store, Cluster: n, Live: func() *feature.Live { return &feature.Live{Registries: registries} }}}
+	c := &service{Host: &feature.Host{Now: time.Now, Store: store, Cluster: n,
+		Live: func() *feature.Live { return &feature.Live{Registries: registries} }}}
 	ref := cache.Ref{Registry: "docker.io", Repo: "library/app", Kind: cache.KindManifest, Tag: "1"}
 	find := func(text string) (cache.Ref, []cache.Ref, error) { return ref, []cache.Ref{ref}, nil }
 	blob := cache.Sum([]byte("a blob")).String()

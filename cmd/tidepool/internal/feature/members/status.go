@@ -66,13 +66,18 @@ type MemberStatus struct {
 	Budget  int64   `json:"budget_bytes,omitempty"` // of the disk
 	Offline string  `json:"offline,omitempty"`      // which upstreams are offline: all, or their names
 	Silent  uint64  `json:"silent,omitempty"`       // how often this member has paused requests to it, because it did not answer
+
+	ClockAhead int64 `json:"clock_ahead_seconds,omitempty"` // of this member's clock, if the difference is large; negative: it is behind
 }
+
+// largeSkew is far more than NTP leaves, and begins to matter for the TTLs of tags.
+const largeSkew = 10 * time.Second
 
 // load returns what this member does, for the status at any member.
 func (s *service) load() cluster.Doing {
 	stored := s.Store.Stats()
 	return cluster.Doing{Busy: s.Cluster.Traffic.Busy.Load(), Disk: stored.DiskBytes, Budget: stored.DiskBudget, Offline: s.offline(),
-		Rollouts: s.Cluster.Router.Sharing.Rollouts()}
+		Now: s.Now(), Rollouts: s.Cluster.Router.Sharing.Rollouts()}
 }
 
 // offline returns which upstreams are offline at this member: all, or their names.
@@ -104,13 +109,17 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 	if err := s.Cluster.Gossip.Trouble(); err != nil {
 		doc.Trouble = err.Error()
 	}
-	shares, doing, left := v.Ring.Shares(), s.Cluster.Router.Remotes.Doing(ctx, v), s.Cluster.Router.Remotes.Exclusions()
+	shares, left := v.Ring.Shares(), s.Cluster.Router.Remotes.Exclusions()
+	doing, ahead := s.Cluster.Doing(ctx, v, s.Now)
 	doing[v.Self] = s.load()
 	for _, name := range slices.Sorted(maps.Keys(v.Members)) {
 		m := v.Members[name]
 		one := MemberStatus{
 			Name: m.Name, Addr: m.Addr, State: m.State.String(), Zone: m.Zone, Weight: m.Weight, Share: shares[name], Version: m.Version,
 			Silent: left[name],
+		}
+		if ahead[name].Abs() >= largeSkew {
+			one.ClockAhead = int64(ahead[name].Round(time.Second) / time.Second)
 		}
 		if d, ok := doing[name]; ok {
 			one.Busy, one.Disk, one.Budget, one.Offline = &d.Busy, d.Disk, d.Budget, d.Offline

@@ -23,7 +23,7 @@ type service struct {
 	*feature.Host
 	log     *zap.Logger // for events of other members
 	current atomic.Pointer[warmer]
-	drops   drops
+	drops   *drops
 	keeper  *keeper
 }
 
@@ -38,15 +38,13 @@ const manualOwner = "operator"
 
 // New makes the feature.
 func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
-	s := &service{Host: h, log: h.Log.Named("cluster"), drops: drops{wake: make(chan struct{}, 1)}}
+	s := &service{Host: h, log: h.Log.Named("cluster"), drops: newDrops()}
 	s.current.Store(new(warmer))
 	h.Metrics.Warmed = func() metrics.Warmed { return s.warmer().counted() }
 	w.OnUnpushed(s.tellDeleted)
 	s.keeper = &keeper{Host: h}
 	h.Pins = s.keeper
-	if h.Bucket != nil {
-		w.Source = rolledBack{s.keeper, w.Source}
-	}
+	h.Metrics.Lost = func() int { return len(s.keeper.lost()) }
 	return s, nil
 }
 
@@ -55,14 +53,14 @@ func (s *service) Start() error {
 	if err := s.Wired().CheckWarmStore(warmStore{}); err != nil {
 		return err
 	}
-	s.keeper.start()
+	s.keeper.start(s.noteDiscarded)
 	if s.Cluster == nil {
 		return nil
 	}
-	s.Cluster.Peer.Taker.Unpin = unpinnedSince(s.Store)
+	s.Cluster.Peer.Taker.Unpin = s.isUnwanted
 	s.Cluster.Handle(cluster.Unpinned, s.heardUnpin)
 	s.Cluster.Handle(cluster.Purged, s.heardPurge)
-	s.Cluster.Handle(cluster.Dropped, s.drops.gather)
+	s.Cluster.Handle(cluster.Dropped, s.heardDrop)
 	s.Go(s.dropAll)
 	return nil
 }
@@ -78,6 +76,8 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Go(func(ctx context.Context) { next.Keep(ctx, l.Config.Rules()) })
 	r.Admin.Warmer = s
 	s.keeper.serveMembers(r.Members)
+	r.Members.Handle("POST "+purgePath, shared.Answer(s.answerPurge))
+	r.Members.Handle("POST "+dropPath, shared.Answer(s.answerDrop))
 	r.Members.Handle("POST "+storedPath, shared.Answer(s.answerStored))
 	r.Handle("POST "+tagPath, admin.Ordered(s.tag))
 	r.Handle("GET /api/v1/pins", feature.Merged(s.Host, feature.ThisMember, func(*http.Request) (Pins, error) { return s.list(), nil }, s.mergePins))

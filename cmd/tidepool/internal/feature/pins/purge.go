@@ -23,7 +23,7 @@ type Purged struct {
 	Schema int           `json:"schema"`
 	DryRun bool          `json:"dry_run"`          // nothing was forgotten
 	Told   int           `json:"told"`             // number of other living members that were told
-	Silent []string      `json:"silent,omitempty"` // members that did not say what they pin; they keep pinned images
+	Silent []string      `json:"silent,omitempty"` // members that did not respond: they purge later, but keep pinned images
 	Member string        `json:"member,omitempty"` // in a cluster, the member whose content the figures count; empty: all
 	Images []PurgedImage `json:"images"`
 }
@@ -60,7 +60,7 @@ func (s *service) Purge(ctx context.Context, o admin.PurgeOrder) (any, error) {
 		one := PurgedImage{Image: cmp.Or(x.name, o.Images[i])}
 		err := cmp.Or(x.err, s.pinnedError(pins[i]))
 		if err == nil {
-			err = s.purge(ctx, o, x.places, &one)
+			err = s.purge(ctx, o, x.places, &one, &answer.Silent)
 		}
 		if err != nil {
 			one.Error = err.Error()
@@ -91,6 +91,7 @@ func (s *service) purgeDeleted(ctx context.Context, o admin.PurgeOrder) (Purged,
 	p, err := s.Store.PurgeDeleted(ctx, in, true) // on a full disk, content is evicted with its pin, and would not be counted
 	if err == nil && !o.DryRun {
 		_, err = s.Store.PurgeDeleted(ctx, in, false)
+		s.dropDiscarded(ctx)
 	}
 	answer := Purged{Schema: feature.Schema, DryRun: o.DryRun, Images: []PurgedImage{{Image: "deleted images", Things: p.Things, Bytes: p.Bytes}}}
 	if err != nil || o.Here {
@@ -147,9 +148,9 @@ func (s *service) pinnedError(pins []cluster.PinnedAt) error {
 	return fmt.Errorf("%w, as %s, at %s for a rule of %s, which is gone: unpin it first", cache.ErrPinned, p.Ref, p.Member, home)
 }
 
-// purge purges one image or repository at each place where it may be stored, or nothing of it if it is pinned.
-func (s *service) purge(ctx context.Context, o admin.PurgeOrder, places []content.Ref, one *PurgedImage) error {
-	upTo := time.Now()
+// purge purges one image or repository at each place where it may be stored, or nothing of it if it is pinned. It adds to silent.
+func (s *service) purge(ctx context.Context, o admin.PurgeOrder, places []content.Ref, one *PurgedImage, silent *[]string) error {
+	upTo := s.Now()
 	for _, at := range places {
 		p, err := s.Store.Purge(ctx, at, upTo, true)
 		if err != nil {
@@ -166,8 +167,7 @@ func (s *service) purge(ctx context.Context, o admin.PurgeOrder, places []conten
 			return err
 		}
 		if !o.Here {
-			s.Cluster.Tell(cluster.Event{Kind: cluster.Purged, Ref: at})
-			s.tellDropped(at, p, upTo)
+			*silent = s.purgeEverywhere(ctx, at, p, *silent)
 		}
 	}
 	return nil

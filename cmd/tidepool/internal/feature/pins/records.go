@@ -21,9 +21,10 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
-// keeper records the operator's pins and rollbacks in a shared list, which takes them into the bucket. The pins on the disks stay
-// authoritative: the records follow them, and are carried out only by a restore or on new disks. Records of removals do not expire, so no
-// backup is old enough to undo one.
+// keeper records the operator's pins and rollbacks in a shared list, which takes them to all members and into the bucket. A command changes
+// the pin on one disk, and publishes the record before it returns. In a cluster, all members then answer by the records (records_index.go)
+// and repair their disks toward them (repair.go). A single server carries them out only after a restore or on a new disk. Records of
+// removals do not expire, so no backup is old enough to undo one.
 type keeper struct {
 	*feature.Host
 	records shared.Statements[feature.PinnedImage]
@@ -31,6 +32,9 @@ type keeper struct {
 	hasRecords   atomic.Bool           // the cache runs before start
 	isRecovering atomic.Bool           // see recover
 	problem      atomic.Pointer[error] // why the recovery is not complete
+
+	unrepaired atomic.Pointer[[]loss] // see repair
+	incomplete atomic.Pointer[[]loss] // see restoreFiles
 }
 
 const (
@@ -39,16 +43,25 @@ const (
 	partPath  = "/pins/part"  // content.Ref → its bytes
 
 	heldTimeout = time.Minute
-	// recordEvery is how soon a change is recorded that no order to this member has caused, such as a push that ends a rollback.
+	// recordEvery is how soon a change is recorded that a member of an earlier version has made.
 	recordEvery = time.Minute
 )
 
-func (k *keeper) start() {
+// start shares the records. For discarded, see feature.PinRecords.
+func (k *keeper) start(discarded func(cache.Pin) bool) {
 	k.records = shared.OpenStatements(k.Lists, k.Config.Data, k.Now, shared.Options[feature.Pin]{Name: feature.PinsList})
 	k.hasRecords.Store(true)
 	k.startRecovery()
+	index := newRecordIndex(k, discarded)
+	k.Wired().FollowRecords(index)
+	k.Lists.Go(k.watchFiles)
+	if k.Cluster != nil {
+		k.Cluster.FindPinsBy(index.hasPart)
+		k.Lists.Go(k.followRemovals)
+		k.Lists.Go(k.keepRepaired)
+	}
 	k.Lists.Go(func(ctx context.Context) {
-		if k.Bucket != nil && k.Cluster != nil {
+		if k.Cluster != nil {
 			k.held() // after an upgrade, some pins may exist only as copies
 		}
 		for ctx.Err() == nil {
@@ -130,20 +143,38 @@ func (k *keeper) end(x feature.Pin, at time.Time) {
 	_, _ = k.records.Merge(feature.Pin{Of: x.Of, At: shared.Later(at, x.At), Undone: true}) // it has a name and a time
 }
 
-// cancel ends the record of a pin that no responding member has, and reports whether the recovery was still trying to carry it out.
+// recordUnpin records that the operator has removed a pin, of which members have some versions. It returns the time up to which pins count
+// as removed, which is later than all of these whatever the members' clocks say.
+func (k *keeper) recordUnpin(name content.Ref, pins []cluster.PinnedAt) time.Time {
+	key := feature.PinKey(manualOwner, name)
+	x, _ := k.records.Get(key)
+	upTo := shared.Later(k.Now(), x.At)
+	for _, p := range pins {
+		if p.Ref == name && p.At.After(upTo) {
+			upTo = p.At
+		}
+	}
+	if k.isRestorable(cache.Pin{Owner: manualOwner, Ref: name}) {
+		k.end(feature.Pin{Of: key}, upTo.Add(1))
+	}
+	return upTo
+}
+
+// cancel ends the record of a pin that no responding member has, and reports whether it was in force.
 func (k *keeper) cancel(owner string, name content.Ref) bool {
 	x, ok := k.records.Get(feature.PinKey(owner, name))
 	if !ok || x.Undone {
 		return false
 	}
 	k.end(x, k.Now())
-	return k.isRecovering.Load()
+	return k.Cluster != nil || k.isRecovering.Load()
 }
 
-// publish records what an order has changed. It returns when the bucket has that, or after a few seconds.
-func (k *keeper) publish(ctx context.Context) {
+// publish records what an order has changed. It returns when the other members and the bucket have that, or after a few seconds. It does
+// not wait for members that are known to be silent.
+func (k *keeper) publish(ctx context.Context, silent ...string) {
 	k.record(k.own())
-	if k.Bucket != nil && slices.Contains(k.records.Tell(ctx), shared.TheBucket) {
+	if slices.Contains(k.records.Tell(ctx, silent...), shared.TheBucket) {
 		k.Log.Warn("the latest pins and rollbacks exist only on disk until the bucket responds")
 	}
 }

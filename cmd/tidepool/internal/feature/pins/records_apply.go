@@ -72,7 +72,12 @@ func (k *keeper) servePart(w http.ResponseWriter, req *http.Request) {
 }
 
 func (k *keeper) applyHere(ctx context.Context, x feature.Pin, open openPart) error {
+	return k.applyAs(ctx, x, x.Value.Owner, open)
+}
+
+func (k *keeper) applyAs(ctx context.Context, x feature.Pin, owner string, open openPart) error {
 	p := feature.PinOf(x)
+	p.Owner = owner
 	ctx = content.WithKeep(ctx) // the decision was made before, so it applies to a recalled or quarantined image too
 	if open == nil {
 		p.Parts = k.withCurrentReferrers(ctx, p.Parts)

@@ -10,13 +10,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 // recoveredFile, in the data directory, names the place in the bucket whose pins and rollbacks this disk has seen carried out.
@@ -117,37 +114,4 @@ func (k *keeper) applyMissing(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// Health reports an incomplete recovery.
-func (s *service) Health() []admin.Check {
-	if err := s.keeper.problem.Load(); err != nil {
-		return []admin.Check{{Name: "pins", Mild: true, Err: fmt.Errorf("not all pins and rollbacks in the bucket are recovered yet: %w", *err)}}
-	}
-	return nil
-}
-
-// rolledBack is a Source that answers for a rolled-back tag with the recorded digest during the recovery. Clients must not get the image that
-// the operator has rejected while the earlier one is being fetched.
-type rolledBack struct {
-	*keeper
-	next content.Source
-}
-
-func (s rolledBack) target(ref content.Ref) content.Ref {
-	if ref.Tag == "" || !s.isRecovering.Load() {
-		return ref
-	}
-	if image, ok := s.records.Value(feature.PinKey(cache.HeldOwner, ref)); ok && len(image.Parts) > 0 {
-		return ref.At(image.Parts[0].Digest)
-	}
-	return ref
-}
-
-func (s rolledBack) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	return s.next.Resolve(ctx, s.target(ref), want)
-}
-
-func (s rolledBack) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	return s.next.Open(ctx, s.target(ref), want)
 }

@@ -33,7 +33,6 @@ type UnpinnedImage struct {
 
 // Unpin removes pins at all members of the cluster.
 func (s *service) Unpin(ctx context.Context, images []string) any {
-	defer s.keeper.publish(ctx)
 	answer := Unpinned{Schema: feature.Schema, Images: []UnpinnedImage{}}
 	found := make([]lookedUp, len(images))
 	for i, text := range images {
@@ -41,6 +40,7 @@ func (s *service) Unpin(ctx context.Context, images []string) any {
 	}
 	pins, silent := s.pinnedIn(ctx, found)
 	answer.Silent = silent
+	defer s.keeper.publish(ctx, silent...)
 	for i, x := range found {
 		one := UnpinnedImage{Image: cmp.Or(x.name, images[i])}
 		err := x.err
@@ -110,11 +110,13 @@ func (s *service) unpin(one *UnpinnedImage, places []content.Ref, pins []cluster
 			continue
 		}
 		one.Image, one.Unpinned, one.Rules = at.String(), true, one.Rules[before:]
-		return s.removePins(at, gone)
+		return s.removePins(at, pins, gone)
 	}
 	for _, at := range places {
-		s.tellUnpinned(at) // a member that is away or did not answer may have pinned it
 		one.Unpinned = s.keeper.cancel(manualOwner, at) || one.Unpinned
+		if s.Cluster != nil { // a member that is away or did not answer may have pinned it
+			s.tellUnpinned(at, s.keeper.recordUnpin(at, nil))
+		}
 	}
 	switch others := len(s.Cluster.Others()); {
 	case one.Unpinned:
@@ -156,11 +158,14 @@ func (s *service) notePins(one *UnpinnedImage, at content.Ref, pins []cluster.Pi
 }
 
 // removePins removes pins made by hand, and copies by their owners, here and at all other members.
-func (s *service) removePins(at content.Ref, copies []string) error {
+func (s *service) removePins(at content.Ref, pins []cluster.PinnedAt, copies []string) error {
 	_, err := s.Store.Unpin(manualOwner, at)
-	_, e := unpinOlder(s.Store, at, time.Now())
-	err = errors.Join(err, e)
-	s.tellUnpinned(at)
+	if err != nil {
+		return err
+	}
+	upTo := s.keeper.recordUnpin(at, pins)
+	_, err = unpinOlder(s.Store, at, upTo)
+	s.tellUnpinned(at, upTo)
 	for _, owner := range copies {
 		_, e := s.Store.Unpin(owner, at)
 		err = errors.Join(err, e)
@@ -175,7 +180,7 @@ func (s *service) isWanted(p cluster.PinnedAt) bool {
 	return home == p.Member || s.Cluster.IsThere(home)
 }
 
-// tellUnpinned tells the other members that a pin made by hand was removed.
-func (s *service) tellUnpinned(at content.Ref) {
-	s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: at, Of: manualOwner})
+// tellUnpinned tells members of earlier versions, which do not follow the records, that a pin made by hand was removed.
+func (s *service) tellUnpinned(at content.Ref, upTo time.Time) {
+	s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: at, Of: manualOwner, AsOf: upTo})
 }

@@ -3,32 +3,19 @@ package pins
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
-
-// tellDeleted tells the other members that pushed content was deleted.
-func (s *service) tellDeleted(p cache.Pin) {
-	if s.Cluster != nil && !s.Cluster.Claims.Decides(p.Ref.Registry) { // otherwise the members that keep it have deleted it already
-		s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
-	}
-	if l := s.Live(); s.Cluster != nil && !l.Hosted(p.Ref.Registry) && l.Registries.IsOffline(p.Ref.Registry) {
-		// Members have cached it like an image of that registry, which cannot tell them that it is gone.
-		if p.Ref.Tag != "" {
-			s.Cluster.Tell(cluster.Event{Kind: cluster.Purged, Ref: p.Ref})
-			s.drops.gatherTag(cluster.Event{Ref: p.Ref, At: s.Now(), From: s.Cluster.Self()})
-		}
-		digests := p.Digests()
-		s.Cluster.Tell(cluster.Event{Kind: cluster.Dropped, Ref: p.Ref.Repository(), Digests: digests[:min(len(digests), maxDropped)]})
-	}
-}
 
 // heardUnpin removes pins that were removed at another member: those made by hand, and copies for that member's rules.
 func (s *service) heardUnpin(ctx context.Context, e cluster.Event) {
@@ -51,8 +38,15 @@ func (s *service) heardUnpin(ctx context.Context, e cluster.Event) {
 		}
 		return
 	}
-	if n, err := unpinOlder(s.Store, e.Ref, e.At); n > 0 || err != nil {
+	upTo := e.AsOf
+	if upTo.IsZero() { // from an earlier version
+		upTo = e.At
+	}
+	if n, err := unpinOlder(s.Store, e.Ref, upTo); n > 0 || err != nil {
 		s.log.Info("unpinned, as requested at another member", zap.Stringer("image", e.Ref), zap.String("member", e.From), zap.Error(err))
+	}
+	if x, ok := s.keeper.records.Get(feature.PinKey(manualOwner, e.Ref)); ok && !x.Undone && !upTo.Before(x.At) {
+		s.keeper.end(x, upTo)
 	}
 }
 
@@ -101,6 +95,13 @@ func unpinOlder(store *cache.Cache, ref content.Ref, at time.Time) (n int, err e
 		}
 	}
 	return n, err
+}
+
+// isUnwanted reports whether this member need not take a pin that another one offers.
+func (s *service) isUnwanted(p cache.Pin) bool {
+	pinsByRule := slices.ContainsFunc(s.Live().Config.Rules(), func(r warm.Rule) bool { return r.Owner != "" })
+	isOrphan := p.Owner == warm.RulesOwner && !pinsByRule // no rule would ever remove it
+	return isOrphan || s.keeper.hasEnded(p) || unpinnedSince(s.Store)(p)
 }
 
 // unpinnedSince reports whether a pin that another member offers was removed after it was made.

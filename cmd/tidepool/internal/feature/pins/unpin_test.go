@@ -36,7 +36,8 @@ func amid(t *testing.T, self string) (*service, cache.Ref) {
 		}
 	})
 	c := &node.Node{Name: self, Gossip: members, Router: &cluster.Router{Remotes: new(cluster.Remotes)}}
-	s := &service{Host: &feature.Host{Store: store, Cluster: c}, log: zap.NewNop()}
+	live := func() *feature.Live { return new(feature.Live) }
+	s := &service{Host: &feature.Host{Store: store, Cluster: c, Now: time.Now, Live: live}, log: zap.NewNop()}
 	lists := shared.NewLists(t.Context(), c, s.log)
 	t.Cleanup(lists.Close)
 	s.keeper = &keeper{Host: s.Host, records: shared.OpenStatements(lists, t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}

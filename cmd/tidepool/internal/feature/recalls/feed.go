@@ -79,9 +79,13 @@ func (s *service) feedFor(site *access.Identity, l *feature.Live) feed {
 	find := feature.ImportedFinder(l.Config)
 	doc := feed{Schema: feature.Schema, Recalls: []cache.UpstreamRecall{}}
 	for _, x := range all {
-		if _, places, err := find(x.Recall.Image); err == nil && mayPull(site, l, places) {
+		names := slices.DeleteFunc(namesOf(x.Recall), func(name string) bool {
+			_, places, err := find(name)
+			return err != nil || !mayPull(site, l, places)
+		})
+		if len(names) > 0 {
+			x.Recall = withNames(x.Recall, names)
 			x.Recall.By = ""
-			x.Recall.Extra = ""
 			doc.Recalls = append(doc.Recalls, x)
 		}
 	}

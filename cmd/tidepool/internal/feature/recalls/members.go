@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
@@ -26,6 +27,8 @@ type partsQuestion struct {
 type partsAnswer struct {
 	Records []cache.Recall      `json:"records"` // those of the question, with what is known of the images
 	Tags    []cache.RecalledTag `json:"tags,omitempty"`
+
+	Histories histories `json:"histories,omitempty"` // of these tags
 }
 
 // answerMembers adds the routes for other members' questions.
@@ -54,7 +57,11 @@ func (s *service) answer(ctx context.Context, text json.RawMessage) (any, error)
 // known returns what this member knows of recalled images.
 func (s *service) known(records []cache.Recall) partsAnswer {
 	records = s.Store.WithParts(records)
-	return partsAnswer{records, s.Store.RecalledTags(records...)}
+	a := partsAnswer{Records: records, Tags: s.Store.RecalledTags(records...), Histories: histories{}}
+	for _, tag := range a.Tags {
+		a.Histories[tag.Image] = s.Store.History(feature.TagOf(tag.Image))
+	}
+	return a
 }
 
 // userElsewhere asks the other members for an image that needs a blob and is not recalled.

@@ -63,7 +63,8 @@ func (s *service) recall(ctx context.Context, o Order, find feature.Find) (Recal
 			continue
 		}
 		record.By = guard.OperatorOf(ctx)
-		x.records, places[record.Digest] = append(x.records, record), place
+		x.include(record)
+		places[record.Digest] = place
 	}
 	if len(x.records) == 0 {
 		return answer, nil
@@ -98,10 +99,11 @@ func (s *service) recordOf(text string, o Order, find feature.Find) (x cache.Rec
 	}
 	old, there := s.list.Get(ref.Digest.String())
 	x = cache.Recall{Digest: ref.Digest.String(), Image: ref.String(), Reason: o.Because, At: shared.Later(s.Now(), old.At), Undone: o.Undo}
-	switch {
+	switch { // the sites that got an earlier record must get this one too
 	case !o.Undo:
+		x = withNames(x, append([]string{x.Image}, namesOf(old)...))
 	case there && !old.Undone:
-		x.Image = old.Image // the sites that got the recall must get its end
+		x = withNames(x, namesOf(old))
 	default:
 		if found, err := s.undoInherited(x.Digest, o.DryRun); !found || err != nil {
 			return x, place, cmp.Or(err, errors.New("it is not recalled: tidepool recall lists recalled images"))
@@ -124,7 +126,17 @@ type spread struct {
 	dryRun  bool
 	records []cache.Recall // with what is known of the images
 	tags    []cache.RecalledTag
-	silent  []string // they are not waited for again
+	history histories // of these tags
+	silent  []string  // they are not waited for again
+}
+
+// include adds a record, or only its names if the order has the digest twice.
+func (x *spread) include(r cache.Recall) {
+	if i := slices.IndexFunc(x.records, func(other cache.Recall) bool { return other.Digest == r.Digest }); i >= 0 {
+		x.records[i] = withNames(x.records[i], append(namesOf(x.records[i]), namesOf(r)...))
+	} else {
+		x.records = append(x.records, r)
+	}
 }
 
 // learnTimeout limits the request to a registry for the manifest of a recalled image that no member has.
@@ -142,6 +154,11 @@ func (x *spread) run(ctx context.Context, places map[string]content.Ref) error {
 		}
 	}
 	x.ask(ctx) // which tags are concerned depends on the parts
+	for i, r := range x.records {
+		if x.Cluster != nil && !r.Undone {
+			x.records[i] = withHistories(r, x.tags, x.history)
+		}
+	}
 	return x.tell(ctx)
 }
 
@@ -159,6 +176,8 @@ func (x *spread) tell(ctx context.Context) error {
 func (x *spread) ask(ctx context.Context) {
 	own := x.known(x.records)
 	x.records, x.tags = own.Records, own.Tags
+	x.history = histories{}
+	x.history.add(own.Histories)
 	q := partsQuestion{Records: slices.Clone(x.records), DryRun: true}
 	answers, silent := shared.Gather(ctx, x.Cluster, shared.Timeout, func(ctx context.Context, member string, a *partsAnswer) error {
 		if slices.Contains(x.silent, member) {
@@ -184,6 +203,7 @@ func (x *spread) add(a partsAnswer) {
 		}
 	}
 	x.tags = append(x.tags, a.Tags...)
+	x.history.add(a.Histories)
 }
 
 // confirmed returns the number of members that have answered, this one too.

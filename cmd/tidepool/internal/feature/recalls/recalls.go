@@ -24,8 +24,9 @@ type service struct {
 	list *shared.List[cache.Recall]
 	seen shared.Statements[struct{}] // on which day each member was last there
 
-	inherited   *shared.List[cache.UpstreamRecall]
-	unreachable sync.Map // why the recalls of an upstream cannot be read, by its name
+	inherited    *shared.List[cache.UpstreamRecall]
+	unreachable  sync.Map // why the recalls of an upstream cannot be read, by its name
+	undiscovered sync.Map // the names of the upstreams that may be tidepools, see discovery.go
 }
 
 const ownList, inheritedList = "recalls", "upstream-recalls"
@@ -47,6 +48,7 @@ func (s *service) Start() error {
 	s.seen = shared.OpenStatements(s.Lists, s.Config.Data, s.Now, shared.Options[shared.Statement[struct{}]]{Name: "members-seen"})
 	if s.Cluster != nil {
 		s.Go(s.noteMembers)
+		s.Go(s.followHistories)
 	}
 	return nil
 }
@@ -63,6 +65,7 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Handle("POST /api/v1/pulls", admin.Ordered(s.pulls)) // not GET: it names clients
 	s.answerMembers(r.Members)
 	r.Go(func(ctx context.Context) { s.followUpstreams(ctx, l) })
+	r.Go(func(ctx context.Context) { s.discoverUpstreams(ctx, l) })
 	r.Clients = s.withFeed(l, r.Clients)
 	return nil
 }

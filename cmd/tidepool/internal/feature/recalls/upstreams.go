@@ -142,7 +142,11 @@ func (f follower) merge(offered []cache.UpstreamRecall) error {
 			count++
 		}
 		x.Recall.Reason = content.OneLine(feature.Shorten(x.Recall.Reason))
-		x.Recall.Image = content.OneLine(feature.Shorten(x.Recall.Image))
+		names := namesOf(x.Recall)
+		for i, name := range names {
+			names[i] = content.OneLine(feature.Shorten(name))
+		}
+		x.Recall = withNames(x.Recall, names)
 		taken = append(taken, x)
 		records = append(records, x.Recall)
 	}
@@ -186,6 +190,9 @@ func (s *service) unknown() (reasons []string) {
 	}
 	for name, err := range s.unreachable.Range {
 		reasons = append(reasons, fmt.Sprintf("%s: %v", name, err))
+	}
+	for name := range s.undiscovered.Range {
+		reasons = append(reasons, fmt.Sprintf("%s has not responded since the upgrade, and may be a tidepool", name))
 	}
 	slices.Sort(reasons)
 	return reasons

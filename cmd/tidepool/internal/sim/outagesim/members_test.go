@@ -115,6 +115,9 @@ func (s *server) IsStandby(part content.Ref) bool {
 	return len(owners) == 2 && owners[1].Name == s.name
 }
 
+// HasAllMembers is false, as after an upgrade: these members do not remember the size of their cluster.
+func (s *server) HasAllMembers() bool { return false }
+
 func (s *server) IsSettled() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,0 +1,71 @@
+package pins
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster"
+)
+
+// Members cache what was pushed under an upstream's name like any image of that upstream, which cannot tell them when it is gone. So the
+// members that held it do. A hosted registry needs none of this, because only a repository's holder answers for it.
+
+// tellDeleted tells the other members that pushed content was deleted.
+func (s *service) tellDeleted(p cache.Pin) {
+	if s.Cluster == nil {
+		return
+	}
+	if !s.Cluster.Claims.Decides(p.Ref.Registry) { // otherwise the members that keep it have deleted it already
+		s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
+	}
+	if l := s.Live(); !l.Hosted(p.Ref.Registry) && l.Registries.IsOffline(p.Ref.Registry) && p.Ref.Tag != "" { // its TTL never expires
+		e := cluster.Event{Kind: cluster.Purged, Ref: p.Ref, AsOf: s.Now()}
+		s.Cluster.Tell(e)
+		s.drops.add(func() { s.drops.tags = append(s.drops.tags, e) })
+	}
+	if s.noteDiscarded(p) {
+		s.dropDiscarded(s.Ends)
+	}
+}
+
+// noteDiscarded collects the parts of a removed pin that its repository no longer has, and reports whether there are any.
+func (s *service) noteDiscarded(p cache.Pin) bool {
+	if s.Cluster == nil || s.Live().Hosted(p.Ref.Registry) || p.Owner == cache.HeldOwner {
+		return false
+	}
+	var gone []content.Digest
+	for _, x := range p.Contents() {
+		if !s.Store.Replica().Has(x.Ref) {
+			gone = append(gone, x.Digest)
+		}
+	}
+	if repo := p.Ref.Repository(); len(gone) > 0 {
+		s.drops.add(func() { s.drops.deleted[repo] = append(s.drops.deleted[repo], gone...) })
+	}
+	return len(gone) > 0
+}
+
+// dropDiscarded has all members remove their copies of what noteDiscarded has collected.
+func (s *service) dropDiscarded(ctx context.Context) {
+	s.drops.mu.Lock()
+	deleted := s.drops.deleted
+	s.drops.deleted = map[content.Ref][]content.Digest{}
+	s.drops.mu.Unlock()
+	var silent []string
+	for repo, digests := range deleted {
+		silent = s.dropEverywhere(ctx, dropOrder{repo, s.withoutNeeded(digests), true}, silent)
+	}
+}
+
+// withoutNeeded leaves out what another stored manifest needs, such as the layers of a cached base image. The members that own these
+// layers may not have that manifest.
+func (s *service) withoutNeeded(digests []content.Digest) []content.Digest {
+	going := map[content.Digest]bool{}
+	for _, d := range digests {
+		going[d] = true
+	}
+	stays := func(parent content.Digest) bool { return !going[parent] && s.Store.Holds(parent) }
+	return slices.DeleteFunc(digests, func(d content.Digest) bool { return slices.ContainsFunc(s.Store.ParentsOf(d), stays) })
+}

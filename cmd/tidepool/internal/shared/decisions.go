@@ -1,0 +1,24 @@
+package shared
+
+import "slices"
+
+// AskForDecisions has the lists of operators' decisions exchanged with a member, and reports whether that is complete. It does not wait.
+func (s *Lists) AskForDecisions(member string) (isComplete bool) {
+	isComplete = true
+	for _, l := range s.decisions() {
+		if !l.rounds.hasFinished(member) {
+			l.rounds.add(member)
+			isComplete = false
+		}
+	}
+	return isComplete
+}
+
+// HasDecisions reports whether any other member has sent the lists of operators' decisions since the start.
+func (s *Lists) HasDecisions() bool {
+	return !slices.ContainsFunc(s.decisions(), func(l anyList) bool { return !l.WasExchanged() })
+}
+
+func (s *Lists) decisions() []anyList {
+	return slices.DeleteFunc(s.each(), func(l anyList) bool { return !KindOf(l.name).IsDecision })
+}
