@@ -41,6 +41,9 @@ type twins struct {
 	tags   []*upstreamTag
 	pushed []*pushedImage
 	names  []twinName // that are compared
+
+	// A bucket has no tag histories. A tag that is recalled after all disks were replaced may therefore be denied instead of rolled back.
+	mayBeDenied []twinName
 }
 
 type twinName struct{ repo, reference string }
@@ -53,6 +56,8 @@ type upstreamTag struct {
 	recalled     []*origintest.Image
 	isRolledBack bool
 	isDeleted    bool
+
+	hasLostHistory bool
 }
 
 func (x *upstreamTag) name() string              { return "docker.io/" + x.repo }
@@ -131,7 +136,8 @@ func (w *twins) compareAt(members []*pool, names ...twinName) {
 	for _, name := range names {
 		want := w.single.nodeGets(name.repo, name.reference)
 		for _, m := range members {
-			if got := m.nodeGets(name.repo, name.reference); got != want {
+			got := m.nodeGets(name.repo, name.reference)
+			if isExcused := got == "403" && slices.Contains(w.mayBeDenied, name); got != want && !isExcused {
 				w.fail("%s %s: %s answers %s, want %s", name.repo, name.reference, m.cluster.Name, got, want)
 			}
 		}
@@ -239,6 +245,9 @@ func (w *twins) recall() {
 	digest := x.newest().Top.Digest.String()
 	w.both("recall "+x.name()+"@"+digest, func(p *pool) { p.recall(x.name(), digest, "") })
 	x.recalled = append(x.recalled, x.newest())
+	if x.hasLostHistory {
+		w.mayBeDenied = append(w.mayBeDenied, twinName{x.name(), x.tag})
+	}
 	w.compare(twinName{x.name(), x.tag}, twinName{x.name(), digest})
 }
 
@@ -343,6 +352,9 @@ func (w *twins) replaceAllDisks() {
 		return
 	}
 	w.logf("all disks are replaced")
+	for _, x := range w.tags {
+		x.hasLostHistory = true
+	}
 	w.cluster.restart(true, w.cluster.members...)
 	w.compareAll()
 }
