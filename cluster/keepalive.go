@@ -13,9 +13,8 @@ const (
 	keepaliveInterval = 3 * time.Second
 	// keepaliveTimeout is the maximum time until the next one or the final response. Up to three may be delayed.
 	keepaliveTimeout = 10 * time.Second
-	// maxKeepalives is the maximum number per request. It is enough for five minutes; registry requests time out long
-	// before.
-	maxKeepalives = 100
+	// maxKeepalives is the maximum number per request. It is enough for an hour, twice the longest timeout of an upstream.
+	maxKeepalives = 1200
 )
 
 // withKeepalive runs f and sends 103 responses until it returns.

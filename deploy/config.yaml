@@ -99,6 +99,8 @@ upstreams:
     endpoints: [https://registry-1.docker.io]
     # Whose credentials to use: shared (tidepool's) or caller (each client's own).
     access: shared
+    # How long to wait for a slow token, manifest or layer if nothing else can be served.
+    timeout: 5m
     # The maximum number of concurrent blob downloads.
     fetches: 64
     # The maximum number of connections per large blob. Extra connections are used only if they are faster.

@@ -62,12 +62,13 @@ var kinds = []struct {
 	{content.ErrNotHeld, errorKind{404, "", "tidepool; detail=not-stored"}, 0, ""}, // only for content.ToInspect
 	{content.ErrChanged, errorKind{412, "DENIED", refused}, 0, "read it again"},
 	// UNSUPPORTED is shown with the message and not tried again. Docker turns DENIED into "repository does not exist". An upstream that is
-	// a tidepool may have recalled the image too; that is also an ErrDenied.
+	// a tidepool may have recalled or withheld the image too; that is also an ErrDenied.
 	{content.ErrRecalled, errorKind{403, "UNSUPPORTED", "tidepool; detail=recalled"}, 0, ""},
-	{content.ErrDenied, errorKind{403, "DENIED", "tidepool; fwd=uri-miss; detail=denied"}, 0,
-		"check the name, and the credentials that tidepool has for this upstream"},
 	{content.ErrNew, errorKind{403, "UNSUPPORTED", "tidepool; detail=new"}, 0, ""},
 	{content.ErrUnsigned, errorKind{403, "UNSUPPORTED", "tidepool; detail=unsigned"}, 0, ""},
+	{content.ErrWithheld, errorKind{403, "DENIED", "tidepool; fwd=uri-miss; detail=denied"}, 0, ""},
+	{content.ErrDenied, errorKind{403, "DENIED", "tidepool; fwd=uri-miss; detail=denied"}, 0,
+		"check the name, and the credentials that tidepool has for this upstream"},
 	// The status depends on the client (limited.go).
 	{content.ErrLimited, errorKind{429, tooMany, "tidepool; fwd=uri-miss; detail=limited"}, 60,
 		"it is not stored here: pull it again later, or give tidepool credentials that have pulls left"},

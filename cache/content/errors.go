@@ -52,6 +52,10 @@ var (
 	// but it may be a withdrawal of access, so stored content is served only for a limited time.
 	ErrRefusing = fmt.Errorf("%w (the upstream is denying requests)", ErrUnavailable)
 
+	// ErrTimedOut means that the upstream registry was given all the time that the configuration allows. It is also an ErrUnavailable, and
+	// is not retried, since that would multiply the wait.
+	ErrTimedOut = fmt.Errorf("%w (timed out)", ErrUnavailable)
+
 	// ErrOffline means that upstream requests are turned off, by the configuration or by an operator. It is also an
 	// ErrUnavailable.
 	ErrOffline = fmt.Errorf("%w (offline mode)", ErrUnavailable)
@@ -142,7 +146,7 @@ func IsFinal(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDenied) || errors.Is(err, ErrLimited) ||
 		errors.Is(err, ErrUnsupported) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotHeld) ||
 		errors.Is(err, ErrLooped) || errors.Is(err, ErrOffline) || errors.Is(err, ErrBarred) || errors.Is(err, ErrMembersMissing) ||
-		errors.Is(err, ErrRecalled) || errors.Is(err, ErrNew) || errors.Is(err, ErrUnsigned)
+		errors.Is(err, ErrRecalled) || errors.Is(err, ErrNew) || errors.Is(err, ErrUnsigned) || errors.Is(err, ErrTimedOut)
 }
 
 // IsPersonal reports whether err may apply only to this caller. Other callers may get another answer.

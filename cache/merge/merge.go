@@ -2,6 +2,7 @@
 package merge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -11,9 +12,11 @@ import (
 )
 
 // Group merges equal requests that run at the same time into one call. The call belongs to the group and not to the
-// first request. It continues if that one is canceled. It ends with Close, or after two minutes. The zero value is
+// first request. It continues if that one is canceled. It ends with Close, or after Limit. The zero value is
 // ready to use.
 type Group[K comparable, V any] struct {
+	Limit time.Duration // for one call; 0: two minutes
+
 	mu      sync.Mutex
 	calls   map[K]*call[V]
 	closed  bool
@@ -76,7 +79,7 @@ func (g *Group[K, V]) Start(ctx context.Context, key K, fn func(context.Context)
 
 // start starts a call. g.mu must be held.
 func (g *Group[K, V]) start(ctx context.Context, key K, fn func(context.Context) (V, error)) *call[V] {
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), maxCallTime)
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(g.Limit, maxCallTime))
 	a := &call[V]{began: time.Now(), stop: stop, done: make(chan struct{})}
 	if g.calls == nil {
 		g.calls = map[K]*call[V]{}

@@ -55,7 +55,7 @@ func withAnonymousRetry(ctx context.Context, fetch func(context.Context) (conten
 func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q query, rejection error) (*response, error) {
 	isRetried, isAllowed := ctx.Value(retriedKey{}).(*atomic.Bool)
 	isAllowed = isAllowed && c.conf.Guests == 0 && !isControl(ctx)
-	if !isAllowed || !faultOf(rejection).rejected || e.gate.knows().login.scheme == basic {
+	if !isAllowed || !faultOf(rejection).rejected {
 		return nil, rejection
 	}
 	path := q.repo + "/" + q.tail

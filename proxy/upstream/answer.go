@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 
@@ -57,6 +58,9 @@ func (c *registryClient) isLoop(header http.Header) bool {
 	return false
 }
 
+// harborPolicy is Harbor's error code for an image that a project's vulnerability or signature policy blocks.
+const harborPolicy = "PROJECTPOLICYVIOLATION"
+
 // refusal returns the error for an answer without content.
 func (c *registryClient) refusal(r *response) error {
 	if r.isLimit() {
@@ -67,7 +71,9 @@ func (c *registryClient) refusal(r *response) error {
 	if text != "" {
 		told += ": " + text
 	}
-	f := &upstreamError{status: r.StatusCode, code: code, text: told, answer: told, scope: c.scopeOf(r), marked: markedScope(r) != ""}
+	f := &upstreamError{
+		status: r.StatusCode, code: code, text: told, answer: told, step: netdiag.Response, scope: c.scopeOf(r), marked: markedScope(r) != "",
+	}
 	if !r.foreign {
 		f.cause, f.offline, f.page = tidepoolReason(r), isOffline(r), strings.HasPrefix(mediaType(r.Header), "text/")
 	}
@@ -76,6 +82,10 @@ func (c *registryClient) refusal(r *response) error {
 		q = forImage // a tidepool has said why it refuses
 	}
 	means := meaningOf(r.StatusCode, q)
+	if r.StatusCode == http.StatusPreconditionFailed && code == harborPolicy && q != forWrite {
+		means = denied
+		f.cause = content.ErrWithheld // so that denied_is_missing does not hide the reason
+	}
 	f.kind = means.kind
 	f.blame = means.blame && f.scope == chain.Endpoint
 	f.unsure = means.unsure

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,14 +32,16 @@ const (
 // loginRequest makes one request to an endpoint with one login, in the form that the endpoint asks for.
 type loginRequest struct {
 	*registryClient
-	e     *endpoint
-	q     query
-	in    *visit // with the login
-	state loginState
-	asked challenge     // that is to be answered
-	sent  authorization // by the last request
-	tries int           // requests made
-	guess bool          // nobody has asked for the login: the endpoint may hide things from requests without one
+	e       *endpoint
+	q       query
+	in      *visit // with the login
+	state   loginState
+	asked   challenge     // that is to be answered
+	sent    authorization // by the last request
+	refused Secret        // a stored token that was refused, and is being replaced
+	renewal renewalKey    // of that token
+	tries   int           // requests made
+	guess   bool          // nobody has asked for the login: the endpoint may hide things from requests without one
 }
 
 // ask makes the request q to e and returns the answer if it is content.
@@ -118,6 +121,9 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 			if d.sent.answer.scheme == basic && (r.foreign || r.StatusCode < 400) { // who is sent elsewhere is welcome
 				d.e.gate.accept(d.in.login)
 			}
+			if d.refused != "" {
+				d.e.gate.endRenewal(d.renewal, r)
+			}
 			if r.foreign || !d.next(ctx, r) {
 				return r, nil
 			}
@@ -142,26 +148,31 @@ func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 	if d.guess && r.StatusCode < 400 {
 		d.e.gate.learn(func(l *learned) { l.login = d.sent.answer })
 	}
+	asked := parseChallenge(r.Header.Values("WWW-Authenticate"))
+	renamed := d.q.repo != "" && asked.repo != "" && asked.repo != d.e.called(d.q.repo) && r.StatusCode == http.StatusUnauthorized
+	if renamed {
+		d.e.call(d.q.repo, asked.repo)
+	}
+	asked.repo = "" // it holds for this repository alone
+	isNewChallenge := r.StatusCode == http.StatusUnauthorized && asked.scheme != open && (asked != d.sent.answer || renamed)
 	mayHide := r.StatusCode == http.StatusNotFound || r.StatusCode == http.StatusForbidden // instead of asking for a login
+	refusesToken := d.refusesToken(r)
 	switch {
 	case mayHide && d.state == loginAnonymous && !d.in.login.anonymous() && d.guessLogin(ctx):
 		r.drop()
-		return true
-	case r.StatusCode == http.StatusForbidden:
-		d.state = loginRefused
-		return true
-	case r.StatusCode != http.StatusUnauthorized:
+	case refusesToken && !renamed && d.shouldRenew(ctx, r):
+		d.renew(r, isNewChallenge)
+	case !isDenial(r.StatusCode):
 		return false
-	}
-	d.state, d.asked = loginChallenged, parseChallenge(r.Header.Values("WWW-Authenticate"))
-	renamed := d.q.repo != "" && d.asked.repo != "" && d.asked.repo != d.e.called(d.q.repo)
-	if renamed {
-		d.e.call(d.q.repo, d.asked.repo)
-	}
-	d.asked.repo = ""                                              // it holds for this repository alone
-	isSame := d.sent.fresh && d.asked == d.sent.answer && !renamed // another like it would be refused too
-	if isSame || d.asked.scheme == open || d.asked.scheme == basic && d.in.login.username == "" || d.tries > maxLoginTries {
+	case r.StatusCode == http.StatusForbidden, d.tries > maxLoginTries:
 		d.state = loginRefused
+	case asked.scheme == open, asked.scheme == basic && d.in.login.username == "":
+		d.state = loginRefused
+	case !isNewChallenge && (d.sent.fresh || refusesToken): // another like it would be refused too
+		d.state = loginRefused
+	default:
+		d.state = loginChallenged
+		d.asked = asked
 	}
 	return true
 }
@@ -174,7 +185,7 @@ func (d *loginRequest) authorize(ctx context.Context, r *response) error {
 	if r != nil {
 		r.drop()
 	}
-	next, err := d.authorizationFor(ctx, d.e, d.in.login, d.asked, d.q, d.sent)
+	next, err := d.authorizationFor(ctx, d.e, d.in.login, d.asked, d.q, cmp.Or(d.sent.header, d.refused))
 	switch {
 	case err == nil:
 		d.state, d.sent = loginAuthorized, next
@@ -204,7 +215,7 @@ func (d *loginRequest) guessLogin(ctx context.Context) bool {
 		asked = challenge{scheme: basic} // it lets everybody in, and may show more to who has a login
 	}
 	asked.repo = ""
-	next, err := d.authorizationFor(ctx, d.e, d.in.login, asked, d.q, authorization{})
+	next, err := d.authorizationFor(ctx, d.e, d.in.login, asked, d.q, "")
 	if err != nil || next.header == "" {
 		return false
 	}
@@ -214,7 +225,7 @@ func (d *loginRequest) guessLogin(ctx context.Context) bool {
 
 // authorizationFor makes the authorization that the challenge c asks for. refused is one that was not accepted.
 func (c *registryClient) authorizationFor(ctx context.Context, e *endpoint, who credential, asked challenge, q query,
-	refused authorization) (authorization, error) {
+	refused Secret) (authorization, error) {
 	switch {
 	case asked.scheme == open, asked.scheme == basic && who.username == "":
 		return authorization{}, nil
@@ -223,7 +234,7 @@ func (c *registryClient) authorizationFor(ctx context.Context, e *endpoint, who 
 	case who.bearer != "":
 		return authorization{header: "Bearer " + who.bearer, answer: asked, fresh: true}, nil
 	}
-	t, fresh, err := c.token(ctx, e, tokenKey{c.name, asked.realm, asked.service, e.scope(q), who}, refused.header)
+	t, fresh, err := c.token(ctx, e, tokenKey{c.name, asked.realm, asked.service, e.scope(q), who}, refused)
 	return authorization{header: t, answer: asked, fresh: fresh}, err
 }
 
@@ -232,7 +243,7 @@ func (c *registryClient) authorizationFor(ctx context.Context, e *endpoint, who 
 func (c *registryClient) authError(ctx context.Context, e *endpoint, who credential, p authorization, r *response) error {
 	err := c.refusal(r)
 	switch {
-	case errors.Is(err, content.ErrLimited), errors.Is(err, content.ErrRecalled), errors.Is(err, content.ErrWithheld): // another login changes nothing
+	case errors.Is(err, content.ErrLimited), final(err), errors.Is(err, content.ErrWithheld): // another login changes nothing
 		return err
 	case who.anonymous() && c.shared.NoProxy: // a command gives advice of its own
 		return err

@@ -89,16 +89,17 @@ func (b *blobRanges) Connections() int { return b.client.conf.Connections }
 
 // Open requests a further range.
 func (b *blobRanges) Open(ctx context.Context, want content.Want, optional bool) (content.Answer, error) {
-	take := func() error { return b.client.acquire(ctx, false) }
+	ctx, slot := b.client.withSlot(ctx)
+	take := func() error { return slot.acquire(ctx, false) }
 	if optional {
-		take = b.acquireOptional
+		take = func() error { return b.acquireOptional(slot) }
 	}
 	if err := take(); err != nil {
 		return content.Answer{}, err
 	}
-	a, err := b.client.attempt(ctx, b.e, func(*endpoint) (content.Answer, error) { return b.ask(ctx, want) })
+	a, err := b.client.attempt(ctx, b.e, b.ref, false, func(ctx context.Context, _ *endpoint) (content.Answer, error) { return b.ask(ctx, want) })
 	if err != nil {
-		b.client.release()
+		slot.release()
 	}
 	return a, err
 }
@@ -125,25 +126,32 @@ func (b *blobRanges) ask(ctx context.Context, want content.Want) (content.Answer
 
 // body returns the body of r, of which length bytes were announced.
 func (b *blobRanges) body(r *response, length int64) *body {
-	return b.client.blobBody(r, length, b.client.release)
+	return b.client.blobBody(r, length, slotOf(r.ctx).release)
 }
 
 func (b *blobRanges) query() query {
 	return query{method: http.MethodGet, repo: b.ref.Repo, tail: "blobs/" + b.ref.Digest.String(), blob: true}
 }
 
-// request returns the answer to q.
+// request returns the answer to q, with the download's slot held.
 func (b *blobRanges) request(ctx context.Context, q query) (*response, error) {
 	ctx = context.WithValue(ctx, retriedKey{}, b.retried)
 	r, err := b.send(ctx, q)
-	if err != nil || !b.e.isDoubtful(r) {
-		return r, err
+	if err == nil && b.e.isDoubtful(r) {
+		r.drop()
+		if err := b.checkLabel(ctx); err != nil {
+			return nil, err
+		}
+		r, err = b.send(ctx, q)
 	}
-	r.drop()
-	if err := b.checkLabel(ctx); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return b.send(ctx, q)
+	if err := slotOf(ctx).acquire(ctx, false); err != nil {
+		r.drop()
+		return nil, err
+	}
+	return r, nil
 }
 
 // send sends q to the storage server, or else to the registry.
@@ -155,7 +163,7 @@ func (b *blobRanges) send(ctx context.Context, q query) (*response, error) {
 			return r, nil
 		case err == nil:
 			r.drop()
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, faultOf(err).slow:
 			return nil, err
 		}
 		b.storage.CompareAndSwap(u, nil)
@@ -169,15 +177,12 @@ func (b *blobRanges) send(ctx context.Context, q query) (*response, error) {
 
 // acquireOptional takes a download slot if half of them stay free for other downloads, and the bandwidth is not used up. If
 // the range would be requested from the registry itself, half of its rate limit must be free too.
-func (b *blobRanges) acquireOptional() error {
+func (b *blobRanges) acquireOptional(s *slot) error {
 	c := b.client
 	busy := slices.ContainsFunc(c.lines, (*bandwidthLimiter).isBusy)
-	if !busy && 2*(len(c.slots)+1) <= cap(c.slots) && (b.storage.Load() != nil || b.e.gate.hasSpareRate()) {
-		select {
-		case c.slots <- struct{}{}:
-			return nil
-		default:
-		}
+	hasRoom := !busy && 2*(len(c.slots)+1) <= cap(c.slots)
+	if hasRoom && (b.storage.Load() != nil || b.e.gate.hasSpareRate()) && s.tryAcquire() {
+		return nil
 	}
 	return refused(content.ErrLimited, "the limits of %s leave no room for another connection", c.name)
 }

@@ -16,11 +16,12 @@ func (b *blobRanges) OpenParts(ctx context.Context, parts []content.Part) (conte
 	if b.e.gate.knows().oneRange {
 		return nil, b.oneRange()
 	}
-	if err := b.client.acquire(ctx, false); err != nil {
+	ctx, slot := b.client.withSlot(ctx)
+	if err := slot.acquire(ctx, false); err != nil {
 		return nil, err
 	}
 	var answer *partsBody
-	_, err := b.client.attempt(ctx, b.e, func(*endpoint) (a content.Answer, err error) {
+	_, err := b.client.attempt(ctx, b.e, b.ref, false, func(ctx context.Context, _ *endpoint) (a content.Answer, err error) {
 		answer, err = b.askParts(ctx, parts)
 		if err == nil {
 			a.Body = answer.body
@@ -28,7 +29,7 @@ func (b *blobRanges) OpenParts(ctx context.Context, parts []content.Part) (conte
 		return a, err
 	})
 	if err != nil {
-		b.client.release()
+		slot.release()
 		return nil, err
 	}
 	return answer, nil

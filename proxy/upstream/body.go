@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 )
 
 // body is an answer's body. A read fails if no byte arrives for a while; pauses between reads do not count. It returns
@@ -17,8 +18,9 @@ import (
 type body struct {
 	r     *response
 	left  int64 // bytes still to come; negative: not announced
-	stall time.Duration
+	pos   int64 // of the next byte, in the whole content
 	watch *time.Timer
+	stalls
 	ended error // what every Read after the last returns; only the reader touches it
 
 	count   func(n int)
@@ -29,9 +31,12 @@ type body struct {
 }
 
 // newBody wraps r's body, of which left bytes were announced.
-func newBody(r *response, left int64, stall time.Duration, count func(int), done func()) *body {
-	b := &body{r: r, left: left, stall: stall, count: count, done: done}
-	b.watch = time.AfterFunc(stall, func() { r.cancel(broken("%s sent nothing for %v", r.host, stall)) })
+func newBody(r *response, left int64, count func(int), done func()) *body {
+	b := &body{r: r, left: left, count: count, done: done, stalls: stallsOf(r)}
+	if r.StatusCode == http.StatusPartialContent {
+		b.pos = r.asked.off
+	}
+	b.watch = time.AfterFunc(time.Hour, func() { r.cancel(errStalled) })
 	b.watch.Stop()
 	return b
 }
@@ -47,10 +52,11 @@ func (b *body) Read(p []byte) (int, error) {
 	case b.left > 0 && int64(len(p)) > b.left:
 		p = p[:b.left]
 	}
-	b.watch.Reset(b.stall)
+	b.watch.Reset(b.stallLimit())
 	n, err := b.r.Body.Read(p)
 	b.watch.Stop()
 	b.count(n)
+	b.pos += int64(n)
 	if n > 0 {
 		b.brought.Store(true)
 		if wait := b.r.lines.take(b.r.ctx, n); wait != nil && err == nil {
@@ -77,23 +83,31 @@ func (b *body) end(extra int, err error) error {
 	}
 	switch {
 	case extra > 0:
-		err = broken("the response is longer than announced")
+		err = b.broken(nil, "the response is longer than announced")
 	case err == nil: // nothing yet behind the last byte announced
 		return nil
 	case err == io.EOF && b.left <= 0:
 		b.ended = io.EOF
 		b.settle(nil)
 		return io.EOF
+	case errors.Is(context.Cause(b.r.ctx), errStalled):
+		err = b.stalled()
 	case err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF):
-		err = &upstreamError{kind: content.ErrUnavailable, cause: io.ErrUnexpectedEOF, blame: true, text: short}
+		err = b.broken(io.ErrUnexpectedEOF, short)
 	case b.r.ctx.Err() != nil: // our own reason comes before the transport's
 		err = context.Cause(b.r.ctx)
 	default:
-		err = &upstreamError{kind: content.ErrUnavailable, cause: err, blame: true, text: b.r.host + ": " + b.r.clean(err.Error())}
+		err = b.broken(err, b.r.clean(err.Error()))
 	}
 	b.ended = err
 	b.settle(err)
 	return err
+}
+
+func (b *body) broken(cause error, text string) error {
+	f := brokenAt(b.r.host, netdiag.Body, "%s", text)
+	f.cause = cause
+	return f
 }
 
 // Close closes the body and finishes the request.

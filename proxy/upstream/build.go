@@ -9,6 +9,8 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // faults collects the errors of a Config.
@@ -33,10 +35,12 @@ func newRegistryClient(conf Config, s *shared, written bool) (*registryClient, e
 	c := &registryClient{
 		name: conf.Name, conf: conf, shared: s, count: s.Counters.of(conf.Name, written), slots: make(chan struct{}, conf.Fetches),
 		lines: lines{{rate: func(time.Time) int64 { return conf.Limit }}, &s.uplink}, long: newLongLists(),
+		deadlines: newDeadlines(s.Timeouts, conf.Timeout),
 	}
 	c.marks, _ = lru.New[credential, mark](maxMarks) // fails only for a size below 1
+	c.answered, _ = lru.New[content.Ref, *endpoint](maxAnswered)
 	c.offline.Store(conf.Offline)
-	c.guard = newGuard(conf, s, c.offlineError)
+	c.guard = newGuard(conf, s, c.deadlines, c.offlineError)
 	if conf.Name == "" {
 		f.add("", errors.New("an upstream needs a name"))
 	}
@@ -82,6 +86,9 @@ func (c *registryClient) addLimits(conf Config, f *faults) {
 		c.conf.Reserve = defaultReserve
 	case conf.Reserve > 100:
 		f.add("reserve", errors.New("write a share of the pull limit, 0% to 100%"))
+	}
+	if conf.Timeout < 0 || conf.Timeout > longestTimeout {
+		f.add("timeout", errors.New("write a duration of up to 30m"))
 	}
 	if p := conf.Requests; p != (Pace{}) && (p.Requests < 1 || p.Requests > maxPace || p.Window <= 0) {
 		f.add("requests", fmt.Errorf("write 1 to %d requests per period, such as 100/m", maxPace))

@@ -153,7 +153,7 @@ func TestSilenceOnOneQuestion(t *testing.T) {
 		go h.Resolve(t.Context(), tagsRef(), cache.Whole)
 		time.Sleep(10 * time.Second)
 		mustSlurp(t, h, tagRef("latest"))
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if s := h.Stats()[0]; s.Failures != 1 || s.Endpoints[0].Circuit != "closed" {
 			t.Errorf("%+v", s)

@@ -53,6 +53,10 @@ type Config struct {
 
 	Offline bool // nobody is asked, until SetOffline says otherwise
 
+	// Timeout is how long a token, a response or a body that cannot be resumed is waited for, if no other endpoint has it; 0: 5 minutes.
+	// Options.Timeouts take precedence.
+	Timeout time.Duration
+
 	Fetches int // blob downloads at a time; 0: 64
 	// Connections is how many requests for one blob run at a time, where that makes its download faster; 0: 4, 1: never
 	// more than one.
@@ -124,13 +128,14 @@ type Options struct {
 	Log *zap.Logger // nil: silence
 }
 
-// Timeouts tell a dead upstream from a slow one. There is no timeout for a whole blob.
+// Timeouts are hard limits, after which a request fails. Those that are 0 leave it to tidepool to tell a slow upstream from a dead one, within
+// Config.Timeout. There is no timeout for a whole blob.
 type Timeouts struct {
-	Connect  time.Duration // for one TCP connection; 0: 5 s
+	Connect  time.Duration // for one TCP connection, and for a DNS lookup; 0: 5 s and 30 s
 	TLS      time.Duration // for one handshake; 0: 10 s
-	Headers  time.Duration // from a request to the head of its answer; 0: 15 s
-	Stall    time.Duration // without a byte of a body; 0: 15 s
-	Document time.Duration // for the whole of a manifest, a page of a list or a token; 0: 1 minute
+	Headers  time.Duration // from a request to the head of its answer; 0: Config.Timeout
+	Stall    time.Duration // without a byte of a body; 0: 15 s, or Config.Timeout if a new request would not help
+	Document time.Duration // for the whole of a manifest, a page of a list or a token; 0: a minute more than Config.Timeout
 }
 
 // ConfigError is one fault of a Config.

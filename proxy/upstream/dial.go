@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,11 +28,12 @@ type dialPolicy struct {
 	home     atomic.Uint32 // in what network they were found: a nearness
 	known    hosts         // belonging to well-known registries: may be reached through a proxy that resolves names for us
 
-	shared  *shared
-	proxy   func(*http.Request) (*url.URL, error)
-	proxies sync.Map // those that proxy has named, by host:port; as few as the operator has
-	dialer  net.Dialer
-	offline func() error
+	shared    *shared
+	proxy     func(*http.Request) (*url.URL, error)
+	proxies   sync.Map // those that proxy has named, by host:port; as few as the operator has
+	dialer    net.Dialer
+	deadlines deadlines
+	offline   func() error
 }
 
 // errInside is the error for an address that is not allowed.
@@ -47,10 +47,11 @@ const (
 	silence = probeAfter + probes*probeEvery
 )
 
-func newGuard(conf Config, s *shared, offline func() error) *dialPolicy {
+func newGuard(conf Config, s *shared, limits deadlines, offline func() error) *dialPolicy {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeEvery, Count: probes}
-	g := &dialPolicy{registry: conf.Name, shared: s, proxy: conf.Proxy, offline: offline,
-		dialer: net.Dialer{KeepAliveConfig: keepAlive, Resolver: s.Resolver}}
+	limitSilence := func(_, _ string, socket syscall.RawConn) error { return system.LimitSilence(socket, silence) }
+	g := &dialPolicy{registry: conf.Name, shared: s, proxy: conf.Proxy, offline: offline, deadlines: limits,
+		dialer: net.Dialer{KeepAliveConfig: keepAlive, Control: limitSilence}}
 	if g.proxy == nil {
 		g.proxy = s.Proxy
 	}
@@ -66,9 +67,9 @@ func (g *dialPolicy) dial(ctx context.Context, network, addr string) (net.Conn, 
 	if err := cmp.Or(context.Cause(g.shared.closing), g.offline()); err != nil {
 		return nil, err
 	}
-	timeout := g.shared.Timeouts.Connect
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no connection to %s within %v: %w", addr, timeout, os.ErrDeadlineExceeded))
+	ctx, cancel := context.WithCancel(ctx) // net/http lets a dial outlive its request
 	defer cancel()
+	defer context.AfterFunc(g.shared.closing, cancel)()
 	var c net.Conn
 	var err, lack error // lack: of room here
 	for range retry.After(ctx, slices.Values(scarcePauses)) {
@@ -80,8 +81,6 @@ func (g *dialPolicy) dial(ctx context.Context, network, addr string) (net.Conn, 
 	switch {
 	case err != nil && lack != nil:
 		return nil, lack
-	case err != nil && ctx.Err() != nil:
-		return nil, context.Cause(ctx)
 	case err != nil:
 		return nil, err
 	}
@@ -99,65 +98,6 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-func (g *dialPolicy) connect(ctx context.Context, network, addr string) (net.Conn, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case g.shared.Dial == nil:
-		d := g.dialer
-		d.ControlContext = func(_ context.Context, _, address string, socket syscall.RawConn) error {
-			if err := g.checkText(ctx, host, port, address); err != nil {
-				return err
-			}
-			return system.LimitSilence(socket, silence)
-		}
-		return d.DialContext(ctx, network, addr)
-	case g.shared.Resolver == nil:
-		if err := g.checkText(ctx, host, port, addr); err != nil {
-			return nil, err
-		}
-		return g.shared.Dial(ctx, network, addr)
-	default:
-		return g.resolveAndDial(ctx, network, host, port)
-	}
-}
-
-// resolveAndDial connects with a dialer that takes addresses only.
-func (g *dialPolicy) resolveAndDial(ctx context.Context, network, host, port string) (net.Conn, error) {
-	addrs, err := g.shared.Resolver.LookupNetIP(ctx, "ip", host)
-	if err != nil {
-		return nil, err
-	}
-	var failed error
-	for _, a := range addrs {
-		if err := g.check(ctx, host, port, a); err != nil {
-			failed = err
-			continue
-		}
-		c, err := g.shared.Dial(ctx, network, net.JoinHostPort(a.Unmap().String(), port))
-		if err == nil {
-			return c, nil
-		}
-		failed = err
-	}
-	return nil, failed
-}
-
-// checkText is check for a host and port as dialers have them. A name is accepted, because it is not an address yet.
-func (g *dialPolicy) checkText(ctx context.Context, host, port, address string) error {
-	text, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return err
-	}
-	a, err := netip.ParseAddr(text)
-	if err != nil {
-		return nil
-	}
-	return g.check(ctx, host, port, a)
-}
-
 func (g *dialPolicy) check(ctx context.Context, host, port string, a netip.Addr) error {
 	if _, isProxy := g.proxies.Load(net.JoinHostPort(host, port)); isProxy || g.written.has(host, port) {
 		if g.own.has(host, port) {
@@ -173,8 +113,12 @@ func (g *dialPolicy) check(ctx context.Context, host, port string, a netip.Addr)
 	if host != a.String() {
 		is = "at the private address " + a.String()
 	}
-	return fmt.Errorf("%w: %s is %s; to allow it, add %q to redirect_hosts under upstreams.%s",
-		errInside, host, is, host, g.registry)
+	allow := fmt.Sprintf("to allow it, add %q to redirect_hosts under upstreams.%s", host, g.registry)
+	if fakeAddresses.Contains(a) && host != a.String() {
+		allow = fmt.Sprintf("if a fake-IP VPN answers DNS, add %s to redirect_hosts; else add %q to redirect_hosts under upstreams.%s",
+			fakeAddresses, host, g.registry)
+	}
+	return fmt.Errorf("%w: %s is %s; %s", errInside, host, is, allow)
 }
 
 // choose returns the proxy for a request if the target is allowed. A proxy resolves names itself, so the target must be
@@ -195,6 +139,9 @@ func (g *dialPolicy) choose(r *http.Request) (*url.URL, error) {
 	return p, nil
 }
 
+// fakeAddresses are reserved for benchmarks. Some VPN clients answer every DNS query with one of them, to intercept the connection.
+var fakeAddresses = netip.MustParsePrefix("198.18.0.0/15")
+
 // inside are networks without public registries, besides those that net/netip knows: "this" network, carrier-grade NAT
 // (which contains a cloud's metadata service), protocol assignments, benchmarks, reserved ones, IPv6 site-local, and
 // the address that Azure puts into every virtual network.
@@ -203,7 +150,7 @@ var inside = []netip.Prefix{
 	netip.MustParsePrefix("100.64.0.0/10"),
 	netip.MustParsePrefix("168.63.129.16/32"),
 	netip.MustParsePrefix("192.0.0.0/24"),
-	netip.MustParsePrefix("198.18.0.0/15"),
+	fakeAddresses,
 	netip.MustParsePrefix("240.0.0.0/4"),
 	netip.MustParsePrefix("fec0::/10"),
 }

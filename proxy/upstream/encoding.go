@@ -34,7 +34,7 @@ func (b *blobRanges) checkLabel(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	whole, sum := newBody(r, r.ContentLength, b.client.shared.Timeouts.Stall, b.client.count.read, func() {}), b.ref.Digest.Hash()
+	whole, sum := newBody(r, r.ContentLength, b.client.count.read, func() {}), b.ref.Digest.Hash()
 	defer whole.Close()
 	if _, err := io.Copy(sum, whole); err != nil {
 		return err

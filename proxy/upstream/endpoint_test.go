@@ -235,8 +235,13 @@ func TestTimeouts(t *testing.T) {
 	})
 	t.Run("headers", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			h := registries(t, upstream.Options{Dial: silent}, upstream.Config{Endpoints: []string{"http://reg.test"}})
-			took(t, 15*time.Second, func() error { return second(h.Resolve(t.Context(), tagRef("x"), cache.Whole)) }, "timeout awaiting response headers")
+			resolve := func(explicit upstream.Timeouts, limit time.Duration) func() error {
+				h := registries(t, upstream.Options{Dial: silent, Timeouts: explicit}, upstream.Config{Endpoints: []string{"http://reg.test"}, Timeout: limit})
+				return func() error { return second(h.Resolve(t.Context(), tagRef("x"), cache.Whole)) }
+			}
+			took(t, 5*time.Minute, resolve(upstream.Timeouts{}, 0), "response error: nothing arrived within 5m0s (timeout under upstreams.reg.test)")
+			took(t, 3*time.Second, resolve(upstream.Timeouts{}, 3*time.Second), "nothing arrived within 3s")
+			took(t, 40*time.Second, resolve(upstream.Timeouts{Headers: 40 * time.Second}, time.Minute), "timeout awaiting response headers")
 		})
 	})
 	t.Run("a body", func(t *testing.T) {
@@ -268,7 +273,11 @@ func TestTimeouts(t *testing.T) {
 			o.When(origintest.GET).Pace(10)
 			var n origintest.Net
 			h := registries(t, upstream.Options{Dial: n.DialContext}, at(origintest.ServeIn(t, &n, "hub.test:80", o)))
-			took(t, time.Minute, func() error { return second(h.Open(t.Context(), tagRef("latest"), cache.Whole)) }, "did not finish its response within 1m0s")
+			open := func() error { return second(h.Open(t.Context(), tagRef("latest"), cache.Whole)) }
+			took(t, 6*time.Minute, open, "did not finish its response within 6m0s")
+			explicit := upstream.Options{Dial: n.DialContext, Timeouts: upstream.Timeouts{Document: time.Minute}}
+			h = registries(t, explicit, upstream.Config{Endpoints: []string{"http://hub.test"}})
+			took(t, time.Minute, open, "did not finish its response within 1m0s")
 		})
 	})
 }

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 
@@ -19,6 +21,7 @@ type upstreamError struct {
 	blame    bool
 	unasked  bool   // no request was sent
 	silent   bool   // nothing came within a time-out: who asks again at once waits as long
+	slow     bool   // see tooSlow
 	unsure   bool   // see meaning
 	refusing bool   // see asRefusal
 	page     bool   // the answer is a web page or plain text, which registries seldom send
@@ -27,6 +30,7 @@ type upstreamError struct {
 	status   int    // of the answer that said no; 0 where there was none
 	code     string // the specification's, of that answer
 	text     string
+	step     netdiag.Step // that failed; empty: unknown, or none did
 
 	scope       chain.Scope // of that answer
 	marked      bool        // another tidepool has stated the scope
@@ -36,6 +40,9 @@ type upstreamError struct {
 }
 
 func (f *upstreamError) Error() string { return f.text }
+
+// FailedStep implements netdiag.Failure.
+func (f *upstreamError) FailedStep() netdiag.Step { return f.step }
 
 func (f *upstreamError) Unwrap() []error {
 	all := []error{f.kind}
@@ -51,6 +58,13 @@ func (f *upstreamError) Unwrap() []error {
 // broken returns an error that the endpoint is to blame for.
 func broken(format string, args ...any) *upstreamError {
 	return &upstreamError{kind: content.ErrUnavailable, blame: true, text: fmt.Sprintf(format, args...)}
+}
+
+// brokenAt is broken for one step of a request to a host.
+func brokenAt(host string, step netdiag.Step, format string, args ...any) *upstreamError {
+	f := broken("%s: %s error: %s", host, step, fmt.Sprintf(format, args...))
+	f.step = step
+	return f
 }
 
 // refused returns an error that says nothing about the endpoint's health.
@@ -141,8 +155,12 @@ func (v *endpointErrors) err(ref content.Ref) error {
 	return fmt.Errorf("%s: no endpoint is available: %w", ref, content.ErrUnavailable)
 }
 
-// final reports whether another endpoint would only repeat err.
+// finalErrors end a fetch. Another endpoint would only repeat the first four, and would bypass another tidepool's rules for the others.
+var finalErrors = []error{
+	content.ErrUnchanged, content.ErrUnsupported, content.ErrClosed, content.ErrOffline,
+	content.ErrRecalled, content.ErrNew, content.ErrUnsigned,
+}
+
 func final(err error) bool {
-	return errors.Is(err, content.ErrUnchanged) || errors.Is(err, content.ErrUnsupported) || errors.Is(err, content.ErrClosed) ||
-		errors.Is(err, content.ErrOffline)
+	return slices.ContainsFunc(finalErrors, func(kind error) bool { return errors.Is(err, kind) })
 }

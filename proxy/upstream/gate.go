@@ -17,6 +17,7 @@ import (
 // All that decides about this is the state of the gate. It is saved, told to other members, and shown.
 type gate struct {
 	pullsAnswered atomic.Uint64 // tells whether a pull has overtaken another request
+	responses     atomic.Uint64 // of the endpoint and its token server, with any status
 
 	client *registryClient
 	at     *endpoint
@@ -30,6 +31,11 @@ type gate struct {
 	learned  learned
 	accounts accounts
 	private  map[string]time.Time // paths that an anonymous retry was refused, and when
+
+	isSuspect  bool                 // a ping is finding out whether the endpoint is slow or down
+	watchUntil time.Time            // see isWatched; zero: the endpoint is not being watched
+	stalled    map[string]lastStall // by a blob's path
+	renewals   map[renewalKey]renewal
 }
 
 const (
@@ -46,10 +52,11 @@ func doubled(first, longest time.Duration, n int) time.Duration {
 
 // entry is what wants to pass a gate.
 type entry struct {
-	kind  entryKind
-	login credential // that is to be used
-	pull  bool       // the request with this login counts as a pull
-	repo  string     // that the request is for
+	kind   entryKind
+	login  credential  // that is to be used
+	pull   bool        // the request with this login counts as a pull
+	repo   string      // that the request is for
+	object content.Ref // that a fetch is for
 }
 
 // entry returns the entry for making q with a login.
@@ -73,8 +80,14 @@ type visit struct {
 	trial         chan struct{} // of a fetch that finds out whether the endpoint answers again
 	isBackground  bool          // no client waits for it
 	isProbe       bool
+	isSpare       bool   // the cache has an answer of its own
 	brought       bool   // the fetch has brought content
 	pullsAnswered uint64 // gate.pullsAnswered when it began
+
+	// These are for a fetch.
+	ctx            context.Context // of its requests
+	cancel         context.CancelCauseFunc
+	hasAlternative atomic.Bool // it waits for a response, and another endpoint is left to ask
 
 	// These are for a pull.
 	number     uint64 // 0: it is none
@@ -94,7 +107,10 @@ func (g *gate) enter(ctx context.Context, in entry) (p *visit, err error) {
 	case wholeFetch:
 		p.isBackground = isBackground(ctx)
 		p.isProbe = isProbe(ctx)
-		p.trial, err = g.awaitHealth(ctx)
+		p.isSpare = content.SpareOf(ctx)
+		if p.trial, err = g.awaitHealth(ctx); err == nil {
+			p.ctx, p.cancel = context.WithCancelCause(context.WithValue(ctx, visitKey{}, p))
+		}
 	case withLogin:
 		if err = g.suspended(in.login); err == nil && in.pull {
 			err = g.reservePull(ctx, p)
@@ -113,6 +129,7 @@ func (p *visit) leave(err error) {
 	g := p.gate
 	switch p.kind {
 	case wholeFetch:
+		p.cancel(context.Canceled)
 		g.noteHealth(p, err)
 	case withLogin:
 		g.mu.Lock()

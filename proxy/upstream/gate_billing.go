@@ -42,7 +42,7 @@ func (b *bill) take() bool {
 // charge decides whether the response r has cost its client a pull of l.
 func (p *visit) charge(l *pullLimit, r *response) {
 	b := &l.bill
-	isFetch := r.counted && r.StatusCode == http.StatusOK
+	isFetch := r.asked.counted() && r.StatusCode == http.StatusOK
 	p.isCounted = isFetch && (b.take() || !b.isExact && r.isPull())
 	if b.owing != nil && b.isExact && b.take() {
 		p.gate.pullLedger(l.Account).Record(*b.owing, l.Said, l.window())

@@ -19,20 +19,23 @@ import (
 // Then it is half-open: one passes, and its result decides.
 //
 // A quick failure costs a client little and is often over with the next request, so only several in a row open the
-// circuit. A timeout costs every client the whole wait, so it opens the circuit at once, unless other requests were
-// answered meanwhile. An endpoint that has failed is asked after the others.
+// circuit. A connection that times out costs every client the whole wait, so it opens the circuit at once, unless other requests were
+// answered meanwhile. gate_slow.go deals with slow responses. An endpoint that has failed is asked after the others.
 type health struct {
-	fails     int           // in a row
-	since     time.Time     // the first of them
-	failed    time.Time     // the last of them
-	retry     time.Time     // until then other endpoints are asked first
-	why       string        // the last failure; empty: a request was answered since
-	told      time.Time     // when that was
-	opened    int           // how often in a row the circuit was opened; 0: it is closed
-	trialFrom time.Time     // of an open one: when there may be a trial
-	heard     time.Time     // when content last began to come
-	trial     chan struct{} // closed when the trial under way is over; nil: there is none
-	hitClient bool          // a client was waiting for one of the failed fetches
+	fails     int              // in a row
+	since     time.Time        // the first of them
+	failed    time.Time        // the last of them
+	retry     time.Time        // until then other endpoints are asked first
+	why       string           // the last failure; empty: a request was answered since
+	told      time.Time        // when that was
+	opened    int              // how often in a row the circuit was opened; 0: it is closed
+	trialFrom time.Time        // of an open one: when there may be a trial
+	heard     time.Time        // when content last began to come
+	trial     chan struct{}    // closed when the trial under way is over; nil: there is none
+	hitClient bool             // a client was waiting for one of the failed fetches
+	isSilent  bool             // the last failure was a timeout
+	hanging   []content.Ref    // the first few objects that have been overdue since content last came
+	broken    []content.Digest // the last few blobs among the failures in a row
 }
 
 const (
@@ -56,7 +59,9 @@ func (g *gate) awaitHealth(ctx context.Context) (mine chan struct{}, err error) 
 		g.mu.Lock()
 		h := &g.health
 		other, closed := h.trial, h.opened == 0
-		if !closed && other == nil && !time.Now().Before(h.trialFrom) {
+		isWatched := content.SpareOf(ctx) && !isBackground(ctx) && g.isWatched(time.Now())
+		isTrialDue := !closed && other == nil && !time.Now().Before(h.trialFrom)
+		if isTrialDue && !isWatched {
 			mine = make(chan struct{})
 			h.trial = mine
 		}
@@ -111,52 +116,71 @@ func (g *gate) markAnswering() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.health.heard, g.health.opened, g.learned.content = time.Now(), 0, true
+	g.health.hanging = nil
 	g.health.end(g.health.trial)
 }
 
 // noteHealth records the result of a fetch. A refusal is an answer.
 func (g *gate) noteHealth(p *visit, err error) {
 	fault := faultOf(err)
-	g.mu.Lock()
-	h := &g.health
-	if p.isProbe {
-		h.end(p.trial)
-		g.mu.Unlock()
-		return
-	}
-	if p.brought { // failures are in a row only if nothing arrives between them
-		h.succeed()
-	}
-	if p.brought || err == nil || errors.Is(err, content.ErrUnchanged) {
-		g.endRefusing()
-	}
-	before := *h
-	switch {
-	case fault.unasked:
-	case fault.blame && !fault.silent && g.client.shared.NoProxy: // a command goes on: a tidepool's 502 is about one image
-	case fault.blame:
-		h.fail(p.since, time.Now(), err.Error(), fault.silent)
-		h.hitClient = h.hitClient || !p.isBackground
-	case err == nil, errors.Is(err, content.ErrNotFound), errors.Is(err, content.ErrDenied), errors.Is(err, content.ErrLimited),
-		errors.Is(err, content.ErrUnchanged), fault.marked && fault.scope == chain.Object:
-		h.succeed()
-	case errors.Is(err, content.ErrBarred): // the endpoint is not to blame, as for a token server that may not be asked
-		h.why, h.told = err.Error(), time.Now()
-	}
-	h.end(p.trial) // if this fetch has not found out, another will
-	after := *h
-	g.mu.Unlock()
-	if fault.blame {
+	if fault.blame && !p.isProbe {
 		g.client.count.failures.Add(1)
 	}
+	g.changeHealth(err, func(h *health) {
+		defer h.end(p.trial) // if this fetch has not found out, another will
+		if p.isProbe {
+			return
+		}
+		if p.brought { // failures are in a row only if nothing arrives between them
+			h.succeed()
+		}
+		if p.brought || err == nil || errors.Is(err, content.ErrUnchanged) {
+			g.endRefusing()
+		}
+		switch {
+		case fault.unasked:
+		case fault.slow:
+			h.hang(p, time.Now(), err.Error())
+			h.report(time.Now(), err.Error())
+		case fault.blame && !fault.silent && g.client.shared.NoProxy: // a command goes on: a tidepool's 502 is about one image
+		case fault.blame && fault.status != 0 && h.isRepeatedBlob(p.object):
+			h.report(time.Now(), err.Error())
+		case fault.blame:
+			h.fail(p.since, time.Now(), err.Error(), fault.silent)
+			h.hitClient = h.hitClient || !p.isBackground
+			if p.isSpare && !p.isBackground {
+				g.isWatched(time.Now())
+			}
+		case err == nil, errors.Is(err, content.ErrNotFound), errors.Is(err, content.ErrDenied), errors.Is(err, content.ErrLimited),
+			errors.Is(err, content.ErrUnchanged), fault.marked && fault.scope == chain.Object:
+			h.succeed()
+		case errors.Is(err, content.ErrBarred): // the endpoint is not to blame, as for a token server that may not be asked
+			h.report(time.Now(), err.Error())
+		}
+	})
+}
+
+// changeHealth calls change with the gate's mutex held, and logs the start and the end of an outage. cause is what led to the change.
+func (g *gate) changeHealth(cause error, change func(*health)) {
+	g.mu.Lock()
+	before := g.health
+	change(&g.health)
+	after := g.health
+	g.mu.Unlock()
 	log, registry, endpoint := g.client.shared.Log, zap.String("registry", g.client.name), zap.Stringer("endpoint", g.at.origin)
 	opens := before.opened == 0 && after.opened > 0
 	switch {
 	case after.fails > 0 && before.fails == 0 || opens:
-		log.Warn("upstream is failing", registry, endpoint, zap.Bool("refusing", opens), zap.Error(err))
+		log.Warn("upstream is failing", registry, endpoint, zap.Bool("refusing", opens), zap.Error(cause))
 	case after.fails == 0 && before.fails > 0:
 		log.Info("upstream works again", registry, endpoint)
 	}
+}
+
+func (g *gate) failsInARow() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.health.fails
 }
 
 // blobHealth notices a dead CDN. The circuit breaker does not, because the manifests in between succeed.
@@ -192,18 +216,51 @@ func (h *health) succeed() {
 // fail records a failure. silent: it was a timeout.
 func (h *health) fail(began, now time.Time, why string, silent bool) {
 	silent = silent && !h.heard.After(began)
-	h.why, h.told = why, now
+	h.report(now, why)
 	if began.Before(h.failed) && (h.opened > 0 || !silent) {
+		h.isSilent = h.isSilent || silent
 		return // one trouble, however many it has struck
 	}
+	h.isSilent = silent
+	h.count(now, why)
+	if silent || h.fails >= patience || h.opened > 0 {
+		h.open(now)
+	}
+}
+
+// isRepeatedBlob notes a blob that was answered with a server error, and reports whether it has been counted already. The retries of one
+// download must not open the circuit for everybody.
+func (h *health) isRepeatedBlob(object content.Ref) bool {
+	if object.Kind != content.KindBlob || h.opened > 0 {
+		return false
+	}
+	if slices.Contains(h.broken, object.Digest) {
+		return true
+	}
+	h.broken = append(h.broken[max(0, len(h.broken)-patience):], object.Digest)
+	return false
+}
+
+// report makes an error show in the endpoint's state.
+func (h *health) report(now time.Time, why string) {
+	h.why = why
+	h.told = now
+}
+
+// count adds one to the failures in a row.
+func (h *health) count(now time.Time, why string) {
+	h.report(now, why)
 	if h.fails++; h.fails == 1 {
 		h.since = now
 	}
-	h.failed, h.retry = now, now.Add(jittered(doubled(firstPause, longPause, h.fails)))
-	if silent || h.fails >= patience || h.opened > 0 {
-		h.opened++
-		h.trialFrom = now.Add(jittered(doubled(firstPause, longTrial, h.opened)))
-	}
+	h.failed = now
+	h.retry = now.Add(jittered(doubled(firstPause, longPause, h.fails)))
+}
+
+// open opens the circuit, for longer each time in a row.
+func (h *health) open(now time.Time) {
+	h.opened++
+	h.trialFrom = now.Add(jittered(doubled(firstPause, longTrial, h.opened)))
 }
 
 // end ends a trial.
@@ -229,7 +286,7 @@ func (g *gate) state(now time.Time) state {
 	defer g.mu.Unlock()
 	h := &g.health
 	works := h.opened == 0 && (h.why == "" || now.Sub(h.told) >= recently)
-	s := state{EndpointStats{Up: works, Circuit: "closed", Error: h.why, Since: h.since}, !now.Before(h.retry), h.failed}
+	s := state{EndpointStats{Up: works, Circuit: "closed", Error: h.why, Since: h.since}, !now.Before(h.retry) && !g.isSuspect, h.failed}
 	if g.refusing.why != "" && works {
 		s.Up, s.Error, s.Since = false, g.refusing.why, g.refusing.since
 	} else if b := &g.blobs; b.why != "" && works && now.Sub(b.last) < recently {

@@ -48,9 +48,9 @@ type refusedBy struct {
 // doubt decides what it means that all endpoints have refused ref, with the combined error refusal. The result is that refusal, an
 // outage, or the answer to a repeated request.
 func (c *registryClient) doubt(ctx context.Context, ref content.Ref, refusal error, all []refusedBy,
-	ask func(*endpoint) (content.Answer, error)) (content.Answer, error) {
+	ask askFunc) (content.Answer, error) {
 	evidence := content.RequestOf(ctx, ref).Evidence
-	isExplained := errors.Is(refusal, content.ErrRecalled) || errors.Is(refusal, content.ErrWithheld)
+	isExplained := errors.Is(refusal, content.ErrWithheld)
 	if evidence == nil || c.conf.Guests > 0 || isExplained { // the refusal of a client's own credentials is final
 		return content.Answer{}, refusal
 	}
@@ -92,13 +92,14 @@ func withContent(all []refusedBy) []refusedBy {
 
 // repeat makes a refused request again.
 func (c *registryClient) repeat(ctx context.Context, x refusedBy, ref content.Ref,
-	ask func(*endpoint) (content.Answer, error)) (a content.Answer, err error) {
+	ask askFunc) (a content.Answer, err error) {
 	repeats := repeatsOfMissing
 	if errors.Is(x.err, content.ErrDenied) {
 		repeats = repeatsOfDenied
 	}
+	ctx = context.WithValue(ctx, mustRenewKey{}, true)
 	for range repeats {
-		if a, err = c.attempt(ctx, x.at, ask); !content.IsAbsent(err) {
+		if a, err = c.attempt(ctx, x.at, ref, false, ask); !content.IsAbsent(err) {
 			break
 		}
 	}

@@ -28,6 +28,7 @@ type savedEndpoint struct {
 	URL      string         `json:"url"`
 	Accounts []accountLimit `json:"accounts,omitempty"`
 	Quiet    time.Time      `json:"quiet,omitzero"`
+	Refused  time.Time      `json:"refused,omitzero"` // when the endpoint asked for that pause
 	Sent     []savedSent    `json:"sent,omitempty"`
 	savedAccounts
 }
@@ -125,6 +126,7 @@ func (g *gate) save() savedEndpoint {
 	now := time.Now()
 	if g.rate.named.After(now) {
 		s.Quiet = g.rate.named.UTC()
+		s.Refused = g.rate.last.UTC()
 	}
 	s.Sent, s.savedAccounts = g.rate.sums(now), g.saveAccounts(time.Time{})
 	return s
@@ -140,6 +142,7 @@ func (g *gate) restore(s savedEndpoint) {
 	g.mergeAccounts(s.savedAccounts)
 	r := &g.rate
 	r.quiet, r.named = s.Quiet, s.Quiet
+	r.last = s.Refused
 	for _, sum := range s.Sent {
 		for range min(sum.N, maxPace-len(r.sent)) {
 			r.sent = append(r.sent, sum.At)
@@ -169,7 +172,8 @@ func (s savedEndpoint) clamped(now time.Time) savedEndpoint {
 	for i, a := range s.Accounts {
 		s.Accounts[i] = a.clamped(now, longestWait)
 	}
-	s.Quiet = notAfter(s.Quiet, now.Add(longestWait))
+	s.Quiet = endOfPause(s.Refused, s.Quiet, now, longestWait)
+	s.Refused = notAfter(s.Refused, now)
 	s.Sent = slices.Clone(s.Sent[:min(len(s.Sent), maxPace)])
 	for i, sum := range s.Sent {
 		s.Sent[i] = savedSent{At: notAfter(sum.At, now), N: min(max(0, sum.N), maxPace)}
@@ -182,8 +186,18 @@ func (l accountLimit) clamped(now time.Time, longestBlock time.Duration) account
 	l.Account, l.Source = clean(l.Account), clean(l.Source)
 	l.Limit, l.Remaining = min(max(0, l.Limit), 1e9), min(max(0, l.Remaining), 1e9)
 	l.Window, l.Refusals = min(max(0, l.Window), int64(longestWindow/time.Second)), max(0, l.Refusals)
-	l.Said, l.Refused, l.Blocked = notAfter(l.Said, now), notAfter(l.Refused, now), notAfter(l.Blocked, now.Add(longestBlock))
+	l.Blocked = endOfPause(l.Refused, l.Blocked, now, longestBlock)
+	l.Said = notAfter(l.Said, now)
+	l.Refused = notAfter(l.Refused, now)
 	return l
+}
+
+// endOfPause returns when a saved pause ends. If it began in the future, the clock was wrong, and only its length can be trusted.
+func endOfPause(began, until, now time.Time, longest time.Duration) time.Time {
+	if began.After(now) && !until.IsZero() {
+		until = now.Add(until.Sub(began))
+	}
+	return notAfter(until, now.Add(longest))
 }
 
 // notAfter returns t, or latest if that is earlier.

@@ -40,6 +40,8 @@ func hint(err error) string {
 			day(invalid.Cert.NotAfter), day(time.Now()))
 	case errors.As(err, &record) && record.Conn != nil: // what came first was no TLS
 		return "it responds in plain HTTP, but the endpoint uses https: write http:// if it has no TLS"
+	case err != nil && strings.Contains(err.Error(), "x509: negative serial number"): // crypto/tls keeps only the text
+		return "its certificate has a negative serial number: have it reissued, or start tidepool with GODEBUG=x509negativeserial=1"
 	case err != nil && strings.Contains(err.Error(), `malformed HTTP response "\x15\x03`): // the head of a TLS alert; net/http has no type for it
 		return wantsTLS
 	}

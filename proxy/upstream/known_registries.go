@@ -8,6 +8,8 @@ type knownRegistry struct {
 	stores []string // where it redirects to
 }
 
+func (k knownRegistry) isZero() bool { return len(k.realms)+len(k.stores) == 0 }
+
 // sites are the public registries, by host. They are listed for their realms, to which logins may be sent, or for their
 // storage hosts, which may be reached through a proxy. No entry allows private addresses.
 var sites = map[string]knownRegistry{

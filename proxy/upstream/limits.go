@@ -77,7 +77,7 @@ func (p *visit) note(q query, r *response) {
 // isPull reports whether r is a pull by Docker's manual, which counts one for each platform and none for an index. At the limit Docker
 // Hub refuses indexes too, which is why their requests pass the gate as pulls.
 func (r *response) isPull() bool {
-	return r.counted && r.StatusCode == http.StatusOK && !content.IsIndex(mediaType(r.Header))
+	return r.asked.counted() && r.StatusCode == http.StatusOK && !content.IsIndex(mediaType(r.Header))
 }
 
 // limit returns the error for a limit that does not apply to the whole endpoint, and blocks the account if it applies to that.
@@ -123,6 +123,8 @@ func (c *registryClient) limitOnRequests(r *response) *content.LimitedError {
 // isLimit reports whether r is a refusal by a limit. Some registries say so only in the body.
 func (r *response) isLimit() bool {
 	switch s := r.StatusCode; {
+	case r.isLockout():
+		return false
 	case s == http.StatusTooManyRequests:
 		return true
 	case s < 400 || s >= 500, s == http.StatusUnauthorized, s == http.StatusNotFound:
@@ -132,17 +134,26 @@ func (r *response) isLimit() bool {
 	return code == "TOOMANYREQUESTS"
 }
 
+// isLockout reports whether a token server has locked an account after failed logins. Docker Hub says so with the status of a rate limit.
+func (r *response) isLockout() bool {
+	if r.StatusCode != http.StatusTooManyRequests || !r.asked.login || !r.hasCredentials {
+		return false
+	}
+	_, text := r.refusalReason()
+	return strings.Contains(strings.ToLower(text), "failed login attempts")
+}
+
 // refusesPull reports whether r is a refusal by the pull limit, which names that limit. A HEAD request may be refused too, but only when no
 // pulls are left.
 func (r *response) refusesPull() bool {
-	if r.foreign || !r.isForManifest {
+	if r.foreign || !r.asked.isForManifest() {
 		return false
 	}
 	_, text := r.refusalReason()
 	if strings.Contains(text, "pull rate limit") || strings.Contains(text, " limits pulls") { // the words of Docker Hub and of tidepool
 		return true
 	}
-	if !r.counted {
+	if !r.asked.counted() {
 		remaining, _, ok := quantity(r.Header.Get("Ratelimit-Remaining"))
 		return ok && remaining == 0
 	}

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,7 +34,7 @@ func (c *registryClient) list(ctx context.Context, ref content.Ref, want content
 	if ref.Kind == content.KindTags && want.Page == 0 && c.long.isKnownLong(ref.Repo) {
 		return content.Answer{}, refused(content.ErrUnsupported, "%s: too long to be fetched whole", ref)
 	}
-	a, err := c.try(ctx, ref, func(e *endpoint) (content.Answer, error) {
+	a, err := c.try(ctx, ref, func(ctx context.Context, e *endpoint) (content.Answer, error) {
 		switch {
 		case ref.Kind != content.KindTags:
 			return c.referrers(ctx, e, ref)
@@ -136,7 +137,7 @@ func (c *registryClient) gather(ctx context.Context, e *endpoint, q query) (cont
 // pages makes the request q and those for further pages, and passes each page to add. It returns when the oldest of them
 // was last known to be true; zero: just now.
 func (c *registryClient) pages(ctx context.Context, e *endpoint, q query, add func(*document) error) (since time.Time, err error) {
-	t := listTime * c.shared.Timeouts.Document
+	t := max(c.deadlines.document, listTime*cmp.Or(max(0, c.shared.Timeouts.Document), time.Minute))
 	ctx, cancel := context.WithTimeoutCause(ctx, t, broken("%s did not finish its list within %v", e.origin, t))
 	defer cancel()
 	seen := map[string]bool{q.params: true}

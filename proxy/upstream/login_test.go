@@ -556,14 +556,14 @@ func TestTokenServerHangs(t *testing.T) {
 		began := time.Now()
 		_, err := h.Resolve(t.Context(), tagRef("latest"), cache.Whole)
 		wantErr(t, err, cache.ErrUnavailable)
-		if took := time.Since(began); took != 15*time.Second {
-			t.Errorf("took %v", took)
+		if took := time.Since(began); took != 5*time.Minute {
+			t.Errorf("took %v, want the default limit of 5m", took)
 		}
 		hang.End()
 		time.Sleep(time.Second)
-		trickle := o.When(origintest.Token).Pace(1)
+		trickle := o.When(origintest.Token).Pace(1).Pad(1000)
 		_, err = h.Resolve(t.Context(), tagRef("latest"), cache.Whole)
-		wantErr(t, err, cache.ErrUnavailable, "within 1m0s")
+		wantErr(t, err, cache.ErrUnavailable, "within 6m0s")
 		trickle.End()
 		time.Sleep(2 * time.Second)
 		mustSlurp(t, h, tagRef("latest"))

@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 )
 
 // statManifest gets a manifest's digest by HEAD, which no registry counts as a pull. If that does not give it, a GET
@@ -210,7 +211,7 @@ type document struct {
 }
 
 // document makes the request q to e and reads an answer of at most limit bytes. A larger one is content.ErrUnsupported.
-// If the connection breaks, the request is made once more, because nobody can resume a document.
+// If the connection breaks or stalls, the request is made once more, because nobody can resume a document.
 //
 // If there is no memory for the response, it is closed and requested again once there is. Waiting with the response open would leave it
 // in the connection's buffers, which no budget covers.
@@ -241,7 +242,9 @@ func (c *registryClient) fetchDocument(ctx context.Context, e *endpoint, q query
 			return 0, err
 		}
 		b, err := c.readThrough(r, limit, func(body io.Reader) io.Reader { return inflight.FetchOf(ctx).Reader(ctx, body, waitsForMemory) })
-		doc, broke = &document{r.Header, b}, faultOf(err).cause != nil
+		doc = &document{r.Header, b}
+		q.hasStalled = c.waitsAfterStall(ctx, err)
+		broke = faultOf(err).cause != nil || q.hasStalled
 		if err == nil && encodingOf(r.Header) != "" && !json.Valid(b) {
 			err = encodingError(r)
 		}
@@ -253,6 +256,13 @@ func (c *registryClient) fetchDocument(ctx context.Context, e *endpoint, q query
 	return doc, err
 }
 
+// waitsAfterStall reports whether a document that has failed with err is to be requested again with more patience.
+func (c *registryClient) waitsAfterStall(ctx context.Context, err error) bool {
+	fault := faultOf(err)
+	hasStalled := fault.slow && fault.step == netdiag.Body && ctx.Err() == nil
+	return hasStalled && c.deadlines.longStall > c.deadlines.stall && !visitOf(ctx).moveOn(fault)
+}
+
 // readAll reads an answer of at most limit bytes. A larger one is errTooMuch.
 func (c *registryClient) readAll(r *response, limit int64) ([]byte, error) {
 	return c.readThrough(r, limit, func(body io.Reader) io.Reader { return body })
@@ -260,7 +270,7 @@ func (c *registryClient) readAll(r *response, limit int64) ([]byte, error) {
 
 // readThrough is readAll with a reader wrapped around the body.
 func (c *registryClient) readThrough(r *response, limit int64, wrap func(io.Reader) io.Reader) ([]byte, error) {
-	b := newBody(r, r.ContentLength, c.shared.Timeouts.Stall, c.count.read, func() {})
+	b := newBody(r, r.ContentLength, c.count.read, func() {})
 	defer b.Close()
 	if r.ContentLength > limit {
 		return nil, errTooMuch

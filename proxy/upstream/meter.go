@@ -61,7 +61,7 @@ func (m *meter) rate() int64 {
 // blobBody returns the body of r, of which length bytes were announced. That of a tidepool is measured. done is called at its end.
 func (c *registryClient) blobBody(r *response, length int64, done func()) *body {
 	if !r.at.gate.knows().tidepool {
-		return newBody(r, length, c.shared.Timeouts.Stall, c.count.read, done)
+		return newBody(r, length, c.count.read, done)
 	}
 	m := &r.at.meter
 	m.add(time.Now(), 0, 1)
@@ -69,7 +69,7 @@ func (c *registryClient) blobBody(r *response, length int64, done func()) *body 
 		c.count.read(n)
 		m.add(time.Now(), n, 0)
 	}
-	return newBody(r, length, c.shared.Timeouts.Stall, count, func() {
+	return newBody(r, length, count, func() {
 		m.add(time.Now(), 0, -1)
 		done()
 	})

@@ -104,6 +104,7 @@ func TestCVE_2026_33540_TokenRealmOnForeignHost(t *testing.T) {
 	for _, realm := range foreignRealms {
 		t.Run(realm, func(t *testing.T) {
 			w.names(realm)
+			w.registry.When(origintest.Token).Status(http.StatusNotFound) // or http://reg.com would get its token over TLS
 			defer w.registry.Heal()
 			_, err := w.source(t, upstream.Config{}).Resolve(soon(t), tagRef("latest"), cache.Whole)
 			wantErr(t, err, cache.ErrUnavailable, "token server")
@@ -132,7 +133,9 @@ func TestCVE_2026_33990_EveryPathToATokenIsGuarded(t *testing.T) {
 func TestCVE_2026_48978_RealmRuleDoesNotOverblock(t *testing.T) {
 	t.Run("plain http realm of an https registry", func(t *testing.T) {
 		w := newRealmSetup(t)
-		w.names("http://reg.com/token")
+		w.registry.RequireToken(origintest.TokenServer{Realm: "http://reg.com/token"})
+		mustSlurp(t, w.source(t, upstream.Config{}), tagRef("latest"))
+		w.registry.When(origintest.Token).Status(http.StatusNotFound) // its tokens are only to be had without TLS
 		_, err := w.source(t, upstream.Config{}).Resolve(t.Context(), tagRef("latest"), cache.Whole)
 		wantErr(t, err, cache.ErrUnavailable, "without TLS", "set realm: http://reg.com")
 		w.atHome(t)

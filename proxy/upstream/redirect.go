@@ -5,13 +5,14 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// maxRedirects is how often one request may be redirected. Registries do so once, sometimes twice.
-const maxRedirects = 5
+// maxRedirects is how often one request may be redirected. Registries do so once, sometimes twice; this is the limit of Docker and containerd.
+const maxRedirects = 9
 
 // doFollowingRedirects makes the request q to e and follows redirects. The login is sent to e's own origin only, and no
 // more after a redirect has left it: another server must not decide what is requested with our login. The target is not
@@ -53,30 +54,49 @@ func (c *registryClient) doFollowingRedirects(ctx context.Context, e *endpoint, 
 // withAnonymousToken repeats a request at another registry, which e has redirected to, with that registry's anonymous token. r is
 // its answer without one.
 func (c *registryClient) withAnonymousToken(ctx context.Context, e *endpoint, q query, u *url.URL, asked challenge, r *response) (*response, error) {
+	if inPath := repositoryInPath.FindStringSubmatch(u.Path); asked.repo == "" && inPath != nil {
+		asked.repo = inPath[1]
+	}
 	if asked.repo == "" {
 		return r, nil
 	}
 	there := &endpoint{origin: originOf(u)}
 	there.gate.client, there.gate.at = c, there
-	pass, _, err := c.token(ctx, there, tokenKey{c.name, asked.realm, asked.service, "repository:" + asked.repo + ":pull", credential{}}, "")
-	if errors.Is(err, content.ErrBarred) { // the message says what to configure
+	key := tokenKey{c.name, asked.realm, asked.service, "repository:" + asked.repo + ":pull", credential{}}
+	renewal := renewalKey{scope: r.host + " " + key.scope}
+	for rejected := Secret(""); ; {
+		pass, isFresh, err := c.token(ctx, there, key, rejected)
+		if errors.Is(err, content.ErrBarred) { // the message says what to configure
+			r.drop()
+			return nil, err
+		}
+		if err != nil {
+			return r, nil // its refusal says more
+		}
 		r.drop()
-		return nil, err
+		if r, err = c.roundTrip(ctx, e, q, u, pass, secretsIn(pass)); err != nil {
+			return nil, err
+		}
+		if rejected != "" {
+			e.gate.endRenewal(renewal, r)
+			return r, nil
+		}
+		if isFresh || !mayRefuseToken(r) || !e.gate.beginRenewal(ctx, renewal, pass) {
+			return r, nil
+		}
+		rejected = pass
 	}
-	if err != nil {
-		return r, nil // its refusal says more
-	}
-	r.drop()
-	return c.roundTrip(ctx, e, q, u, pass, secretsIn(pass))
 }
+
+var repositoryInPath = regexp.MustCompile(`/v2/([a-z0-9][a-z0-9._/-]*)/(?:manifests|blobs|tags|referrers)/[^/]+$`)
 
 func isRedirect(status int) bool {
 	return slices.Contains([]int{http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther,
 		http.StatusTemporaryRedirect, http.StatusPermanentRedirect}, status)
 }
 
-// redirect returns the target of r, the answer from u.
-func (c *registryClient) redirect(u *url.URL, r *response) (*url.URL, error) {
+// locationOf returns the target of r, the answer from u.
+func locationOf(u *url.URL, r *response) (*url.URL, error) {
 	ref, err := url.Parse(r.Header.Get("Location"))
 	if err != nil || r.Header.Get("Location") == "" {
 		return nil, refused(content.ErrUnavailable, "%s redirects without a location", r.host)
@@ -85,12 +105,22 @@ func (c *registryClient) redirect(u *url.URL, r *response) (*url.URL, error) {
 	if err != nil {
 		return nil, refused(content.ErrUnavailable, "%s redirects to an invalid URL: %v", r.host, err)
 	}
+	next.Fragment = ""
+	next.RawFragment = ""
+	return next, nil
+}
+
+// redirect returns the target of r, the answer from u, unless that would give up TLS.
+func (c *registryClient) redirect(u *url.URL, r *response) (*url.URL, error) {
+	next, err := locationOf(u, r)
+	if err != nil {
+		return nil, err
+	}
 	to := originOf(next)
 	if u.Scheme == "https" && to.scheme != "https" && !c.guard.written.has(to.host, to.port) {
 		return nil, refused(content.ErrBarred,
 			"%s redirects to plain http at %s; to allow it, add %q to redirect_hosts under upstreams.%s",
 			r.host, r.clean(to.String()), r.clean(to.host), c.name)
 	}
-	next.Fragment, next.RawFragment = "", ""
 	return next, nil
 }

@@ -109,7 +109,7 @@ func TestRedirectsEnd(t *testing.T) {
 	c.RedirectHosts = []string{"127.0.0.1"}
 	h := registries(t, upstream.Options{}, c)
 	for to, says := range map[string]string{
-		"":                       "more than 5",
+		"":                       "more than 9",
 		origintest.Dead(t) + "/": "cannot connect",
 		"ftp://reg.test/":        "https://",
 		"http:///x":              "no host",
@@ -119,7 +119,7 @@ func TestRedirectsEnd(t *testing.T) {
 		r := o.When(origintest.Blob).Redirect(to)
 		_, err := h.Open(soon(t), blobRef(blob.Digest()), cache.Whole)
 		wantErr(t, err, cache.ErrUnavailable, says)
-		if n := o.Count(); to == "" && n != 6 {
+		if n := o.Count(); to == "" && n != 10 {
 			t.Errorf("%d requests in a loop", n)
 		}
 		r.End()

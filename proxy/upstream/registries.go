@@ -10,7 +10,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 )
 
 // Registries is the content.Source for all upstream registries.
@@ -53,6 +53,7 @@ func New(configs []Config, o Options) (*Registries, error) {
 	r.shared.signalSpending()
 	r.shared.uplink.rate = r.shared.Uplink
 	r.shared.logins.Pause, r.shared.logins.Retry = makePause, makePause
+	r.shared.tokens.Limit = longestCall
 	r.other, _ = simplelru.NewLRU(maxOther, r.retire) // these fail only for a size below 1
 	r.savedLimits, _ = simplelru.NewLRU[string, savedEndpoint](maxOther, nil)
 	var faults []error
@@ -72,12 +73,6 @@ func New(configs []Config, o Options) (*Registries, error) {
 }
 
 func (o Options) withDefaults() Options {
-	t := &o.Timeouts
-	t.Connect = cmp.Or(max(0, t.Connect), 5*time.Second)
-	t.TLS = cmp.Or(max(0, t.TLS), 10*time.Second)
-	t.Headers = cmp.Or(max(0, t.Headers), 15*time.Second)
-	t.Stall = cmp.Or(max(0, t.Stall), 15*time.Second)
-	t.Document = cmp.Or(max(0, t.Document), time.Minute)
 	o.Hold = cmp.Or(o.Hold, 10*time.Second)
 	o.Log = cmp.Or(o.Log, zap.NewNop())
 	if o.Counters == nil {
@@ -86,7 +81,7 @@ func (o Options) withDefaults() Options {
 	o.ID = cmp.Or(o.ID, "tidepool")
 	o.Version = cmp.Or(o.Version, "dev")
 	if o.Proxy == nil {
-		o.Proxy = http.ProxyFromEnvironment
+		o.Proxy = netdiag.ProxyFromEnvironment
 	}
 	if o.Uplink == nil {
 		o.Uplink = func(time.Time) int64 { return 0 }

@@ -2,13 +2,10 @@ package upstream
 
 import (
 	"context"
-	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -36,8 +33,9 @@ type query struct {
 	from     string         // path of the repository that a blob is to be taken from
 	write    *payload       // what a request of a push sends; nil: it reads
 
-	anonymous bool             // it is made without the configured credentials
-	exhausted map[string]error // by account: the pull limits that it has already hit
+	hasStalled bool             // an earlier response to it has stalled, so this one is waited for
+	anonymous  bool             // it is made without the configured credentials
+	exhausted  map[string]error // by account: the pull limits that it has already hit
 }
 
 // ask limits q to the wanted range of a blob.
@@ -104,125 +102,18 @@ type response struct {
 	secrets []Secret // that it may repeat
 	lines   lines    // that its body comes by
 
-	at            *endpoint  // that was asked, or whose token server was
-	who           credential // as whom; set where the answer is the endpoint's own
-	question      question
-	counted       bool // what was asked counts as a pull
-	isForManifest bool
+	at             *endpoint  // that was asked, or whose token server was
+	who            credential // as whom; set where the answer is the endpoint's own
+	asked          query
+	question       question
+	hasCredentials bool // the request had credentials or a token
 
 	reasonRead bool   // code and text are read
 	code, text string // see refusalReason
 }
 
-// sendHTTP sends a request, and sets the response of r.
-func (c *registryClient) sendHTTP(r *response, transport *http.Transport, req *http.Request) (err error) {
-	if c.shared.Trace != nil {
-		r.Response, err = c.shared.Trace(req, "upstream", transport.RoundTrip)
-	} else {
-		r.Response, err = transport.RoundTrip(req)
-	}
-	if err != nil {
-		return err
-	}
-	return CheckProxyLogin(transport, r.Response)
-}
-
-// fail returns the error for a request without an answer.
-func (r *response) fail(err error) error {
-	defer r.cancel(context.Canceled)
-	if r.ctx.Err() != nil {
-		return context.Cause(r.ctx)
-	}
-	text := err.Error()
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil && op.Op == "dial" {
-		text = "cannot connect: " + op.Err.Error()
-	}
-	if errors.Is(err, io.EOF) {
-		text = "closed the connection without a response"
-	}
-	if why := hint(err); why != "" {
-		text = why
-	} else if r.at != nil && !r.foreign && r.at.origin.scheme == "http" && brokenOff(err) && !r.at.gate.knows().content {
-		text += " (if it speaks TLS, write https://)"
-	}
-	lack := resourceError(err)
-	if lack != "" {
-		text = "cannot connect: " + lack
-	}
-	timeout, isTimeout := errors.AsType[net.Error](err)
-	kind := content.ErrUnavailable
-	if errors.Is(err, errInside) {
-		kind = content.ErrBarred
-	}
-	return &upstreamError{
-		kind: kind, cause: err, text: r.host + ": " + r.clean(text),
-		blame:  !errors.Is(err, errInside) && !errors.Is(err, content.ErrOffline) && lack == "",
-		silent: !r.foreign && isTimeout && timeout.Timeout(),
-	}
-}
-
 // clean makes one printable line of a part of the answer.
 func (r *response) clean(s string) string { return clean(s, r.secrets...) }
-
-// roundTrip makes one request to one server. secrets are masked in errors.
-func (c *registryClient) roundTrip(ctx context.Context, e *endpoint, q query, u *url.URL, pass Secret, secrets []Secret) (*response, error) {
-	if err := c.offlineError(); err != nil {
-		return nil, err
-	}
-	own := originOf(u) == e.origin
-	send := func() (*response, error) { return c.transmit(ctx, e, q, u, own, pass, secrets) }
-	switch {
-	case !own && !q.login:
-		return send()
-	case isProbe(ctx):
-		return e.gate.probe(ctx, send)
-	}
-	isMarked := e.gate.knows().tidepool || c.shared.NoProxy
-	r, err := e.gate.exchange(ctx, send)
-	lacksMark := !isMarked && content.AskingOf(ctx) && e.gate.knows().tidepool
-	if err == nil && lacksMark && q.isForManifest() { // only this response has shown that the endpoint is a cache
-		r.drop()
-		return e.gate.exchange(ctx, send)
-	}
-	return r, err
-}
-
-// transmit makes one request without regard to limits.
-func (c *registryClient) transmit(ctx context.Context, e *endpoint, q query, u *url.URL, own bool, pass Secret, secrets []Secret) (*response, error) {
-	elsewhere := !own && strings.HasPrefix(q.tail, "blobs/")
-	if isAnonymousToken := q.login && pass == "" && q.write == nil; elsewhere || isAnonymousToken {
-		ctx = context.WithValue(ctx, byDigestKey{}, true)
-	}
-	r := &response{
-		host: clean(originOf(u).String(), secrets...), foreign: !own && !q.login, secrets: secrets,
-		lines: c.lines, at: e, counted: q.counted(), isForManifest: q.isForManifest(), question: c.questionOf(q, !own && !q.login),
-	}
-	r.ctx, r.cancel = context.WithCancelCause(ctx)
-	c.count.requests.Add(1)
-	q.write = q.write.timed(r, c.shared.Timeouts.Stall)
-	defer q.write.stop()
-	request := func() *http.Request {
-		req := c.request(r.ctx, q, u, pass)
-		if own && !c.shared.NoProxy && e.gate.knows().tidepool {
-			markForCentralCache(ctx, req.Header)
-		}
-		return req
-	}
-	err := c.sendHTTP(r, c.transports[transportKind{own, elsewhere || q.blob && !(own && e.gate.knows().http2)}], request())
-	if q.blob && wantsHTTP2(err) {
-		if own {
-			e.gate.learn(func(l *learned) { l.http2 = true })
-		}
-		err = c.sendHTTP(r, c.transports[transportKind{own: own}], request())
-	}
-	if err != nil {
-		return nil, r.fail(err)
-	}
-	if _, isTidepool := tidepoolStatus(r); isTidepool && own {
-		e.gate.learn(func(l *learned) { l.tidepool = true })
-	}
-	return r, nil
-}
 
 // drop closes the answer. It first reads the rest if that is short, so that the connection can be used again.
 func (r *response) drop() {
@@ -234,10 +125,4 @@ func (r *response) drop() {
 	}
 	r.cancel(context.Canceled)
 	_ = r.Body.Close()
-}
-
-// wantsHTTP2 reports whether err is a server's refusal of HTTP/1.1. crypto/tls has no exported type for that alert.
-func wantsHTTP2(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "no application protocol")
 }

@@ -22,7 +22,7 @@ func (c *registryClient) scopeOf(r *response) chain.Scope {
 		return marked
 	case r.foreign && r.StatusCode < http.StatusInternalServerError:
 		return chain.Object
-	case r.question == forLogin && (r.StatusCode == http.StatusBadRequest || isDenial(r.StatusCode)):
+	case r.question == forLogin && (r.StatusCode == http.StatusBadRequest || isDenial(r.StatusCode)), r.isLockout():
 		return chain.Account
 	case isDenial(r.StatusCode):
 		return chain.Repository

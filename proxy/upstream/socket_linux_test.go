@@ -15,7 +15,8 @@ func TestDeadRegistriesAreNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	g := newGuard(Config{Name: "reg.test"}, &shared{Options: Options{}.withDefaults(), closing: t.Context()}, func() error { return nil })
+	s := &shared{Options: Options{}.withDefaults(), closing: t.Context()}
+	g := newGuard(Config{Name: "reg.test"}, s, newDeadlines(Timeouts{}, 0), func() error { return nil })
 	if err := g.written.add("127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}

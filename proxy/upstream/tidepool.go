@@ -25,6 +25,10 @@ func tidepoolReason(r *response) error {
 		return content.ErrNotHeld
 	case slices.Contains(statuses, "detail=recalled"):
 		return content.ErrRecalled
+	case slices.Contains(statuses, "detail=new"):
+		return content.ErrNew
+	case slices.Contains(statuses, "detail=unsigned"):
+		return content.ErrUnsigned
 	case slices.Contains(statuses, "fwd=uri-miss; detail=refusing"):
 		return content.ErrRefusing
 	}
@@ -52,12 +56,15 @@ func tidepoolStatus(r *response) (statuses []string, isTidepool bool) {
 	return statuses, len(statuses) > 0
 }
 
-// markForCentralCache adds what another tidepool needs to know about a request: see docs/chain-protocol.md.
-func markForCentralCache(ctx context.Context, header http.Header) {
-	if mark := priorityOf(ctx); mark != "" {
+// markForCentralCache adds what another tidepool needs to know about a request: see docs/chain-protocol.md. The priority cannot wait until
+// the endpoint is known to be one, because a burst of first requests would spend the central cache's reserve.
+func (e *endpoint) markForCentralCache(ctx context.Context, header http.Header) {
+	known := e.gate.knows()
+	mayBeTidepool := known.tidepool || !known.content && e.site().isZero()
+	if mark := priorityOf(ctx); mark != "" && mayBeTidepool {
 		header.Set(chain.PriorityHeader, mark)
 	}
-	if content.AskingOf(ctx) {
+	if content.AskingOf(ctx) && known.tidepool {
 		header.Set(content.RevalidateHeader, "1")
 	}
 }

@@ -22,6 +22,7 @@ type transports map[transportKind]*http.Transport
 type transportKind struct {
 	own  bool // for the endpoints
 	blob bool // HTTP/1.1 only
+	once bool // each request gets a new connection
 }
 
 func newTransports(c Config, g *dialPolicy, f *faults) transports {
@@ -50,8 +51,10 @@ func newTransports(c Config, g *dialPolicy, f *faults) transports {
 	}
 	all := transports{}
 	for _, blob := range []bool{false, true} {
-		all[transportKind{own: true, blob: blob}] = newTransport(own, g, !blob)
-		all[transportKind{own: false, blob: blob}] = newTransport(trust, g, !blob)
+		for _, once := range []bool{false, true} {
+			all[transportKind{own: true, blob: blob, once: once}] = newTransport(own, g, !blob, once)
+			all[transportKind{own: false, blob: blob, once: once}] = newTransport(trust, g, !blob, once)
+		}
 	}
 	return all
 }
@@ -99,14 +102,15 @@ func keyPair(certFile, keyFile string) (*tls.Certificate, error) {
 	return &pair, err
 }
 
-func newTransport(conf *tls.Config, g *dialPolicy, h2 bool) *http.Transport {
+func newTransport(conf *tls.Config, g *dialPolicy, h2, once bool) *http.Transport {
 	t := &http.Transport{
 		Proxy:                  g.choose,
 		OnProxyConnectResponse: CheckTunnel,
 		DialContext:            g.dial,
 		TLSClientConfig:        conf.Clone(),
-		TLSHandshakeTimeout:    g.shared.Timeouts.TLS,
-		ResponseHeaderTimeout:  g.shared.Timeouts.Headers,
+		TLSHandshakeTimeout:    g.deadlines.handshake,
+		ResponseHeaderTimeout:  g.deadlines.header,
+		DisableKeepAlives:      once,
 		IdleConnTimeout:        time.Minute,
 		MaxIdleConnsPerHost:    32, // a burst of layers keeps its connections for the next image
 		MaxResponseHeaderBytes: 64 << 10,

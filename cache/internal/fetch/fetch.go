@@ -62,7 +62,7 @@ type Fetcher struct {
 	log           *zap.Logger
 	reportCorrupt func(ref Ref, member string)
 
-	manifests    Merger
+	manifests    *Merger
 	heads        merge.Group[mergeKey, store.Found]
 	samples      merge.Group[mergeKey, struct{}]
 	callerChecks merge.Group[content.RequestKey, struct{}]
@@ -77,11 +77,15 @@ type Fetcher struct {
 func New(o Options) *Fetcher {
 	f := &Fetcher{
 		policy: o.Policy, store: o.Store, permissions: o.Permissions, source: o.Source, log: o.Log, reportCorrupt: o.ReportCorrupt,
+		manifests:  NewMerger(),
 		missing:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
 		denied:     bounded.NewLRU[content.RequestKey, denial](bounded.DefaultSize),
 		backoff:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
 		prefetched: bounded.NewLRU[Digest, struct{}](bounded.DefaultSize),
 	}
+	f.heads.Limit = longestRequest
+	f.samples.Limit = longestRequest
+	f.callerChecks.Limit = longestRequest
 	f.Downloads = download.New(f, download.Options{Source: f, Disk: o.Store.Disk, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges})
 	return f
 }

@@ -28,9 +28,18 @@ func (f *Fetcher) Mergeable(req Request) Request {
 	return req
 }
 
-// Merger lets concurrent requests for one tag or manifest share a result. The zero value is ready to use.
+// Merger lets concurrent requests for one tag or manifest share a result.
 type Merger struct {
 	group merge.Group[mergeKey, store.Result]
+}
+
+// longestRequest is only a backstop. The source decides how long a slow registry is waited for, and its request continues when the client
+// leaves, so that the client's retry finds the result.
+const longestRequest = time.Hour
+
+// NewMerger returns a Merger.
+func NewMerger() *Merger {
+	return &Merger{group: merge.Group[mergeKey, store.Result]{Limit: longestRequest}}
 }
 
 // Do calls fn for req, or joins a request that already has. If the shared result may apply only to the other requester, it tries again.

@@ -76,7 +76,7 @@ type Tags struct {
 	rules       Rules
 	log         *zap.Logger
 
-	revalidations fetch.Merger
+	revalidations *fetch.Merger
 	invalidations *invalidations
 	watches       watches
 	polled        simplelru.LRUCache[content.RequestKey, store.Result] // see store.Result.OnlyForPollers
@@ -90,7 +90,7 @@ func Open(o Options) *Tags {
 	return &Tags{
 		Vanished: openVanished(o, pulls), Pulls: pulls, o: o,
 		policy: o.Policy, store: o.Store, pins: o.Pins, permissions: o.Permissions, records: o.Permissions.Tags, fetcher: o.Fetcher,
-		inUse: o.InUse, log: o.Log, invalidations: newInvalidations(),
+		inUse: o.InUse, log: o.Log, invalidations: newInvalidations(), revalidations: fetch.NewMerger(),
 		polled:   bounded.NewLRU[content.RequestKey, store.Result](bounded.DefaultSize),
 		heldBack: bounded.NewLRU[Ref, heldBack](bounded.DefaultSize),
 		relayed:  bounded.NewLRU[Ref, store.Found](maxRelayed),

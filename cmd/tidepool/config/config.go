@@ -101,6 +101,7 @@ type Upstream struct {
 	Prefix             bool         `yaml:"prefix" doc:"allow this upstream's name as a path prefix although it has no dot or colon"`
 	Push               bool         `yaml:"push" doc:"accept pushes under this registry's name; in offline mode, every upstream does"`
 	Offline            bool         `yaml:"offline" doc:"open no connection to this upstream: serve only stored content"`
+	Timeout            Duration     `yaml:"timeout" doc:"how long to wait for a slow token, manifest or layer if nothing else can be served; up to 30m"`
 	Fetches            int          `yaml:"fetches" doc:"maximum concurrent blob downloads from this upstream"`
 	Connections        int          `yaml:"connections" doc:"maximum connections per blob, used if they speed up the download; 1: never parallel"`
 	Limit              Rate         `yaml:"limit" doc:"total bandwidth of all downloads from this upstream, or off"`
@@ -205,6 +206,9 @@ const defaultConnections = 512
 // defaultFetches keeps a slow registry from using up the file descriptors. dockerd downloads 3 blobs at a time.
 const defaultFetches = 64
 
+// defaultTimeout is what upstream.Config.Timeout means by 0.
+const defaultTimeout = Duration(5 * time.Minute)
+
 // defaultBlobConnections is what upstream.Config.Connections means by 0.
 const defaultBlobConnections = 4
 
@@ -241,6 +245,7 @@ func (c *Config) complete() {
 		if u.Access == Caller && u.AccessFor == 0 {
 			u.AccessFor = defaultAccessFor
 		}
+		u.Timeout = cmp.Or(u.Timeout, defaultTimeout)
 		u.Fetches = cmp.Or(u.Fetches, defaultFetches)
 		u.Connections = cmp.Or(u.Connections, defaultBlobConnections)
 		u.Reserve = cmp.Or(u.Reserve, defaultReserve)
@@ -284,7 +289,7 @@ func (c Config) RegistryConfigs() []upstream.Config {
 			CAFile: u.CAFile, CertFile: u.CertFile, KeyFile: u.KeyFile, InsecureSkipVerify: u.InsecureSkipVerify,
 			Offline: u.Offline, Fetches: u.Fetches, Connections: u.Connections, Limit: int64(u.Limit),
 			Reserve: int(u.Reserve), Shares: u.sharesByName(), Requests: upstream.Pace(u.Requests), CredentialsTogether: u.Together,
-			Proxy: u.Proxy.forUpstream(),
+			Proxy: u.Proxy.forUpstream(), Timeout: time.Duration(u.Timeout),
 		}
 		for _, e := range u.Endpoints {
 			conf.Endpoints = append(conf.Endpoints, e.String())

@@ -1,18 +1,22 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"net/http/httptrace"
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -26,14 +30,17 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 	var outer *url.Error
 	var refusal *upstream.ProxyError
 	var op *net.OpError
+	var malformed *netdiag.ProxyURLError
+	step := netdiag.StepOf(err)
 	switch {
+	case errors.As(err, &malformed):
+		return fmt.Sprintf("for %s, %s is not a valid URL", host, malformed.Variable), netdiag.ProxyURLRemedy
 	case errors.As(err, &refusal):
 		return fmt.Sprintf("for %s, %v", host, refusal), refusal.Remedy()
 	case errors.As(err, &op) && op.Op == "proxyconnect":
-		return fmt.Sprintf("the proxy for %s cannot be reached: %v", host, op.Err),
-			"correct this upstream's proxy setting, or HTTPS_PROXY; most proxies have http:// in their URL, even for registries with TLS"
+		return fmt.Sprintf("the proxy for %s cannot be reached: %v", host, op.Err), netdiag.Proxy.Remedy()
 	case errors.As(err, &name):
-		return fmt.Sprintf("the name %s cannot be resolved", name.Name), "check the spelling, and this host's DNS configuration (/etc/resolv.conf)"
+		return fmt.Sprintf("the name %s cannot be resolved", name.Name), netdiag.DNS.Remedy()
 	case errors.As(err, &unknown):
 		return "the certificate of " + host + " is signed by a CA that this host does not trust", "specify the CA certificate with " +
 			"ca_file, or install it on this host"
@@ -48,15 +55,46 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 		return fmt.Sprintf("the certificate of %s is for other host names",
 				host), "use a host name that the certificate covers, or have the certificate " +
 				"corrected"
+	case strings.Contains(err.Error(), "x509: negative serial number"): // crypto/tls keeps only the text
+		return "the certificate of " + host + " has a negative serial number", "have it reissued, or set GODEBUG=x509negativeserial=1 for the server"
 	case errors.As(err, &plain), strings.Contains(err.Error(), "server gave HTTP response to HTTPS client"): // net/http has no type for it
 		return host + " does not speak TLS there", "use http:// in endpoints, or a port that has TLS"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return host + " refuses connections", "check that it is running, that the port is right, and that no firewall rejects the connection"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		return fmt.Sprintf("%s does not respond within %v", host, patience), "check for firewalls that drop packets; if this network needs a proxy, " +
-			"set HTTPS_PROXY for the server, or proxy for this upstream"
+		return fmt.Sprintf("%s does not respond within %v%s", host, patience, inStep(step)), cmp.Or(step, netdiag.Connection).Remedy()
 	case errors.As(err, &outer):
 		err = outer.Err
 	}
-	return fmt.Sprintf("%s cannot be reached: %v", host, err), "check the network between the two hosts"
+	return fmt.Sprintf("%s cannot be reached%s: %v", host, inStep(step), err), cmp.Or(step.Remedy(), "check the network between the two hosts")
+}
+
+func inStep(step netdiag.Step) string {
+	if step == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (%s error)", step)
+}
+
+// stepError is an error with the step that its request had reached.
+type stepError struct {
+	error
+	step netdiag.Step
+}
+
+func (e stepError) FailedStep() netdiag.Step { return e.step }
+
+func (e stepError) Unwrap() error { return e.error }
+
+// traceSteps returns a context for a request, and a function that adds the step to its error.
+func traceSteps(ctx context.Context) (context.Context, func(error) error) {
+	var step atomic.Value
+	step.Store(netdiag.Connection)
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart:          func(httptrace.DNSStartInfo) { step.Store(netdiag.DNS) },
+		ConnectStart:      func(_, _ string) { step.CompareAndSwap(netdiag.DNS, netdiag.Connection) },
+		TLSHandshakeStart: func() { step.Store(netdiag.TLS) },
+		GotConn:           func(httptrace.GotConnInfo) { step.Store(netdiag.Response) },
+	})
+	return ctx, func(err error) error { return stepError{err, step.Load().(netdiag.Step)} }
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -82,12 +84,13 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 		transport.Proxy = conf.Proxy
 	}
 	upstream.SeparateProxyTLS(transport)
-	res, err := getBy(ctx, transport, endpoint+"/v2/")
+	traced, withStep := traceSteps(ctx)
+	res, err := getBy(traced, transport, endpoint+"/v2/")
 	if err == nil {
 		err = upstream.CheckProxyLogin(transport, res)
 	}
 	if err != nil {
-		why, remedy := explain(at.Host, err, e.Now())
+		why, remedy := explain(at.Host, withStep(err), e.Now())
 		return problem(part, remedy, "%s", why)
 	}
 	defer res.Body.Close()
@@ -119,8 +122,12 @@ func (e Examination) get(ctx context.Context, address string, trust *tls.Config,
 }
 
 func (e Examination) transport(trust *tls.Config) *http.Transport {
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: upstream.CheckTunnel, TLSClientConfig: trust,
-		DialContext: e.Dial, DisableKeepAlives: true}
+	dial := e.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: patience}).DialContext // with a timeout, it gets past addresses that drop packets
+	}
+	return &http.Transport{Proxy: netdiag.ProxyFromEnvironment, OnProxyConnectResponse: upstream.CheckTunnel, TLSClientConfig: trust,
+		DialContext: dial, DisableKeepAlives: true}
 }
 
 func getBy(ctx context.Context, transport *http.Transport, address string, ranges ...string) (*http.Response, error) {
@@ -139,9 +146,10 @@ func getBy(ctx context.Context, transport *http.Transport, address string, range
 // login asks for an image that hardly anybody has. Whatever the registry says of that, it has looked at the login before. Without a login
 // it shows whether the token server can be reached, which is often another host.
 func (e Examination) login(ctx context.Context, part string, conf upstream.Config) Finding {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(ctx, 4*patience)
 	defer cancel()
-	registries, err := upstream.New([]upstream.Config{conf}, upstream.Options{Dial: e.Dial})
+	wait := 3 * patience / 2 // a request that ends by its own timeout says at which step it was
+	registries, err := upstream.New([]upstream.Config{conf}, upstream.Options{Dial: e.Dial, Timeouts: upstream.Timeouts{Headers: wait, Stall: wait}})
 	if err != nil {
 		return problem(part, "correct the configuration", "%v", err)
 	}
@@ -161,10 +169,17 @@ func (e Examination) login(ctx context.Context, part string, conf upstream.Confi
 		}
 	}
 	if errors.Is(err, content.ErrUnavailable) { // the registry is there, as was seen before
-		return problem(part, "correct the cause in this message: credential helpers must be on the server's PATH, and this host must reach the "+
-			"registry's token server; the registry's own log has the cause of a 5xx", "%v", err)
+		return problem(part, remedyFor(err), "%v", err)
 	}
 	return well(part)
+}
+
+// remedyFor returns the remedy for an error of the registry client.
+func remedyFor(err error) string {
+	if remedy := netdiag.StepOf(err).Remedy(); remedy != "" && !errors.Is(err, content.ErrBarred) {
+		return remedy
+	}
+	return "correct the cause in this message; credential helpers must be on the server's PATH"
 }
 
 func until(t time.Time) string {

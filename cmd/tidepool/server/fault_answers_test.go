@@ -58,6 +58,9 @@ func fits(got, want string) bool {
 // in its middle.
 const blobSize, partOff, partLen = 300 << 10, 150_000, 10_000
 
+// shortTimeout configures the longest wait for a registry that does not respond, so that tests can tell it from a wait without end.
+const shortTimeout = "upstreams: {docker.io: {timeout: 1m}}\n"
+
 var otherDigest = cache.Sum([]byte("something else")).String()
 
 var faults = []upstreamFault{
@@ -66,9 +69,9 @@ var faults = []upstreamFault{
 	{"cut a hundred times", func(r *origintest.Rule) { r.Times(100).CutAt(70 << 10) }, whole, whole, whole, whole, whole, whole},
 	{"cut always", func(r *origintest.Rule) { r.CutAt(0) }, down, down, whole, down, down, whole},
 	{"reset once", func(r *origintest.Rule) { r.Once().ResetAt(100) }, whole, whole, whole, whole, whole, whole},
-	{"hang up once", func(r *origintest.Rule) { r.Once().Drop() }, down, down, down, whole, down, down},
+	{"hang up once", func(r *origintest.Rule) { r.Once().Drop() }, whole, whole, whole, whole, down, down},
 	{"hang up always", func(r *origintest.Rule) { r.Drop() }, down, down, down, down, down, down},
-	{"stall once", func(r *origintest.Rule) { r.Once().StallAt(100) }, down, down, whole, whole, whole, whole},
+	{"stall once", func(r *origintest.Rule) { r.Once().StallAt(100) }, whole, whole, whole, whole, whole, whole},
 	{"stall always", func(r *origintest.Rule) { r.StallAt(0) }, down, down, whole, down, down, whole},
 	{"no answer", func(r *origintest.Rule) { r.Hang() }, down, down, down, down, down, down},
 	{"slow trickle", func(r *origintest.Rule) { r.Pace(4 << 10) }, whole, whole, whole, whole, whole, whole},
@@ -91,7 +94,7 @@ var faults = []upstreamFault{
 
 	{"404", func(r *origintest.Rule) { r.Status(404) }, "404 MANIFEST_UNKNOWN", "404 MANIFEST_UNKNOWN", "404 MANIFEST_UNKNOWN", "404 BLOB_UNKNOWN", "404 BLOB_UNKNOWN", "404 BLOB_UNKNOWN"},
 	{"403", func(r *origintest.Rule) { r.Status(403) }, noEntry, noEntry, noEntry, noEntry, noEntry, noEntry},
-	{"500 then good", func(r *origintest.Rule) { r.Once().Status(500) }, down, down, down, whole, down, down},
+	{"500 then good", func(r *origintest.Rule) { r.Once().Status(500) }, whole, whole, whole, whole, down, down},
 	{"500", func(r *origintest.Rule) { r.Status(500) }, down, down, down, down, down, down},
 	{"503", func(r *origintest.Rule) { r.Status(503).Header("Retry-After", "600") }, down, down, down, down, down, down},
 	{"429 with a long wait", func(r *origintest.Rule) { r.Status(429).Header("Retry-After", "3600") }, limitedBy, limitedBy, limitedBy, limitedBy, limitedBy, limitedBy},
@@ -180,7 +183,7 @@ func (f upstreamFault) run(t *testing.T, n int, img *origintest.Image, blob *ori
 			o.Put(repo, "latest", img)
 			o.PutBlob(repo, blob)
 			origintest.ServeIn(t, net, "evil.test:80", evil)
-			w := inBubble(t, o, plan{net: net, file: "tags: [{match: '**', fresh: 10s}]"})
+			w := inBubble(t, o, plan{net: net, file: "tags: [{match: '**', fresh: 10s}]\n" + shortTimeout})
 			f.spoil(o.When(append(more, q.kind)...))
 
 			a := w.put(q)

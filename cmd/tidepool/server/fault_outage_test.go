@@ -100,7 +100,7 @@ func blackHole(t *testing.T) {
 
 // noAnswer has an upstream that accepts requests and does not respond.
 func noAnswer(t *testing.T) {
-	outage(t, 65*time.Second, plan{}, func(o *origintest.Origin) func() {
+	outage(t, 65*time.Second, plan{file: shortTimeout}, func(o *origintest.Origin) func() {
 		o.When().Hang()
 		return o.Heal
 	})

@@ -228,7 +228,7 @@ func tokenServer(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage(repo, "latest", origintest.Spec{})
 	o.RequireToken(origintest.TokenServer{})
-	w := inBubble(t, o)
+	w := inBubble(t, o, plan{file: shortTimeout})
 	for _, spoil := range []func(r *origintest.Rule){
 		func(r *origintest.Rule) { r.Status(503) },
 		func(r *origintest.Rule) { r.Drop() },
@@ -245,7 +245,7 @@ func tokenServer(t *testing.T) {
 			t.Errorf("after %v", a.took)
 		}
 		o.Heal()
-		time.Sleep(2 * time.Second)
+		time.Sleep(noticed)
 	}
 	w.pulls("latest", img)
 	o.When().Hang()

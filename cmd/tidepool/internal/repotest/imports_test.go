@@ -181,15 +181,17 @@ var importRules = []importRule{
 	{"proxy/plain", nil, nil, "it serves requests as net/http does, and knows nothing of what they are for"},
 	{"proxy/internal/fair", nil, nil, "it divides a limit among clients, and knows neither what the limit counts nor the time"},
 	{"proxy/internal/chain", nil, nil, "it names the headers that both ends of a chain use"},
+	{"internal/netdiag", nil, []string{"golang.org/x/net/http/httpproxy"}, "it names the steps of a request, and makes none"},
 	{"proxy/upstream", []string{
 		"internal/inflight",
 		"cache/content", "cache/retry", "cache/merge", "cache/textfile", "cache/system", "proxy/internal/chain", "proxy/internal/fair",
+		"internal/netdiag",
 	}, []string{
 		"go.uber.org/zap", "github.com/golang-jwt/jwt/v5", "github.com/google/go-containerregistry", "github.com/hashicorp/golang-lru/v2",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
 	},
 		"it does not know the client's request, so nothing of that but a content.Ref can leave"},
-	{"proxy/upstream/cloud", []string{"cache/textfile", "proxy/upstream"}, []string{
+	{"proxy/upstream/cloud", []string{"cache/textfile", "internal/netdiag", "proxy/upstream"}, []string{
 		"github.com/aws/aws-sdk-go-v2", "github.com/Azure/azure-sdk-for-go/sdk", "cloud.google.com/go/compute/metadata", "golang.org/x/",
 	},
 		"it makes logins and does not use them"},
@@ -239,7 +241,7 @@ var importRules = []importRule{
 		"it knows the clients' files, and of the server only its address"},
 	{"cmd/tidepool/doctor", []string{
 		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/convert", "cmd/tidepool/server",
-		"cmd/tidepool/setup", "proxy/access", "proxy/upstream", anyFeature,
+		"cmd/tidepool/setup", "internal/netdiag", "proxy/access", "proxy/upstream", anyFeature,
 	}, []string{"github.com/dustin/go-humanize", "github.com/tufanbarisyildirim/gonginx"},
 		"it looks, and changes nothing"},
 	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile", "cmd/tidepool/config"}, []string{

@@ -53,18 +53,20 @@ func eachFile(t *testing.T, check func(path string, files *token.FileSet, file *
 
 // waits are the functions with a loop that sleeps and that gives a result, but does not repeat a request that has failed.
 var waits = map[string]string{
-	"workloads.get":         "for the end of a Retry-After, besides the pauses of cache/retry",
-	"accounts.lock":         "for another process to unlock a file",
-	"bucket.keep":           "for the end of the pause that all users of the bucket share",
-	"cluster.Run":           "for members to compare with",
-	"cluster.lead":          "between reports to the owner",
-	"download.writeWindow":  "for readers to make room",
-	"inflight.Await":        "for memory, while it watches for transfers that have stalled",
-	"node.Close":            "for connections to end",
-	"receiver.awaitFlights": "for a layer that was just downloaded to be stored",
-	"receiver.find":         "for a delta to be made, while the layer is downloaded",
-	"upstream.awaitShare":   "for room in a client's share of the request rate",
-	"warm.waitOpen":         "for the hours in which it may fetch"}
+	"workloads.get":            "for the end of a Retry-After, besides the pauses of cache/retry",
+	"accounts.lock":            "for another process to unlock a file",
+	"bucket.keep":              "for the end of the pause that all users of the bucket share",
+	"cluster.Run":              "for members to compare with",
+	"cluster.lead":             "between reports to the owner",
+	"download.writeWindow":     "for readers to make room",
+	"inflight.Await":           "for memory, while it watches for transfers that have stalled",
+	"node.Close":               "for connections to end",
+	"receiver.awaitFlights":    "for a layer that was just downloaded to be stored",
+	"receiver.find":            "for a delta to be made, while the layer is downloaded",
+	"upstream.await":           "for a response, while it repeats the request beside the first one, which has not failed",
+	"upstream.firstConnection": "between the starts of connections to different addresses",
+	"upstream.awaitShare":      "for room in a client's share of the request rate",
+	"warm.waitOpen":            "for the hours in which it may fetch"}
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.
 func TestRetriesAreInOnePlace(t *testing.T) {

@@ -1,0 +1,86 @@
+package upstream
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/netdiag"
+)
+
+// failure returns the error for a request without a response. reached is the last step that the request has begun.
+func (h *hop) failure(r *response, reached netdiag.Step, err error) error {
+	defer r.cancel(context.Canceled)
+	if r.ctx.Err() != nil {
+		return context.Cause(r.ctx)
+	}
+	// net/http has no type for this timeout.
+	if h.client.deadlines.isPatient && strings.Contains(err.Error(), "timeout awaiting response headers") {
+		return h.client.pastLimit(r.host, netdiag.Response, "nothing arrived")
+	}
+	f := brokenAt(r.host, failedStep(reached, err), "%s", r.clean(h.describe(err)))
+	f.cause = err
+	if timeout, ok := errors.AsType[net.Error](err); ok {
+		f.silent = !r.foreign && timeout.Timeout()
+	}
+	_, isMisconfigured := errors.AsType[*netdiag.ProxyURLError](err)
+	if errors.Is(err, errInside) || isMisconfigured {
+		f.kind = content.ErrBarred
+	}
+	f.blame = f.kind != content.ErrBarred && !errors.Is(err, content.ErrOffline) && resourceError(err) == ""
+	return f
+}
+
+// failedStep returns the step that err belongs to.
+func failedStep(reached netdiag.Step, err error) netdiag.Step {
+	op, isOp := errors.AsType[*net.OpError](err)
+	_, isRefusedByProxy := errors.AsType[*ProxyError](err)
+	_, isLookup := errors.AsType[*net.DNSError](err)
+	switch step := netdiag.StepOf(err); {
+	case isRefusedByProxy, isOp && (op.Op == "proxyconnect" || strings.HasPrefix(op.Op, "socks")):
+		return netdiag.Proxy
+	case step != "":
+		return step
+	case isLookup:
+		return netdiag.DNS
+	case isTLSAlert(err): // TLS 1.3 rejects a client's certificate only after the handshake
+		return netdiag.TLS
+	}
+	return reached
+}
+
+// describe puts a transport's error into words, with the remedy if one is known.
+func (h *hop) describe(err error) string {
+	if lack := resourceError(err); lack != "" {
+		return "cannot connect: " + lack
+	}
+	if why := hint(err); why != "" {
+		_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
+		if isUntrusted && h.client.conf.InsecureSkipVerify && !h.isOwn() {
+			why += " (insecure_skip_verify covers only the endpoints)"
+		}
+		return why
+	}
+	text := err.Error()
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		text = lookup.Error()
+	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil && op.Op == "dial" {
+		text = "cannot connect: " + op.Err.Error()
+	} else if errors.Is(err, io.EOF) {
+		text = "closed the connection without a response"
+	}
+	mayWantTLS := !h.isForeign() && h.e.origin.scheme == "http" && !h.e.gate.knows().content
+	if mayWantTLS && brokenOff(err) {
+		text += " (if it speaks TLS, write https://)"
+	}
+	return text
+}
+
+func isTLSAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
+}

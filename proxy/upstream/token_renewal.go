@@ -1,0 +1,88 @@
+package upstream
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+)
+
+// A registry may stop accepting a token before it expires, and not all of them say so with a challenge. Other clients never notice, because
+// each pull gets a new token. So the refusal of a stored token counts only once a new token has been refused too.
+
+// renewalPause is how long a token is not renewed after a renewal that did not help, so that denied pulls cannot flood the token server.
+const renewalPause = time.Minute
+
+// renewalKey identifies the renewals for one repository and account.
+type renewalKey struct {
+	scope     string
+	who       credential
+	isInvalid bool // the registry has blamed the token itself, which denied pulls must not keep from being renewed
+}
+
+// mustRenewKey marks the context of a request that is exempt from renewalPause, because its refusal would withdraw cached content.
+type mustRenewKey struct{}
+
+// mayRefuseToken reports whether r may be the response to a token that its server no longer accepts.
+func mayRefuseToken(r *response) bool {
+	isRefusal := isDenial(r.StatusCode) || r.StatusCode == http.StatusBadRequest
+	return isRefusal && r.asked.write == nil && !r.isLimit() && markedScope(r) != chain.Object
+}
+
+// renewal is the last replacement of a refused token, unless that has helped.
+type renewal struct {
+	replaced Secret
+	when     time.Time
+}
+
+// beginRenewal reports whether a refused token is to be replaced. Requests that were refused with the same token share one renewal.
+func (g *gate) beginRenewal(ctx context.Context, key renewalKey, refused Secret) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	last := g.renewals[key]
+	isPaused := time.Since(last.when) < renewalPause && ctx.Value(mustRenewKey{}) == nil
+	if !isPaused {
+		g.renewals = merge.Keep(g.renewals, maxMarks, key, renewal{refused, time.Now()})
+	}
+	return !isPaused || last.replaced == refused
+}
+
+// endRenewal ends the pause if the new token is accepted, since the request was not a denied one then.
+func (g *gate) endRenewal(key renewalKey, r *response) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r.StatusCode < http.StatusBadRequest || r.StatusCode == http.StatusNotFound {
+		delete(g.renewals, key)
+	} else if last, ok := g.renewals[key]; ok {
+		g.renewals[key] = renewal{when: last.when} // the token server may have issued the same token again
+	}
+}
+
+func (d *loginRequest) refusesToken(r *response) bool {
+	return d.sent.answer.scheme == bearer && d.in.login.bearer == "" && mayRefuseToken(r)
+}
+
+// shouldRenew reports whether the request that r has refused is to be repeated with a new token.
+func (d *loginRequest) shouldRenew(ctx context.Context, r *response) bool {
+	if d.sent.fresh || d.refused != "" {
+		return false
+	}
+	d.renewal = renewalKey{d.e.scope(d.q), d.in.login.unread(), strings.Contains(r.Header.Get("WWW-Authenticate"), "invalid_token")}
+	return d.e.gate.beginRenewal(ctx, d.renewal, d.sent.header)
+}
+
+// renew prepares the repetition of a request whose token r has refused. If r names another token server, that may be a gateway's, so the
+// request starts over without a token, as any other client's would.
+func (d *loginRequest) renew(r *response, isNewChallenge bool) {
+	d.refused = d.sent.header
+	d.asked = d.sent.answer
+	d.state = loginChallenged
+	if isNewChallenge {
+		r.drop()
+		d.sent = authorization{}
+		d.state = loginAnonymous
+	}
+}
