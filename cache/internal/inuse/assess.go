@@ -40,7 +40,7 @@ func (u *Tracker) assess(ctx context.Context, records []*Record) Report {
 		case !s.isComplete():
 			problem = u.whyIncomplete(x, subjects[i].image.Digest, s)
 		case s.isExposed && x.class(u.now()) > ordinary:
-			problem = Problem{NoRoom, "it is stored, but any new content may evict it"}
+			problem = Problem{Reason: NoRoom, Detail: "it is stored, but any new content may evict it"}
 		default:
 			safe = append(safe, x)
 		}
@@ -58,7 +58,8 @@ func (u *Tracker) resolveInOutage(ctx context.Context, x *Record) (Digest, Probl
 	case u.isOnlyForCallers(x.Registry):
 		return Digest{}, Problem{Reason: CallerOnly}
 	case x.Tag != "" && u.client.Route(ctx, nil).DependsOnCaller(x.Ref()):
-		return Digest{}, Problem{CallerOnly, "clients with credentials reach it through a virtual upstream whose earlier member has access: caller"}
+		const why = "clients with credentials reach it through a virtual upstream whose earlier member has access: caller"
+		return Digest{}, Problem{Reason: CallerOnly, Detail: why}
 	}
 	isBuilt := u.now().Sub(x.Built) <= Period
 	a, err := u.client.Preview(ctx, Request{Ref: x.Ref(), Runtime: !isBuilt, Attests: u.needsAttestations(x), DryRun: content.InOutage})

@@ -3,6 +3,7 @@ package inuse
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -88,10 +89,11 @@ func (u *Tracker) complete(ctx context.Context, images []*Record) {
 		case !u.looksAfter(x):
 			u.schedule(planned, true)
 		case isDown && u.plan().verdicts[x.Ref()] != noRoom:
-			u.finish(x, Problem{Unavailable, x.Registry + " has just failed for another image"})
+			u.finish(x, Problem{Reason: Unavailable, Detail: x.Registry + " has just failed for another image"})
 		default:
 			problem := u.work(ctx, x)
-			isDown = isDown || problem.Reason == Unavailable
+			isDown = isDown || problem.Reason == Unavailable && !problem.IsOfOnePart
+			problem.IsOfOnePart = false // reports do not show it
 			u.finish(x, problem)
 		}
 	}
@@ -216,7 +218,7 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 		case u.plan().verdicts[x.Ref()] == noRoom:
 			return Problem{Reason: NoRoom}
 		case slices.ContainsFunc(s.missing, func(e Entry) bool { return fetched[e.in(at.image)] }):
-			return Problem{NoRoom, "what was fetched could not be stored"}
+			return Problem{Reason: NoRoom, Detail: "what was fetched could not be stored"}
 		}
 		if err := u.client.Check(ctx, background(at.image)); err != nil {
 			return ProblemOf(err)
@@ -260,7 +262,7 @@ func (u *Tracker) order(ctx context.Context, o Order) Problem {
 	}
 	problem, err := u.options.Peers.Fetch(ctx, o)
 	if err != nil {
-		return Problem{MemberSilent, content.OneLine(err.Error())}
+		return Problem{Reason: MemberSilent, Detail: content.OneLine(err.Error())}
 	}
 	return problem
 }
@@ -283,12 +285,22 @@ func (u *Tracker) fetch(ctx context.Context, o Order) Problem {
 		return Problem{Reason: Pending}
 	}
 	if o.Part.Kind == content.KindBlob {
-		return ProblemOf(u.fetcher.Download(ctx, background(o.Part)))
+		err := u.fetcher.Download(ctx, background(o.Part))
+		problem := ProblemOf(err)
+		problem.IsOfOnePart = problem.Reason == Unavailable && !affectsRegistry(err)
+		return problem
 	}
 	req := background(o.Part)
 	req.Reads = true
 	_, err := u.client.Find(ctx, req)
 	return ProblemOf(err)
+}
+
+// affectsRegistry reports whether an error applies to all of a registry's content. A registry that fails for several blobs soon has its circuit
+// opened, which is an OutageError.
+func affectsRegistry(err error) bool {
+	_, isOutage := errors.AsType[*content.OutageError](err)
+	return isOutage || errors.Is(err, content.ErrRefusing) || errors.Is(err, content.ErrOffline)
 }
 
 func (u *Tracker) admit(o Order) verdict {

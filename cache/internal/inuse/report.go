@@ -54,6 +54,9 @@ var advice = map[Reason]string{
 type Problem struct {
 	Reason Reason `json:"reason"`
 	Detail string `json:"detail,omitempty"`
+
+	// IsOfOnePart says that the registry has failed to send one blob, and may still send others. Only the result of an Order has it.
+	IsOfOnePart bool `json:"one_part,omitempty"`
 }
 
 // ProblemOf classifies the error of a request.
@@ -73,7 +76,7 @@ func ProblemOf(err error) Problem {
 	case errors.Is(err, content.ErrNoRoom):
 		reason = NoRoom
 	}
-	return Problem{reason, content.OneLine(err.Error())}
+	return Problem{Reason: reason, Detail: content.OneLine(err.Error())}
 }
 
 // Report says how many images in use would survive an outage of their registries.
