@@ -50,6 +50,9 @@ type Handler struct {
 	// ShareOf returns the name of the configured share of a registry's rate limits that a client is charged to, or "". Optional.
 	ShareOf func(client *access.Identity, registry string) string
 
+	// AnsweredBy returns which of a registry's several endpoints last resolved a tag, or "", for the page that explains a pull. Optional.
+	AnsweredBy func(tag content.Ref) (endpoint string)
+
 	// PullsLeft returns the state of a registry's pull rate limit, to be reported to a site. A limit of 0 is not reported. Optional.
 	PullsLeft func(registry string, site content.Requester) (left, limit int, window time.Duration)
 

@@ -148,11 +148,19 @@ func (h *Handler) explainAnswer(pull *response) []string {
 	case h.isHeldBack(ref):
 		return append(lines, "But the tag has moved, and is held back to save pulls at "+ref.Registry+": clients may get the stored, older image.")
 	case pull.reason == nil:
-		return append(lines, "That is the digest that "+ref.Registry+" reports for "+ref.String()+". "+asked)
+		return append(lines, "That is the digest that "+h.sourceOf(ref)+" reports for "+ref.String()+". "+asked)
 	case !pull.reason.Newest.IsZero():
 		return append(lines, ref.Registry+" names "+pull.reason.Newest.String()+". "+asked)
 	}
 	return lines
+}
+
+// sourceOf returns who has resolved a tag. That may be a mirror, which can lag behind the registry.
+func (h *Handler) sourceOf(tag content.Ref) string {
+	if h.AnsweredBy == nil {
+		return tag.Registry
+	}
+	return cmp.Or(h.AnsweredBy(tag), tag.Registry)
 }
 
 // wasImported reports whether the tag of a pull has its digest from a push or an import, and not from its registry. In a cluster, another

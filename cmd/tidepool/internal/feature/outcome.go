@@ -31,6 +31,7 @@ type Outcome struct {
 	Stale    bool            `json:"stale,omitempty"`
 	Moved    bool            `json:"moved,omitempty"`     // the next pull is the first to get this digest
 	HeldBack bool            `json:"held_back,omitempty"` // the tag has moved, but stays in order to save a pull
+	Endpoint string          `json:"endpoint,omitempty"`  // which of several last resolved the tag, if that is known
 	Failure  string          `json:"failure,omitempty"`   // its kind; empty: the pull succeeds
 	Message  string          `json:"message,omitempty"`   // of the failure
 }
@@ -161,6 +162,7 @@ func (h *Host) AnswerDryRun(ctx context.Context, q DryRun) (all []Outcome, err e
 		o := OutcomeOf(h.Store.Stat(ctx, name))
 		isThis := func(t cache.HeldBackTag) bool { return t.Image == name.String() }
 		o.HeldBack = q.Mode == content.Probing && slices.ContainsFunc(h.Store.HeldBack(), isThis)
+		o.Endpoint = h.Live().WiredRegistries().AnsweredBy(name)
 		all = append(all, o)
 	}
 	return all, nil

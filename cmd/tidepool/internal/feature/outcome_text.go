@@ -1,6 +1,10 @@
 package feature
 
-import "github.com/tidepool-oci/tidepool/cache/content"
+import (
+	"cmp"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
 
 // Sentence describes the outcome for a name, without a period. isHosted says that its registry has no upstream.
 func (o Outcome) Sentence(name content.Ref, isHosted bool) string {
@@ -18,9 +22,9 @@ func (o Outcome) Sentence(name content.Ref, isHosted bool) string {
 	case o.Reason != nil:
 		return Describe(name, o.Reason)
 	case o.Moved:
-		return "The tag has moved at " + name.Registry + ". The next pull fetches the new image if the pull rate limit allows it"
+		return "The tag has moved at " + cmp.Or(o.Endpoint, name.Registry) + ". The next pull fetches the new image if the pull rate limit allows it"
 	}
-	return "This is the digest that " + name.Registry + " last reported for the tag"
+	return "This is the digest that " + cmp.Or(o.Endpoint, name.Registry) + " last reported for the tag"
 }
 
 // Describe returns why a tag does not resolve to its upstream's digest, as a sentence without its period; "" if it does.

@@ -53,6 +53,7 @@ func (h *Host) Wired() StoreWiring { return h.Store.Wiring().(StoreWiring) }
 // RegistriesWiring is the part of upstream.Registries.Wiring that features use. Package upstream describes the methods.
 type RegistriesWiring interface {
 	PullsLeft(registry string, client content.Requester) (left, limit int, window time.Duration)
+	AnsweredBy(tag content.Ref) (endpoint string)
 	Tidepools(registry string) (origins []string)
 	Recalls(ctx context.Context, registry, origin string, known content.Digest) ([]byte, error)
 }

@@ -70,6 +70,9 @@ func showRefreshed(out io.Writer, doc tags.Refreshed) error {
 	case doc.Previous == "":
 		text = doc.Image + ": newly cached, " + doc.Digest
 	}
+	if doc.Endpoint != "" {
+		text += ", according to " + doc.Endpoint
+	}
 	text = cli.Printable(text)
 	if doc.Reason != "" {
 		text += "\n  " + cli.Printable(doc.Reason)

@@ -47,6 +47,7 @@ components:
         image: {type: string}
         digest: {type: string, description: The digest at the upstream.}
         previous: {type: string, description: The digest before the refresh. Absent if the tag was not cached.}
+        endpoint: {type: string, description: The endpoint that responded. Absent if the upstream has only one.}
         changed: {type: boolean}
         served: {type: string, description: The digest that clients get. Absent if their pulls are denied.}
         reason: {type: string, description: Why clients do not get the upstream's digest.}

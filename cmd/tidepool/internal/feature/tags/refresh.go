@@ -24,6 +24,7 @@ type Refreshed struct {
 	Image    string    `json:"image"`
 	Digest   string    `json:"digest"`             // at the upstream
 	Previous string    `json:"previous,omitempty"` // "": the tag was not cached
+	Endpoint string    `json:"endpoint,omitempty"` // that has answered, if the upstream has several
 	Changed  bool      `json:"changed"`
 	Served   string    `json:"served,omitempty"` // what clients get; "": nothing
 	Reason   string    `json:"reason,omitempty"` // why that is not Digest, or why Digest may be outdated
@@ -111,6 +112,7 @@ func (s *service) refreshHere(ctx context.Context, tag content.Ref) (attempt, er
 		doc.Reason = fmt.Sprintf("the upstream is a cache that did not revalidate the tag, and last checked it %v ago; refresh it there first",
 			age.Round(time.Second))
 	}
+	doc.Endpoint = s.Live().WiredRegistries().AnsweredBy(tag)
 	doc.Changed = previous != "" && doc.Digest != previous
 	return attempt{Refreshed: doc}, nil
 }

@@ -50,6 +50,7 @@ func (s *service) Start() error {
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Admin.Offline, r.Admin.OfflineOfAll = l.Registries, func(req *http.Request, order any) any { return s.offlineMode(l, req, order) }
+	r.Proxy.AnsweredBy = l.WiredRegistries().AnsweredBy
 	r.Proxy.PullsLeft = l.WiredRegistries().PullsLeft
 	r.Observe(s.denials.observe)
 	if s.Cluster == nil {
