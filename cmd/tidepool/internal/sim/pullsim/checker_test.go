@@ -25,7 +25,7 @@ func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
 				t.Cleanup(func() { time.Sleep(10 * time.Second) }) // TLS connections take a moment to close
 				w := newWorld(t, seed)
 				w.run()
-				t.Logf("%d requests, %d violations, %d excused: %+v", w.requests, w.violations, w.excused, w.habits)
+				t.Logf("%d requests, %d violations, %d excused: %+v", w.requests, w.violations, w.excused, w.settings)
 			})
 		})
 	}
@@ -52,7 +52,7 @@ func (w *world) request(c client, method, path string) *httptest.ResponseRecorde
 	w.requests++
 	isServed := got.Code == http.StatusOK
 	switch {
-	case isServed && took <= longestWait:
+	case isServed && (took <= longestWait || w.quirk.IsSlow):
 	case wouldServe && w.wouldServe(method, path): // this request may have been the one that spent the last pull
 		if began.Sub(w.recovered) < longestBackoff || w.isHeldForOthers(c, got) {
 			w.excused++

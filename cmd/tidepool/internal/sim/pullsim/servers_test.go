@@ -16,6 +16,7 @@ import (
 	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/agingtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -40,8 +41,33 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// site is where servers run: a network, and the way from there to their upstream.
+type site struct {
+	network *origintest.Net
+	uplink  upstream.Options
+}
+
+// startTopology starts a single server, a cluster or a chain in front of a registry on the Internet. central is nil unless it is a chain.
+func startTopology(t *testing.T, topology string, network *origintest.Net, internet habits.Memory,
+	conf upstream.Config) (servers []*server, central *server) {
+	at := site{network, upstream.Options{Dial: internet.Dial, Resolver: internet.Resolver()}}
+	conf.Name = registry
+	conf.CAFile = internet.CAFile
+	switch topology {
+	case "cluster":
+		return startCluster(t, at, "member", 3, conf), nil
+	case "chain":
+		central = startCluster(t, at, "central", 1, conf)[0]
+		at.uplink = upstream.Options{Dial: network.DialContext}
+		conf = upstream.Config{Name: registry, Endpoints: []string{"http://central0"}}
+	}
+	return startCluster(t, at, "member", 1, conf), central
+}
+
+var topologies = []string{"single", "cluster", "chain"}
+
 // startCluster starts the servers NAME0, NAME1 and so on. Instead of gossiping, they have a fixed view and hear of limits directly.
-func startCluster(t *testing.T, network *origintest.Net, name string, size int, conf upstream.Config) (all []*server) {
+func startCluster(t *testing.T, at site, name string, size int, conf upstream.Config) (all []*server) {
 	members := map[string]cluster.Member{}
 	for i := range size {
 		name := fmt.Sprint(name, i)
@@ -49,7 +75,7 @@ func startCluster(t *testing.T, network *origintest.Net, name string, size int, 
 	}
 	ring := cluster.NewRing(slices.Collect(maps.Values(members)))
 	for _, name := range slices.Sorted(maps.Keys(members)) {
-		all = append(all, startServer(t, network, &cluster.View{Self: name, Ring: ring, Members: members, Version: 1}, conf))
+		all = append(all, startServer(t, at, &cluster.View{Self: name, Ring: ring, Members: members, Version: 1}, conf))
 	}
 	for i, s := range all {
 		if others := slices.Concat(all[:i], all[i+1:]); len(others) > 0 {
@@ -59,8 +85,10 @@ func startCluster(t *testing.T, network *origintest.Net, name string, size int, 
 	return all
 }
 
-func startServer(t *testing.T, network *origintest.Net, view *cluster.View, conf upstream.Config) *server {
-	registries, err := upstream.New([]upstream.Config{conf}, upstream.Options{Dial: network.DialContext, ID: view.Self})
+func startServer(t *testing.T, at site, view *cluster.View, conf upstream.Config) *server {
+	network := at.network
+	at.uplink.ID = view.Self
+	registries, err := upstream.New([]upstream.Config{conf}, at.uplink)
 	must(t, err)
 	id, err := cluster.Identify(view.Self, [][]byte{[]byte("a secret of sixteen bytes and more")})
 	must(t, err)

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -24,8 +26,9 @@ const (
 	privateRepo = "team/private"
 )
 
-// habits is what a seed fixes for a whole run.
-type habits struct {
+// settings are what a seed fixes for a whole run.
+type settings struct {
+	habit       string
 	topology    string
 	credentials string
 	metering    origintest.Metering
@@ -48,12 +51,14 @@ func (m image) path() string { return "/v2/" + m.repo + "/manifests/" + m.tag }
 
 // world is a registry, tidepool in front of it, and what the checker knows about both.
 type world struct {
-	habits
-	t       *testing.T
-	rand    *rand.Rand
-	hub     *origintest.Origin
-	servers []*server
-	central *server // nil unless the servers are a site
+	settings
+	quirk    habits.Habit
+	registry *habits.Registry
+	t        *testing.T
+	rand     *rand.Rand
+	hub      *origintest.Origin
+	servers  []*server
+	central  *server // nil unless the servers are a site
 
 	user      string // the account whose credentials work; "": none
 	images    []image
@@ -71,39 +76,43 @@ func (w *world) oneIn(n int) bool { return w.rand.IntN(n) == 0 }
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 1)), hub: origintest.New(), blocked: map[string]bool{}}
-	w.habits = habits{
-		topology:    []string{"single", "cluster", "chain"}[seed%3],
+	w.quirk = habitOf(seed)
+	w.settings = settings{
+		habit:       w.quirk.Name,
+		topology:    topologies[seed%3],
 		credentials: []string{"none", "paid", "free", "expiring"}[seed%4],
 		metering:    origintest.Metering{RejectsHeads: w.oneIn(2), HalfPulls: w.oneIn(2), PerAccount: true, Exempt: []string{exemptRepo}},
 		isBehindNAT: w.oneIn(2),
 		needsScope:  w.oneIn(2),
 	}
-	conf := upstream.Config{Name: registry, Endpoints: []string{"http://hub.test"}}
+	var conf upstream.Config
 	if w.credentials != "none" {
-		w.user = "company"
+		w.user = habits.User
 		w.needsLogin = w.credentials != "expiring" && w.oneIn(3)
-		conf.Credentials = []upstream.Credential{{Username: w.user, Password: "secret"}}
+		conf.Credentials = []upstream.Credential{{Username: w.user, Password: habits.Password}}
 	}
 	if w.credentials == "paid" {
 		w.metering.Paid = []string{w.user}
 	}
 	network := new(origintest.Net)
-	w.startRegistry(network)
-	size := 1
-	switch w.topology {
-	case "cluster":
-		size = 3
-	case "chain":
-		w.central = startCluster(t, network, "central", 1, conf)[0]
-		conf = upstream.Config{Name: registry, Endpoints: []string{"http://central0"}}
-	}
-	w.servers = startCluster(t, network, "member", size, conf)
+	internet := habits.InMemory(t, network)
+	w.startRegistry(internet)
+	conf.Endpoints = []string{"https://" + w.registry.Host}
+	w.servers, w.central = startTopology(t, w.topology, network, internet, conf)
 	return w
 }
 
-func (w *world) startRegistry(network *origintest.Net) {
-	w.hub.RequireToken(origintest.TokenServer{})
-	w.hub.Account("company", "secret")
+// habitOf picks one of the habits that tidepool has to cope with. It leaves the seed's other choices as they are.
+func habitOf(seed uint64) habits.Habit {
+	candidates := slices.DeleteFunc(slices.Clone(habits.All), func(h habits.Habit) bool {
+		clients, _ := h.PulledBy()
+		return h.Exception != "" || h.IsPrivate || !habits.IsBinding(clients)
+	})
+	return candidates[rand.New(rand.NewPCG(seed, 2)).IntN(len(candidates))]
+}
+
+func (w *world) startRegistry(internet habits.Memory) {
+	w.registry = internet.Add("hub", w.hub, w.quirk)
 	w.hub.Private(privateRepo)
 	w.hub.RateLimit(limit, window, "192.0.2.7")
 	w.hub.RetryAfter()
@@ -116,7 +125,6 @@ func (w *world) startRegistry(network *origintest.Net) {
 		anonymous := origintest.Where(func(r *origintest.Request) bool { return !r.Authorized() })
 		w.hub.When(origintest.Token, anonymous).Status(http.StatusUnauthorized).Header("Content-Type", "text/html")
 	}
-	origintest.ServeIn(w.t, network, "hub.test:80", w.hub)
 }
 
 func (w *world) run() {
@@ -131,6 +139,9 @@ func (w *world) run() {
 			w.hub.Account(w.user, "another")
 			w.hub.RevokeTokens()
 			w.user = ""
+		}
+		if w.quirk.Later != nil && step%4 == 0 {
+			w.quirk.Later(w.registry)
 		}
 		anyOf(w, events)()
 		time.Sleep(anyOf(w, []time.Duration{0, 3 * time.Second, time.Minute, time.Hour}))
