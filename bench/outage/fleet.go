@@ -145,6 +145,19 @@ func (f *fleet) pullOnNewNode(ctx context.Context) int {
 	return int(pulled.Load())
 }
 
+// slowestPull has a new node pull the images one per second, and returns the longest time that a successful pull took.
+func (f *fleet) slowestPull(ctx context.Context) (slowest time.Duration) {
+	for i := 0; i < workloads && system.Sleep(ctx, time.Second) == nil; i++ {
+		began := time.Now()
+		limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+		if f.newNode(9, architectures[0]).pull(limited, repoOf(i)) == nil {
+			slowest = max(slowest, time.Since(began))
+		}
+		cancel()
+	}
+	return slowest
+}
+
 func (n *node) pull(ctx context.Context, repo string) error {
 	header, _, err := n.ask(ctx, runtimeAgent, http.MethodHead, repo+"/manifests/1")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -27,11 +28,12 @@ import (
 // incident is a way in which the registry fails.
 type incident struct {
 	name  string
-	begin func(*origintest.Origin)
+	begin func(*origintest.Origin) // nil: the network drops the registry's packets
 }
 
 var incidents = []incident{
 	{"503", func(o *origintest.Origin) { o.When().Status(503) }},
+	{"dropped packets", nil},
 	{"reset", func(o *origintest.Origin) { o.When().Drop() }},
 	{"429 for pulls", func(o *origintest.Origin) { o.When(origintest.Manifest, origintest.GET).Status(429) }},
 	{"blobs 503", func(o *origintest.Origin) { o.When(origintest.Blob).Status(503) }},
@@ -73,7 +75,7 @@ func run(ctx context.Context, o options, only string) error {
 			return err
 		}
 	}
-	fmt.Printf("| images that a new node gets, of %d |", workloads)
+	fmt.Printf("| images that a new node gets, of %d (and the slowest pull later on) |", workloads)
 	for _, x := range incidents {
 		fmt.Printf(" %s |", x.name)
 	}
@@ -95,26 +97,32 @@ func run(ctx context.Context, o options, only string) error {
 		}
 		fmt.Printf("| %s |", c.name)
 		for _, r := range results {
-			fmt.Printf(" %d |", r.pulled)
+			fmt.Printf(" %d (%v) |", r.pulled, r.slowest.Round(time.Millisecond))
 		}
 		fmt.Printf(" %d, %d |\n", results[0].manifests, results[0].blobs)
 	}
 	return nil
 }
 
-type result struct{ pulled, manifests, blobs int }
+type result struct {
+	pulled, manifests, blobs int
+	slowest                  time.Duration // of the pulls once the cache has had time to notice the incident
+}
 
 // quietTime is longer than tidepool waits before it completes an image.
 const quietTime = 25 * time.Second
 
 func trial(ctx context.Context, o options, parent string, c contestant, x incident) (r result, err error) {
 	origin := origintest.New()
-	registry, err := origintest.Listen(origin, nil)
+	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return r, err
 	}
+	link := &lossyListener{Listener: socket}
+	registry := origin.Server()
+	go func() { _ = registry.Serve(link) }() // until it is closed
 	defer registry.Close()
-	s := &site{options: o, origin: origin, upstream: registry.Addr()}
+	s := &site{options: o, origin: origin, upstream: socket.Addr().String()}
 	if s.dir, err = os.MkdirTemp(parent, "site"); err != nil {
 		return r, err
 	}
@@ -131,7 +139,15 @@ func trial(ctx context.Context, o options, parent string, c contestant, x incide
 	}
 	isSent := origintest.Where(func(r *origintest.Request) bool { return r.Status/100 == 2 })
 	r.manifests, r.blobs = origin.Count(origintest.Manifest, origintest.GET, isSent), origin.Count(origintest.Blob, origintest.GET, isSent)
-	x.begin(origin)
+	if x.begin != nil {
+		x.begin(origin)
+	} else if err := link.dropPackets(); err != nil {
+		return r, err
+	}
 	r.pulled = f.pullOnNewNode(ctx)
+	if err := system.Sleep(ctx, quietTime); err != nil {
+		return r, err
+	}
+	r.slowest = f.slowestPull(ctx)
 	return r, ctx.Err()
 }
