@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 
@@ -52,7 +53,7 @@ func isDenial(status int) bool {
 }
 
 // markedScope returns the scope that another tidepool has given its error, or "". Earlier versions send no scope, but their Cache-Status
-// shows when they relay the failure of their own upstream.
+// shows when they relay the failure of their own upstream, or withhold one image.
 func markedScope(r *response) chain.Scope {
 	statuses, isTidepool := tidepoolStatus(r)
 	if !isTidepool || r.foreign {
@@ -61,7 +62,8 @@ func markedScope(r *response) chain.Scope {
 	if marked := chain.Scope(r.Header.Get(chain.ScopeHeader)); marked.IsKnown() {
 		return marked
 	}
-	if strings.HasPrefix(statuses[0], "fwd=uri-miss") && !isDenial(r.StatusCode) {
+	isRelayed := strings.HasPrefix(statuses[0], "fwd=uri-miss") && !isDenial(r.StatusCode)
+	if reason := tidepoolReason(r); isRelayed || reason == content.ErrNew || reason == content.ErrUnsigned {
 		return chain.Object
 	}
 	return ""

@@ -175,7 +175,8 @@ func TestDeniedPullsRenewTheTokenOnceAMinute(t *testing.T) {
 			_, o, h := overPit(t)
 			o.RequireToken(origintest.TokenServer{Life: time.Hour})
 			mustSlurp(t, h, tagRef("latest"))
-			if denial := o.When(origintest.Manifest); status == http.StatusUnauthorized {
+			denial := o.When(origintest.Manifest)
+			if status == http.StatusUnauthorized {
 				denial.Unauthorized()
 			} else {
 				denial.Status(status)

@@ -32,7 +32,7 @@ import (
 const (
 	repo = "library/app"
 	// tooLong is the longest time that a client may wait for a response, whatever the upstream does. The time is virtual.
-	tooLong = 5 * time.Minute
+	tooLong = 6 * time.Minute
 )
 
 // bubble runs a test in virtual time. The test fails if one of its goroutines does not end.

@@ -324,6 +324,8 @@ var importRules = []importRule{
 	{"cmd/tidepool/networktest", nil, nil, "it carries bytes, and knows nothing of what they say"},
 	{"proxy/origintest", []string{"cache/content", "cmd/tidepool/networktest"}, []string{"golang.org/x/"},
 		"a test registry that used the tested packages would prove nothing about them"},
+	{"cmd/tidepool/internal/sim/habits", []string{"cache/system", "proxy/origintest"}, []string{"golang.org/x/net/dns/dnsmessage"},
+		"it describes registries and networks, and knows nothing of tidepool"},
 	{"cmd/tidepool/internal/sim/agingtest", []string{"cache", "proxy/origintest"}, nil, "it ages any server through its client API"},
 	{"proxy/hubtest", []string{"proxy/origintest"}, nil,
 		"test logins that used the tested packages would prove nothing about them"},
