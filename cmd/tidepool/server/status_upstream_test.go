@@ -18,7 +18,7 @@ func TestFailingUpstreams(t *testing.T) {
 	}{
 		"the registry": {func(o *origintest.Origin) { o.When().Drop() }, "closed the connection without a response"},
 		"the token server is not there": {func(o *origintest.Origin) { o.RequireToken(origintest.TokenServer{Realm: "http://auth.test/token"}) },
-			"auth.test: cannot connect"},
+			"token error: auth.test: connection error: cannot connect"},
 		"the token server is blocked": {func(o *origintest.Origin) {
 			o.RequireToken(origintest.TokenServer{})
 			o.When(origintest.Token).Status(403).Header("Content-Type", "text/html")
