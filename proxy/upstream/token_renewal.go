@@ -70,6 +70,9 @@ func (d *loginRequest) shouldRenew(ctx context.Context, r *response) bool {
 	if d.sent.fresh || d.refused != "" {
 		return false
 	}
+	if d.conf.Guests > 0 && r.StatusCode == http.StatusUnauthorized {
+		return true // clients would request as many tokens without tidepool, and expect a new permission to apply at once
+	}
 	d.renewal = renewalKey{d.e.scope(d.q), d.in.login.unread(), strings.Contains(r.Header.Get("WWW-Authenticate"), "invalid_token")}
 	return d.e.gate.beginRenewal(ctx, d.renewal, d.sent.header)
 }

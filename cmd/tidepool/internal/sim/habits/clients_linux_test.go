@@ -50,7 +50,7 @@ func (h *host) command(ctx context.Context, args ...string) *exec.Cmd {
 	line := slices.Concat(h.under, args)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Env = append(programtest.Environment(h.dir), h.env...)
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = time.Minute
 	return cmd
 }
 

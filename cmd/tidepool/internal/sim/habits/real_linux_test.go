@@ -58,11 +58,14 @@ func TestRealClients(t *testing.T) {
 	tidepool := startTidepool(t, host, trials)
 	clients := host.startClients()
 	var all sync.WaitGroup
-	starting := make(chan struct{}, 4) // most of the time goes into waiting, so only the first seconds of each trial are limited
+	// Slow habits mostly wait, so they give up their turn early. Others keep it, or a busy host would make handshakes time out.
+	starting := make(chan struct{}, 4)
 	for i, x := range trials {
 		starting <- struct{}{}
 		started := sync.OnceFunc(func() { <-starting })
-		time.AfterFunc(2*time.Second, started)
+		if x.habit.IsSlow {
+			time.AfterFunc(2*time.Second, started)
+		}
 		all.Go(func() {
 			defer started()
 			x.err = x.run(uint64(i), tidepool, host, clients[x.client])
