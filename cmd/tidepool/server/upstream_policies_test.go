@@ -55,8 +55,10 @@ func TestSecondEndpointDoesNotBypassTheCentralQuarantine(t *testing.T) {
 	t.Parallel()
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
-		img := o.PutImage(repo, "1", origintest.Spec{})
 		central := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 1h}]}\n"})
+		central.pulls("0", o.PutImage(repo, "0", origintest.Spec{Seed: 1}))
+		time.Sleep(time.Hour) // what the repository has when it is first seen is admitted
+		img := o.PutImage(repo, "1", origintest.Spec{})
 		site := siteOf(t, central, 0, func(p *plan) {
 			clear(p.registries)
 			p.file += "upstreams: {docker.io: {endpoints: ['" + central.url + "', 'http://hub.test']}}\n"
