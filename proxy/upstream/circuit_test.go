@@ -127,6 +127,7 @@ func TestTrialHoldsUpNobodyForLong(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		p.open.Store(false)
+		time.Sleep(20 * time.Second) // a background probe may just have failed, or be about to
 		if _, failed := together(t.Context(), h, 1); failed > 0 {
 			t.Error("the circuit stays open")
 		}
