@@ -138,7 +138,10 @@ func TestSavedPermissionsArePruned(t *testing.T) {
 
 func TestHashesDifferBetweenDataDirectories(t *testing.T) {
 	req := Request{Ref: Ref{Registry: "reg.test"}, Caller: "alice", Login: content.Login{Username: "alice", Password: "password"}}
-	if one := open(t, newFakeRegistry(), withCallers()).permissions.Callers.Hash(req)[0]; one == open(t, newFakeRegistry(), withCallers()).permissions.Callers.Hash(req)[0] {
+	hash := func() permission.Identity {
+		return open(t, newFakeRegistry(), withCallers()).permissions.Callers.Hash(req)[0]
+	}
+	if one := hash(); one == hash() {
 		t.Errorf("both are %s", one)
 	}
 }

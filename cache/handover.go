@@ -40,7 +40,8 @@ func (c wiring) Lacks(ref Ref) bool {
 	outlastsOutage := !c.policy.ByCaller(ref.Registry) || c.policy.SavesGrants(ref.Registry)
 	needsPermission := c.policy.Private(ref.Registry) && outlastsOutage && !c.permissions.Access.IsConfirmed(Request{Ref: ref})
 	isCached := !c.policy.Hosted(ref.Registry) && !c.permissions.IsPinned(Request{Ref: ref})
-	needsProof := isCached && outlastsOutage && !c.permissions.Access.IsProven(ref.Registry, ref.Digest) // the bytes may have come from another registry
+	isProven := c.permissions.Access.IsProven(ref.Registry, ref.Digest) // the bytes may have come from another registry
+	needsProof := isCached && outlastsOutage && !isProven
 	return needsPermission || needsProof || !c.disk.Holds(ref.Digest)
 }
 

@@ -26,7 +26,9 @@ func TestLatePermission(t *testing.T) {
 		if !allows(req) {
 			t.Error("a new yes is none")
 		}
-		for kind, want := range map[content.Kind]bool{content.KindBlob: true, content.KindManifest: true, content.KindTags: false, content.KindReferrers: false} {
+		for kind, want := range map[content.Kind]bool{
+			content.KindBlob: true, content.KindManifest: true, content.KindTags: false, content.KindReferrers: false,
+		} {
 			req.Ref.Kind = kind
 			if allows(req) != want {
 				t.Errorf("a yes to a manifest, asked for %s: %v", kind, !want)

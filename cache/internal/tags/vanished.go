@@ -210,7 +210,8 @@ func (v *Vanished) outlives(req Request, known store.Result, err error) bool {
 	}
 	_, pinned := v.records.Pinned(req)
 	pinned = pinned || policy.IsSimulated(req) && !v.policy.Owns(req.Ref) && v.view.Load().tags[req.Ref].Pinned // a pull would ask the owner
-	return (pinned || policy.IsPinning(req)) && !v.records.IsPushed(req) || v.policy.Aging(req.Ref).Keep && v.policy.Unexpired(req.Ref.Registry, known.AsOf)
+	isKept := v.policy.Aging(req.Ref).Keep && v.policy.Unexpired(req.Ref.Registry, known.AsOf)
+	return (pinned || policy.IsPinning(req)) && !v.records.IsPushed(req) || isKept
 }
 
 // MentionCopy adds to the registry's refusal of a tag that its image is still here, and how to get it back.
