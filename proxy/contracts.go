@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // Store, PushStore and Members are released and cannot gain methods, so the Handler looks for further ones at run time, and has a

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // errorKind is how a kind of failure is reported: the status, the error code in the body, and the Cache-Status header.

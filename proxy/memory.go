@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // A large manifest or list stays in memory until its client has read it. It is therefore charged to the Store's budget for documents in

@@ -18,10 +18,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/retry"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Options configures a Bucket.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // checkResponse returns nil if r is the content that q requested, and else the error. 401 and 403 of the endpoint itself are

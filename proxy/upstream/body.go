@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // body is an answer's body. A read fails if no byte arrives for a while; pauses between reads do not count. It returns

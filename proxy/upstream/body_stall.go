@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // A body that stalls is requested again, which cures a dead connection. It does not cure a server that pauses, for example to scan the file.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // nextAddressAfter is how long a connection attempt runs alone before the host's next address is tried as well (RFC 8305).

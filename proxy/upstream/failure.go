@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // failure returns the error for a request without a response. reached is the last step that the request has begun.

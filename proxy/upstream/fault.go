@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // upstreamError is why an endpoint gave no content: one of the errors of package cache, a text, and whether the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // This file tells a slow endpoint from a dead one. One overdue object proves nothing, so two other signs open the circuit:

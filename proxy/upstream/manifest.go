@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/retry"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // statManifest gets a manifest's digest by HEAD, which no registry counts as a pull. If that does not give it, a GET

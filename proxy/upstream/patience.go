@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // A slow registry is not a dead one: Nexus, for example, sends a layer's header only after it has fetched the whole layer. So a fetch that

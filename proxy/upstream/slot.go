@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // slot is one download's place among those that Config.Fetches allows. A download gives it up while its response is overdue.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // A list of tags that is too long to be fetched whole is read page by page (content.Want.Page), in the registry's own order.

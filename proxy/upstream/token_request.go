@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // fetchToken requests a token from realm (the distribution project's "Token Authentication Specification" and "OAuth2

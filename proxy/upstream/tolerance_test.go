@@ -17,9 +17,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // asCache returns the context of a cache that has nothing from the registry yet.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // hop is one HTTP request to one server: an endpoint, its token server, or where either has redirected to.

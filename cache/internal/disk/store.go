@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Store is the disk tier. A file blobs/<alg>/<2 hex>/<hex> has exactly the bytes that its name says, or it does not

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/retry"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // fetchers fetch the missing ranges of a blob, and know what the source has said. They are guarded by the mutex of the download.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Manifest returns a manifest by its digest, from the store or else from the source.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 // Resolve asks the source for the digest of a tag or a list, or whether a digest exists. It ignores what is stored here.

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
@@ -19,7 +20,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/metadata"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/internal/inflight"
 )
 
 type (

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // explain says why a request to a host failed, and what to do.

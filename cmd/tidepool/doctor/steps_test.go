@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 func TestRemedyFitsTheStepThatFailed(t *testing.T) {

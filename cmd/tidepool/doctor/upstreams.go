@@ -16,8 +16,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // maxSkew is the difference of clocks with which tokens and certificates still work.

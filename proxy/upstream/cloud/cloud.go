@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/textfile"
-	"github.com/tidepool-oci/tidepool/internal/netdiag"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // The clouds' own registries.

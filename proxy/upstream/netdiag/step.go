@@ -1,5 +1,8 @@
 // Package netdiag has what the registry client and tidepool doctor both need to explain a failed request: the step that failed, and
 // whether the proxy in the environment is usable.
+//
+// It is importable only because packages in several directory trees need it. Other programs must not use it: it is exempt from the
+// compatibility promise.
 package netdiag
 
 import "errors"
