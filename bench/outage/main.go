@@ -114,7 +114,9 @@ const quietTime = 25 * time.Second
 
 func trial(ctx context.Context, o options, parent string, c contestant, x incident) (r result, err error) {
 	origin := origintest.New()
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
+	var plainTCP net.ListenConfig
+	plainTCP.SetMultipathTCP(false) // such a socket takes no filter
+	socket, err := plainTCP.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return r, err
 	}
