@@ -41,7 +41,8 @@ func (s *service) noteDiscarded(p cache.Pin) bool {
 			gone = append(gone, x.Digest)
 		}
 	}
-	if repo := p.Ref.Repository(); len(gone) > 0 {
+	if len(gone) > 0 {
+		repo := p.Ref.Repository()
 		s.drops.add(func() { s.drops.deleted[repo] = append(s.drops.deleted[repo], gone...) })
 	}
 	return len(gone) > 0
