@@ -69,7 +69,8 @@ func (h *hop) describe(err error) string {
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
 		text = lookup.Error()
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil && op.Op == "dial" {
-		text = "cannot connect: " + op.Err.Error()
+		// Some clients show only a status line, which has no room for the system call's name.
+		text = "cannot connect: " + strings.TrimPrefix(op.Err.Error(), "connect: ")
 	} else if errors.Is(err, io.EOF) {
 		text = "closed the connection without a response"
 	}
