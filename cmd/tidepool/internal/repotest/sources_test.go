@@ -30,7 +30,6 @@ var withoutSuite = map[string]string{
 	"feature.timedSource":   "it passes each call on to one of the others",
 	"buckets.unlessDenied":  "it passes each call on to one of the others",
 	"buckets.withFallbacks": "it passes each call on to one of the others",
-	"pins.rolledBack":       "it passes each call on to one of the others",
 	"bundle.withoutFailed":  "it passes each call on to one of the others",
 	"restore.Admin":         "it reads only stored content by digest, for a backup",
 	"fetch.Fetcher":         "it passes each call on to one of the others",
