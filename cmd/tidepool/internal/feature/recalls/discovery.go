@@ -31,13 +31,14 @@ func (s *service) discoverUpstreams(ctx context.Context, l *feature.Live) {
 	if s.Store.Hint(discoveredHint) != "" {
 		return
 	}
+	started := time.Now()
 	for !s.Store.Stats().Scanned {
 		if system.Sleep(ctx, 50*time.Millisecond) != nil {
 			return
 		}
 	}
 	defer s.undiscovered.Clear()
-	samples := s.samples(l)
+	samples := s.samples(l, started)
 	for range whileUndiscovered.Tries(ctx) {
 		maps.DeleteFunc(samples, func(name string, ref content.Ref) bool { return s.discover(ctx, l, name, ref) })
 		if len(samples) == 0 {
@@ -47,12 +48,16 @@ func (s *service) discoverUpstreams(ctx context.Context, l *feature.Live) {
 	}
 }
 
-// samples returns a stored object of each upstream that may be a tidepool without a hint.
-func (s *service) samples(l *feature.Live) map[string]content.Ref {
+// samples returns a stored object of each upstream that may be a tidepool without a hint. Objects that were fetched since the start, while
+// the scan was running, do not count: their upstream has just responded.
+func (s *service) samples(l *feature.Live, started time.Time) map[string]content.Ref {
 	samples := map[string]content.Ref{}
 	objects, _ := s.Store.Inventory(0, maxInspected)
 	for _, x := range objects {
-		samples[x.Ref.Registry] = x.Ref
+		isNew := !x.Confirmed.Before(started) && !x.Confirmed.After(time.Now())
+		if !isNew {
+			samples[x.Ref.Registry] = x.Ref
+		}
 	}
 	maps.DeleteFunc(samples, func(name string, _ content.Ref) bool {
 		_, isConfigured := l.Config.Upstreams[name]
