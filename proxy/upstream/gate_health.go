@@ -142,7 +142,7 @@ func (g *gate) noteHealth(p *visit, err error) {
 		case fault.slow:
 			h.hang(p, time.Now(), err.Error())
 			h.report(time.Now(), err.Error())
-		case fault.blame && !fault.silent && g.client.shared.NoProxy: // a command goes on: a tidepool's 502 is about one image
+		case fault.blame && !fault.silent && g.client.shared.NoProxy: // a command continues: a tidepool's 502 is about one image
 		case fault.blame && fault.status != 0 && h.isRepeatedBlob(p.object):
 			h.report(time.Now(), err.Error())
 		case fault.blame:

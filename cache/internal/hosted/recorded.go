@@ -15,13 +15,13 @@ import (
 type Records = interface {
 	// Find returns the latest record of an owner's pin. A pin without parts means that it was removed at its time.
 	Find(owner string, name content.Ref) (p Pin, ok bool)
-	// PinnedTag returns what a tag stands for in an operator's pin.
+	// PinnedTag returns what a tag resolves to in an operator's pin.
 	PinnedTag(tag content.Ref) (x Part, ok bool)
 	// Change returns a number that is greater after each change of a record.
 	Change() uint64
 	// Publish records that a push has ended a rollback, and returns when the other members know it.
 	Publish(ctx context.Context)
-	// Discarded is called when unused pushed content is removed for good. It must not block.
+	// Discarded is called when unused pushed content is removed permanently. It must not block.
 	Discarded(Pin)
 }
 
@@ -63,7 +63,7 @@ func (s *Pins) rollback(tag content.Ref) (Pin, bool) {
 	return record, len(record.Parts) > 0 && !hasEnded
 }
 
-// discard removes a pin of unused content for good.
+// discard permanently removes a pin of unused content.
 func (s *Pins) discard(p Pin) {
 	s.Drop(p)
 	if r := s.records.Load(); r != nil {

@@ -165,7 +165,7 @@ func (r *Registry) changeTokens(change func(doc map[string]any)) {
 	r.RequireToken(origintest.TokenServer{Answer: change})
 }
 
-// challenge replaces the registry's challenges. REALM stands for the URL of its token server.
+// challenge replaces the registry's challenges. REALM is a placeholder for the URL of its token server.
 func (r *Registry) challenge(values ...string) {
 	r.changeResponses("/v2/", func(req *http.Request, header http.Header, status *int) {
 		if *status != http.StatusUnauthorized {
