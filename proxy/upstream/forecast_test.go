@@ -16,7 +16,10 @@ func TestForecastOfPullLimit(t *testing.T) {
 		"the last hour counts":           {[]int64{200, 200, 200, 200, 200, 200, 200, 170, 140, 110}, at(127)},
 		"too few pulls":                  {[]int64{100, 99, 98}, time.Time{}},
 		"so slow that new ones come":     {[]int64{100, 98, 95}, time.Time{}},
-		"the registry granted new pulls": {[]int64{20, 10, 100, 90}, at(120)},
+		"the registry granted new pulls": {[]int64{20, 10, 100, 90, 80}, at(120)},
+		"one burst":                      {[]int64{100, 80, 80, 80}, time.Time{}},
+		"one burst and a single pull":    {[]int64{100, 80, 79}, time.Time{}},
+		"another burst after a pause":    {[]int64{100, 90, 90, 90, 90, 90, 90, 60}, time.Time{}},
 		"none are left":                  {[]int64{20, 10, 0}, time.Time{}},
 	} {
 		var s spending
@@ -27,5 +30,17 @@ func TestForecastOfPullLimit(t *testing.T) {
 		if got := s.ends(last, 6*time.Hour); got.Sub(c.want).Abs() > time.Minute {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestNoForecastFromOneBurst(t *testing.T) {
+	var s spending
+	last := reading{time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), 200}
+	for range 11 {
+		last = reading{last.at.Add(8 * time.Second), last.left - 1}
+		s.note(last.at, last.left)
+	}
+	if got := s.ends(last, 6*time.Hour); !got.IsZero() {
+		t.Errorf("ten pulls in 80 s: the limit runs out at %v, want no forecast", got)
 	}
 }

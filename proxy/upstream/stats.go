@@ -154,7 +154,11 @@ func (r *Registries) Others() Stats {
 }
 
 // spending says since when pulls were counted, to foresee when none are left.
-type spending struct{ from, next reading }
+type spending struct {
+	from, next reading
+	lowest     reading // the first reading of the number that is left now
+	burst      reading // when pulls began after a pause, and what was left burstTime later
+}
 
 // reading is how many pulls were left at a time.
 type reading struct {
@@ -166,6 +170,8 @@ const (
 	// A forecast is made from the pulls of the last half hour to hour, if there were enough.
 	spendingPeriod, minSpendingTime = 30 * time.Minute, time.Minute
 	minSpent                        = 5
+	// Pulls within this time of the first one are one burst, such as a deployment. That says nothing about the hours after it.
+	burstTime = 5 * time.Minute
 )
 
 // note records how many pulls are left. More than before means that the registry has granted new ones.
@@ -173,16 +179,27 @@ func (s *spending) note(now time.Time, left int64) {
 	r := reading{now, left}
 	switch {
 	case s.from.at.IsZero() || left > s.next.left:
-		*s = spending{r, r}
+		*s = spending{from: r, next: r, lowest: r}
 	case now.Sub(s.next.at) >= spendingPeriod:
 		s.from, s.next = s.next, r
 	}
+	if left >= s.lowest.left {
+		return
+	}
+	switch {
+	case s.burst.at.IsZero() || now.Sub(s.lowest.at) >= spendingPeriod:
+		s.burst = r
+	case now.Sub(s.burst.at) < burstTime:
+		s.burst.left = left
+	}
+	s.lowest = r
 }
 
 // ends returns when no pulls are left if they go on as they did; zero: not within the window.
 func (s *spending) ends(last reading, window time.Duration) time.Time {
 	spent, took := s.from.left-last.left, last.at.Sub(s.from.at)
-	if spent < minSpent || took < minSpendingTime || last.left == 0 {
+	isSustained := min(spent, s.burst.left-last.left) >= minSpent
+	if !isSustained || took < minSpendingTime || last.left == 0 {
 		return time.Time{}
 	}
 	after := time.Duration(float64(took) / float64(spent) * float64(last.left))
