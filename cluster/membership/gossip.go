@@ -27,6 +27,7 @@ type nodeState struct {
 type counts struct {
 	conflicts, rejoins, refused, tcpOnly atomic.Uint64
 	lastTCPOnly                          atomic.Int64 // time in nanoseconds since 1970
+	udp                                  udpProbes
 }
 
 // Stats are the counters for metrics.

@@ -35,6 +35,12 @@ var levels = []struct {
 	{[]byte("[ERR] "), zapcore.WarnLevel}, // caused by other hosts; nothing here fails
 }
 
+// noPackets matches the message by which memberlist reports a member that responds by TCP only. There is no other sign.
+var noPackets = regexp.MustCompile(`connect to (.*) over TCP but UDP probes failed`)
+
+// noLabel is what memberlist logs for a connection that sends nothing: a port check, or a member that has given up. No label is wrong then.
+var noLabel = []byte(`discarding stream with unacceptable label "":`)
+
 // notSent begins errors about messages that memberlist could not send. They may name the sender of a question too.
 var notSent = regexp.MustCompile(`Failed to (send|forward|push|encode) `)
 
@@ -54,8 +60,14 @@ func (l *lines) Write(line []byte) (int, error) {
 			}
 		}
 	}
-	if bytes.Contains(text, noPackets) {
+	if member := noPackets.FindSubmatch(text); member != nil {
 		l.counts.countTCPOnly(time.Now())
+		if !l.counts.udp.noteMissed(string(member[1]), time.Now()) {
+			level = zapcore.DebugLevel
+		}
+	}
+	if bytes.Contains(text, noLabel) {
+		level = zapcore.DebugLevel
 	}
 	if entry := l.to.Check(level, string(text)); entry == nil {
 		return len(line), nil

@@ -1,9 +1,13 @@
 package membership
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 )
 
 // TestRefusedGossip checks that messages that could not be sent, as while the network is cut, do not count as refused.
@@ -23,6 +27,35 @@ func TestRefusedGossip(t *testing.T) {
 		}
 		if got := c.refused.Load(); (got == 1) != refused {
 			t.Errorf("%d refused: %s", got, line)
+		}
+	}
+}
+
+func TestEmptyConnectionIsNoWarning(t *testing.T) {
+	core, logged := observer.New(zap.InfoLevel)
+	log := gossipLog(zap.New(core), new(counts))
+	log.Print(`[ERR] memberlist: discarding stream with unacceptable label "": from=10.0.0.4:40530`)
+	log.Print(`[ERR] memberlist: discarding stream with unacceptable label "other": from=10.0.0.4:40530`)
+	if all := logged.All(); len(all) != 1 || !strings.Contains(all[0].Message, "other") {
+		t.Errorf("logged %v, want only the wrong label", all)
+	}
+}
+
+func TestSlowMembersAreNotBlamedOnUDP(t *testing.T) {
+	// A capital letter is a member that answers a probe by UDP, and a small one the same member answering by TCP only.
+	for probes, want := range map[string]bool{"a": false, "aAaAaAa": false, "abCAabBb": false, "abc": true, "aBaBa": true} {
+		var c counts
+		core, logged := observer.New(zap.InfoLevel)
+		log := gossipLog(zap.New(core), &c)
+		for _, probe := range strings.Split(probes, "") {
+			if member := strings.ToLower(probe); member != probe {
+				c.udp.NotifyPingComplete(&memberlist.Node{Name: member}, 0, nil)
+			} else {
+				log.Printf("[WARN] memberlist: Was able to connect to %s over TCP but UDP probes failed, network may be misconfigured", member)
+			}
+		}
+		if got := c.udp.isBlocked(time.Now()); got != want || (logged.Len() > 0) != want {
+			t.Errorf("%s: blocked is %v with %d warnings, want %v", probes, got, logged.Len(), want)
 		}
 	}
 }

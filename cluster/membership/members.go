@@ -87,6 +87,7 @@ func Join(ctx context.Context, o Options) (*Members, error) {
 	m.view.Store(&View{Self: o.Name, Ring: NewRing(nil), Members: map[string]Member{o.Name: m.self}})
 	m.events = newEvents(m)
 	c.Delegate, c.Events, c.Conflict, c.Alive, c.Merge = delegate{m}, delegate{m}, delegate{m}, delegate{m}, delegate{m}
+	c.Ping = &m.counts.udp
 	c.Logger = gossipLog(o.Log, &m.counts)
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("cluster: not joined: %w", err)

@@ -12,9 +12,6 @@ import (
 	"go.uber.org/zap"
 )
 
-// noPackets is the log message by which memberlist reports a member that responds by TCP only. There is no other sign.
-var noPackets = []byte("over TCP but UDP probes failed")
-
 const (
 	// problemPeriod is how long a problem is reported after its last occurrence. Each second, one member is probed, so
 	// each of 60 once in this time.
@@ -81,7 +78,7 @@ func (c *counts) countTCPOnly(now time.Time) {
 	c.lastTCPOnly.Store(now.UnixNano())
 }
 
-// hasTCPOnly reports whether some member cannot be reached by UDP.
+// hasTCPOnly reports whether some member has recently answered a probe by TCP only.
 func (c *counts) hasTCPOnly(now time.Time) bool {
 	last := c.lastTCPOnly.Load()
 	return last > 0 && now.Sub(time.Unix(0, last)) < problemPeriod
@@ -97,7 +94,7 @@ var errUnhealthy = errors.New("this member responds to gossip too slowly: it lac
 func (m *Members) Trouble() error {
 	all := m.problems.lasting(time.Now())
 	switch {
-	case m.counts.hasTCPOnly(time.Now()):
+	case m.counts.udp.isBlocked(time.Now()):
 		all = append(all, fmt.Errorf("members are reached by TCP but not by UDP, so changes are noticed late: "+
 			"allow UDP to port %d between all members", m.here.Port()))
 	case m.list.GetHealthScore() >= unhealthyScore && !m.alone():
