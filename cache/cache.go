@@ -81,6 +81,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	c.disk = c.store.Disk
 	c.catalog = c.store.Catalog
 	c.openLayers()
+	c.saveMetadataLoss()
 	c.start(ctx)
 	return c, nil
 }
@@ -158,6 +159,7 @@ func (c *Cache) Close() error {
 	}
 	c.hosted.Save(true)
 	c.permissions.Callers.Flush()
+	c.saveMetadataLoss()
 	return c.store.Close()
 }
 

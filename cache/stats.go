@@ -42,8 +42,33 @@ func (c *Cache) Stats() Stats {
 // Health returns nil if the disk can be used. Otherwise it returns the problem. Content is served in both cases.
 func (c *Cache) Health() error { return errors.Join(c.disk.Health(), c.hosted.LoadError()) }
 
-// lostMetadataTime is how long after a start the loss of the metadata is reported. By then, clients have pulled again what they need.
+// lostMetadataTime is how long the loss of the metadata is reported. By then, clients have pulled again what they need.
 const lostMetadataTime = 24 * time.Hour
+
+// lostMetadataHint is the key of the time of the last loss, so that a restart does not end its warning.
+const lostMetadataHint = "metadata lost"
+
+// metadataLostAt returns when the metadata was last found missing or corrupt; zero: never.
+func (c *Cache) metadataLostAt() time.Time {
+	if at := c.store.Metadata.SetAsideAt(); !at.IsZero() {
+		return at
+	}
+	if c.disk.Existed && c.store.Metadata.IsNew() {
+		return c.disk.Opened
+	}
+	at, err := time.Parse(time.RFC3339, c.Hint(lostMetadataHint))
+	if err != nil || at.After(time.Now()) { // there was no loss, or the clock was wrong
+		return time.Time{}
+	}
+	return at
+}
+
+// saveMetadataLoss leaves the time of a recent loss for the next process.
+func (c *Cache) saveMetadataLoss() {
+	if at := c.metadataLostAt(); time.Since(at) < lostMetadataTime {
+		c.LeaveHint(lostMetadataHint, at.Format(time.RFC3339))
+	}
+}
 
 // Warning returns the problems that need an operator although the disk works: metadata that is lost or cannot be saved, and a clock that
 // has jumped.
@@ -52,7 +77,11 @@ func (c *Cache) Warning() error {
 		return fmt.Errorf("the metadata in %s cannot be saved: %w; after a restart, cached images are served only while their registries "+
 			"respond: use a file system that supports mmap and locks", c.disk.In("facts.db"), err)
 	}
-	if c.disk.Existed && c.store.Metadata.IsNew() && time.Since(c.disk.Opened) < lostMetadataTime {
+	if c.store.Metadata.IsUnlinked() {
+		return fmt.Errorf("the metadata in %s was removed or replaced while in use: after a restart, cached images may not be served in an "+
+			"outage until they have been pulled or warmed again", c.disk.In("facts.db"))
+	}
+	if time.Since(c.metadataLostAt()) < lostMetadataTime {
 		return fmt.Errorf("the metadata in %s was lost or corrupt: cached images are not served in an outage until they have been pulled "+
 			"or warmed again", c.disk.In("facts.db"))
 	}

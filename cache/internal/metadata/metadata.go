@@ -37,11 +37,12 @@ type DB struct {
 	openError   string     // the error of the last attempt to open it
 	compactSize int64      // see the constant compactSize
 
-	lastError atomic.Pointer[error] // why the file could not be opened
-	fresh     atomic.Bool           // the file was missing or damaged, and was begun anew
-	changes   atomic.Uint64
-	flush     *time.Timer // runs while records wait
-	flushing  sync.Mutex  // so that an older value is not written after a newer one
+	lastError  atomic.Pointer[error]     // why the file could not be opened
+	fresh      atomic.Bool               // the file was missing or empty when it was first opened
+	setAsideAt atomic.Pointer[time.Time] // when a damaged file was last replaced
+	changes    atomic.Uint64
+	flush      *time.Timer // runs while records wait
+	flushing   sync.Mutex  // so that an older value is not written after a newer one
 
 	mu      sync.Mutex // guards the fields below; locked only briefly
 	recent  simplelru.LRUCache[string, []byte]
@@ -54,6 +55,7 @@ type DB struct {
 // their goroutines behind.
 type dbHandle struct {
 	db     *bbolt.DB
+	file   fs.FileInfo // nil: unknown
 	broken chan struct{}
 }
 
@@ -82,14 +84,32 @@ func Open(path string, log *zap.Logger) *DB { return openDB(path, compactSize, l
 func openDB(path string, compactSize int64, log *zap.Logger) *DB {
 	recent, _ := simplelru.NewLRU[string, []byte](maxRecent, nil) // fails only for a size below 1
 	t := &DB{path: path, log: log, compactSize: compactSize, flush: time.NewTimer(flushInterval), recent: recent, waiting: map[string][]byte{}}
-	_, err := os.Lstat(path)
-	t.fresh.Store(errors.Is(err, fs.ErrNotExist))
+	file, err := os.Lstat(path)
+	t.fresh.Store(errors.Is(err, fs.ErrNotExist) || err == nil && file.Size() == 0)
 	t.open()
 	return t
 }
 
-// IsNew reports whether the records of earlier processes were not found.
+// IsNew reports whether there was no file of an earlier process, or an empty one.
 func (t *DB) IsNew() bool { return t.fresh.Load() }
+
+// SetAsideAt returns when this process last replaced a damaged file with an empty one; zero: never.
+func (t *DB) SetAsideAt() time.Time {
+	if at := t.setAsideAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+// IsUnlinked reports whether somebody has removed or replaced the open file, so that the next process will not find what is written to it.
+func (t *DB) IsUnlinked() bool {
+	open := t.handle.Load()
+	if open == nil || open.file == nil {
+		return false
+	}
+	file, err := os.Lstat(t.path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(file, open.file)
+}
 
 // Unsaved returns an error while there is no file, so that all records end with this process.
 func (t *DB) Unsaved() error {

@@ -36,7 +36,8 @@ func (t *DB) open() {
 		}
 		switch {
 		case err == nil:
-			t.handle.Store(&dbHandle{db: db, broken: make(chan struct{})})
+			file, _ := os.Lstat(t.path) // it only serves a warning
+			t.handle.Store(&dbHandle{db: db, file: file, broken: make(chan struct{})})
 			t.openError = ""
 		case damaged(err):
 			t.setAside(err)
@@ -54,7 +55,7 @@ func (t *DB) open() {
 // setAside renames a database that cannot be used.
 func (t *DB) setAside(err error) {
 	t.resets++
-	t.fresh.Store(true)
+	t.setAsideAt.Store(new(time.Now()))
 	aside := t.path + ".bad"
 	t.log.Warn("cannot read the metadata database; starting with an empty one",
 		zap.String("as", aside), zap.Error(err))

@@ -195,7 +195,9 @@ func TestLostMetadataIsReported(t *testing.T) {
 		damage func(path string) error
 		says   string
 	}{
-		"lost": {os.Remove, "was lost"},
+		"lost":    {os.Remove, "was lost"},
+		"emptied": {func(path string) error { return os.Truncate(path, 0) }, "was lost"},
+		"corrupt": {func(path string) error { return os.WriteFile(path, []byte("no database"), 0o600) }, "was lost"},
 		"unusable": {func(path string) error {
 			_ = os.Remove(path)
 			return os.Symlink(filepath.Join(path+".none", "db"), path)
@@ -209,8 +211,28 @@ func TestLostMetadataIsReported(t *testing.T) {
 			w.open()
 			w.admin("/healthz").mentions(t, 200, x.says)
 			w.admin("/api/v1/status").mentions(t, 200, x.says)
+			w.close()
+			w.open()
+			w.admin("/healthz").mentions(t, 200, x.says)
 		})
 	}
+}
+
+func TestMetadataReplacedWhileInUseIsReported(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		w := inBubble(t, origintest.New())
+		path := filepath.Join(w.plan.dir, "store", "facts.db")
+		orFatal(t, os.WriteFile(path+".new", nil, 0o600))
+		orFatal(t, os.Rename(path+".new", path))
+		w.admin("/healthz").mentions(t, 200, "was removed or replaced")
+		w.close()
+		w.open()
+		w.admin("/healthz").mentions(t, 200, "was lost")
+		time.Sleep(day)
+		if a := w.admin("/healthz"); string(a.body) != "ok\n" {
+			t.Errorf("a day later: %s, want ok", a.body)
+		}
+	})
 }
 
 func TestDataMustExist(t *testing.T) {
