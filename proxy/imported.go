@@ -30,7 +30,7 @@ func (h *Handler) checkImport(a *response, action access.Action) error {
 			"add it under upstreams in its configuration, or switch tidepool offline while you import",
 			a.parsed.ref.Registry)
 	}
-	return notUpstream(a.parsed.ref.Registry)
+	return refuse(denied, "%q is not an upstream of this tidepool: to host its images, start tidepool with --hosted %[1]s", a.parsed.ref.Registry)
 }
 
 // mayImport reports whether a request is of an import that may fill its registry.

@@ -138,7 +138,7 @@ func (h *Handler) selectTarget(a *response, action access.Action) error {
 		return h.authorize(a, action)
 	}
 	if len(h.Pushes.Hosted) == 0 && h.Pushes.Takes(a.parsed.ref.Registry) != nil {
-		return errMethod
+		return h.pullsOnly(a, action, errNothingHosted)
 	}
 	asked := a.parsed.ref
 	if err := h.resolveCandidates(a); err != nil {
@@ -152,10 +152,25 @@ func (h *Handler) selectTarget(a *response, action access.Action) error {
 		return h.unnamedRegistry(a)
 	}
 	if i < 0 {
-		return refuse(readOnly, "%v", h.Pushes.Takes(refs[0].Registry)).with("Allow", "GET, HEAD")
+		return h.pullsOnly(a, action, h.Pushes.Takes(refs[0].Registry))
 	}
 	a.parsed.ref, a.parsed.candidates, a.parsed.behind = refs[i], nil, refs[i+1:]
 	return h.authorize(a, action)
+}
+
+var errNothingHosted = errors.New("this registry only serves pulls: to host images, start tidepool with --hosted apps.corp and push to " +
+	"HOST:PORT/apps.corp/NAME")
+
+// pullsOnly returns the response to a change of a registry that takes none here. reason is for a client that has addressed tidepool itself.
+func (h *Handler) pullsOnly(a *response, action access.Action, reason error) error {
+	switch {
+	case h.isProxied(a.r):
+		return refuse(readOnly, "this proxy only serves pulls, so pushes must bypass it: unset HTTPS_PROXY for the push, or add %s to NO_PROXY",
+			short(a.r.Host)).with("Allow", "GET, HEAD")
+	case action == access.Delete && len(h.Pushes.Hosted) == 0:
+		return errMethod
+	}
+	return refuse(readOnly, "%v", reason).with("Allow", "GET, HEAD")
 }
 
 func (h *Handler) isHosted(registry string) bool { return slices.Contains(h.Pushes.Hosted, registry) }

@@ -143,6 +143,17 @@ func TestForwardProxy(t *testing.T) {
 	}
 }
 
+func TestPushThroughTheProxyIsToldToBypassIt(t *testing.T) {
+	for name, file := range map[string]string{"only a cache": "", "with a hosted registry": "upstreams: {apps.corp: {type: hosted}}"} {
+		bubble(t, name, func(t *testing.T) {
+			w := inBubble(t, origintest.New(), plan{net: new(origintest.Net), flags: forwarding, file: file})
+			w.client = w.proxied(false)
+			w.do(http.MethodPost, "https://registry-1.docker.io/v2/team/app/blobs/uploads/").
+				mentions(t, http.StatusMethodNotAllowed, "pushes must bypass it: unset HTTPS_PROXY for the push, or add registry-1.docker.io to NO_PROXY")
+		})
+	}
+}
+
 // TestForwardProxyIsNotOpen checks that a client cannot reach any other host through the proxy, in whatever spelling,
 // and that no such connection is opened.
 func TestForwardProxyIsNotOpen(t *testing.T) {

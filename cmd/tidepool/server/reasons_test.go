@@ -38,7 +38,9 @@ func TestReasonInTheStatusLine(t *testing.T) {
 		{"unknown registry", "GET", "/v2/nowhere.test/a/manifests/1", nil, `403 "nowhere.test" is not an upstream of this tidepool: add it`},
 		{"upstream down", "GET", "/v2/down.test/a/manifests/1", nil, "502 127.0.0.1:"},
 		{"upstream down, by HEAD", "HEAD", "/v2/down.test/a/manifests/1", nil, "502 127.0.0.1:"},
-		{"push", "POST", "/v2/library/app/blobs/uploads/", nil, "405 this registry only serves pulls"},
+		{"push", "POST", "/v2/library/app/blobs/uploads/", nil, "405 this registry only serves pulls: to host images, start tidepool with " +
+			"--hosted apps.corp and push to HOST:PORT/apps.corp/NAME"},
+		{"push to a new name", "POST", "/v2/own.corp/app/blobs/uploads/", nil, "start tidepool with --hosted own.corp"},
 		{"schema 1", "GET", "/v2/library/app/manifests/old", nil, "415 "},
 		{"denied", "HEAD", manifestPath("latest"), func(r *origintest.Rule) { r.Status(403) }, "needs authentication"},
 		{"web page", "GET", manifestPath("latest"), func(r *origintest.Rule) { r.HTML() }, "a login page or another proxy in between?"},
