@@ -130,6 +130,20 @@ func TestWhyAgreesWithPulls(t *testing.T) {
 	})
 }
 
+func TestWhyGivesThePullsMessage(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		w := inBubble(t, origintest.New(), plan{file: "upstreams: {apps.corp: {type: hosted}}"})
+		for name, cause := range map[string]string{"nowhere.test/app": "failed", "apps.corp/app": "missing", "docker.io/library/none": "missing"} {
+			var pull struct{ Errors []struct{ Message string } }
+			orFatal(t, json.Unmarshal(w.get("/v2/"+name+"/manifests/1").body, &pull))
+			message := strings.TrimSuffix(pull.Errors[0].Message, " ("+name+":1)") // why has the name at the start
+			if x := w.explains(name+":1", cause, nil); !strings.Contains(x.Reasons[0], message) {
+				t.Errorf("why %s says %q, want the pull's %q", name, x.Reasons[0], message)
+			}
+		}
+	})
+}
+
 func TestRefreshAndReloadReachAllMembers(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

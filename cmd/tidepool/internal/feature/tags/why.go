@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"time"
@@ -54,6 +55,11 @@ func (s *service) why(ctx context.Context, find feature.Find, query url.Values) 
 	}
 	ref, o := s.Follow(ctx, q, shared.Timeout+2*probeTimeout)
 	live := s.Live()
+	if o.Failure == feature.DeletedUpstream {
+		if err := s.checkRegistry(ctx, ref); err != nil {
+			o = feature.Outcome{Failure: feature.Denied, Message: err.Error()}
+		}
+	}
 	x := Explanation{Schema: feature.Schema, Image: ref.String(), Cause: causeOf(live, ref, o)}
 	x.add("%s", o.Sentence(ref, live.Hosted(ref.Registry)))
 	if o.Failure == "" {
@@ -78,6 +84,25 @@ func (s *service) why(ctx context.Context, find feature.Find, query url.Values) 
 		x.add("%s maps to %s through an alias or a virtual upstream", asked, ref)
 	}
 	return x, nil
+}
+
+// checkRegistry returns the error that a pull gets for a registry that is not configured, and of which no member has imported anything.
+func (s *service) checkRegistry(ctx context.Context, ref content.Ref) error {
+	_, _, err := feature.Names(s.Live().Config).Image(ref.Registry + "/" + ref.Repo)
+	if err == nil {
+		return nil
+	}
+	type about struct{ Imported []string }
+	all := about{s.Store.PushedRegistries()}
+	feature.AddOthers(ctx, s.Host, http.MethodGet, "/api/v1/about?here=true", nil, &all, func(all *about, others map[string]about, _ []string) {
+		for _, other := range others {
+			all.Imported = append(all.Imported, other.Imported...)
+		}
+	})
+	if slices.Contains(all.Imported, ref.Registry) {
+		return nil
+	}
+	return err
 }
 
 func parseWhy(find feature.Find, query url.Values) (asked content.Ref, q feature.DryRun, err error) {
