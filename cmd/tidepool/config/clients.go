@@ -98,6 +98,16 @@ func (l *loader) checkClients() {
 	l.checkAudit()
 }
 
+// warnAccessURL warns of an address without TLS for a listener that has it. It is no error, because a proxy in between could add TLS.
+func (l *loader) warnAccessURL() {
+	if l.Door.TLSCert == "" || l.Door.URL.Scheme != "http" {
+		return
+	}
+	secure := l.Door.URL
+	secure.Scheme = "https"
+	l.warn("access.url", fmt.Errorf("the server has TLS, but clients are sent to %s, so their logins and pulls fail: write %s", l.Door.URL, secure))
+}
+
 func (l *loader) checkIssuer(key string, i *Issuer) {
 	byURL := i.KeysURL != Endpoint{}
 	switch {

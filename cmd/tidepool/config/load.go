@@ -102,6 +102,7 @@ func Load(in Inputs) (Loaded, error) {
 		l.check()
 		l.warnFiles()
 		l.warnRules()
+		l.warnAccessURL()
 		l.warnAdmit()
 		l.warnBucket()
 		l.completeHardened()

@@ -69,17 +69,20 @@ func (e Examination) Run(ctx context.Context) []Finding {
 // RunRemote examines a server on another host through its admin and client listeners. The server's own health checks stand in for those
 // of its disk and its upstreams.
 func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) []Finding {
+	if e.Now == nil {
+		e.Now = time.Now
+	}
 	e.adminURL = adminURL
 	e.clientURL = clientURL
 	quick, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	health := e.health(quick)
-	listener := well("server")
 	if ok, _ := e.tidepoolAt(quick, clientURL); !ok {
-		listener = problem("server", "set access.url on the server to the address that clients use, and check the firewall",
+		listener := problem("server", "set access.url on the server to the address that clients use, and check the firewall",
 			"its admin listener responds, but no tidepool does at %s", clientURL)
+		return withoutRepeats(slices.Concat([]Finding{listener}, health, e.pull(ctx)))
 	}
-	return withoutRepeats(slices.Concat([]Finding{listener}, health, e.pull(ctx)))
+	return withoutRepeats(slices.Concat([]Finding{well("server"), e.clientAddress(quick)}, health, e.pull(ctx)))
 }
 
 // withoutRepeats removes what the running server says of a part that has a finding already.

@@ -6,29 +6,37 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
-// pull follows a pull through the running server: the manifest, and then whether its config and layers are there.
+// pull follows a client's pull through the running server: the token, the manifest, and then whether its config and layers are there.
 func (e Examination) pull(ctx context.Context) []Finding {
 	if e.Image == "" {
 		return nil
 	}
 	part := "pull " + e.Image
-	ref, err := server.Named(e.Config, e.Image)
+	anyName := e.Config
+	anyName.AnyUpstream = true // the server decides: it may have imported images of a registry that is not configured
+	ref, err := server.Named(anyName, e.Image)
 	if err != nil {
 		return []Finding{problem(part, "write the image name as you would for docker", "%v", err)}
 	}
-	base := fmt.Sprintf("%s/v2/%s/%s/", e.address(), ref.Registry, ref.Repo)
+	s := e.newSession()
+	if err := s.logIn(ctx, ref.Registry+"/"+ref.Repo); err != nil {
+		return []Finding{problem(part, "see the finding about the server or its address", "%s", err.why)}
+	}
+	base := fmt.Sprintf("%s/v2/%s/%s/", s.base, ref.Registry, ref.Repo)
 	wanted := ref.Tag
 	if !ref.Digest.IsZero() {
 		wanted = ref.Digest.String()
 	}
 	for {
-		manifest, failed := e.step(ctx, part, "its manifest", base+"manifests/"+wanted)
+		manifest, failed := s.step(ctx, part, "its manifest", base+"manifests/"+wanted)
 		if failed.Problem != "" {
 			return []Finding{failed}
 		}
@@ -36,15 +44,15 @@ func (e Examination) pull(ctx context.Context) []Finding {
 		if err != nil {
 			return []Finding{problem(part, "report this to the registry's operator", "its manifest is not JSON: %v", err)}
 		}
-		if len(doc.Manifests) > 0 { // an index of platforms: the first stands for them
-			wanted = doc.Manifests[0].DigestText
+		if len(doc.Manifests) > 0 { // an index: take this host's platform, or else the first
+			wanted = doc.Manifests[max(0, slices.IndexFunc(doc.Manifests, runsHere))].DigestText
 			continue
 		}
 		for _, blob := range doc.AllBlobs() {
 			if blob.Digest.IsZero() {
 				continue // such a layer is not kept in registries
 			}
-			if _, failed := e.step(ctx, part, "the layer "+blob.DigestText, base+"blobs/"+blob.DigestText); failed.Problem != "" {
+			if _, failed := s.step(ctx, part, "the layer "+blob.DigestText, base+"blobs/"+blob.DigestText); failed.Problem != "" {
 				return []Finding{failed}
 			}
 		}
@@ -52,17 +60,17 @@ func (e Examination) pull(ctx context.Context) []Finding {
 	}
 }
 
-// step requests a part of an image; of a blob only its first byte.
-func (e Examination) step(ctx context.Context, part, what, address string) ([]byte, Finding) {
+func runsHere(d content.Descriptor) bool {
+	return d.Platform != nil && d.Platform.OS == "linux" && d.Platform.Architecture == runtime.GOARCH
+}
+
+// step requests a part of an image.
+func (s *session) step(ctx context.Context, part, what, address string) ([]byte, Finding) {
 	ctx, cancel := context.WithTimeout(ctx, 3*patience)
 	defer cancel()
-	var ranges []string
-	if strings.Contains(address, "/blobs/") {
-		ranges = []string{"bytes=0-0"}
-	}
-	res, err := e.get(ctx, address, anyCertificate(), ranges...)
-	if err != nil {
-		return nil, problem(part, "see the finding about the server", "%s cannot be requested", what)
+	res, failed := s.get(ctx, address)
+	if failed != nil {
+		return nil, problem(part, "see the server's log", "%s cannot be requested: %s", what, failed.why)
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, content.MaxManifest))

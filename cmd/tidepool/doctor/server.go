@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -61,7 +62,8 @@ func (e Examination) server(ctx context.Context) []Finding {
 	case !ok:
 		return []Finding{problem(part, "stop that process, or choose another port with --listen", "another process is responding at %s", e.address())}
 	}
-	return append([]Finding{well(part)}, e.health(ctx)...)
+	checks := e.health(ctx)
+	return append([]Finding{well(part), e.clientAddress(ctx)}, checks...)
 }
 
 // health reads the checks of the running server.
@@ -82,13 +84,11 @@ func (e Examination) health(ctx context.Context) (found []Finding) {
 	if err != nil || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
 		return nil
 	}
-	for line := range strings.Lines(string(text)) {
-		mark, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-		part, state, _ := strings.Cut(rest, ": ")
-		if mark == "[+]" || part == "" || e.Config.Offline && strings.HasPrefix(part, "upstream ") {
+	for _, check := range healthz.Failures(string(text)) {
+		if e.Config.Offline && strings.HasPrefix(check.Name, "upstream ") {
 			continue // in offline mode registries are not asked, as the operator wants
 		}
-		found = append(found, failedCheck(part, state, mark == "[~]"))
+		found = append(found, failedCheck(check.Name, check.State, check.IsMild))
 	}
 	return found
 }

@@ -117,8 +117,8 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 }
 
 // get makes a request without a login, for all or a range of what is there, and follows no redirect.
-func (e Examination) get(ctx context.Context, address string, trust *tls.Config, ranges ...string) (*http.Response, error) {
-	return getBy(ctx, e.transport(trust), address, ranges...)
+func (e Examination) get(ctx context.Context, address string, trust *tls.Config) (*http.Response, error) {
+	return getBy(ctx, e.transport(trust), address)
 }
 
 func (e Examination) transport(trust *tls.Config) *http.Transport {
@@ -130,12 +130,14 @@ func (e Examination) transport(trust *tls.Config) *http.Transport {
 		DialContext: dial, DisableKeepAlives: true}
 }
 
-func getBy(ctx context.Context, transport *http.Transport, address string, ranges ...string) (*http.Response, error) {
+const userAgent = "tidepool-doctor"
+
+func getBy(ctx context.Context, transport *http.Transport, address string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
-	req.Header = http.Header{"User-Agent": {"tidepool-doctor"}, "Range": ranges}
+	req.Header = http.Header{"User-Agent": {userAgent}}
 	client := http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -241,7 +241,7 @@ var importRules = []importRule{
 		"it knows the clients' files, and of the server only its address"},
 	{"cmd/tidepool/doctor", []string{
 		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/convert", "cmd/tidepool/server",
-		"cmd/tidepool/setup", "proxy/upstream/netdiag", "proxy/access", "proxy/upstream", anyFeature,
+		"cmd/tidepool/setup", "proxy/upstream/netdiag", "proxy/access", "proxy/upstream", anyFeature, "cmd/tidepool/internal/healthz",
 	}, []string{"github.com/dustin/go-humanize", "github.com/tufanbarisyildirim/gonginx"},
 		"it looks, and changes nothing"},
 	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile", "cmd/tidepool/config"}, []string{
@@ -302,6 +302,7 @@ var importRules = []importRule{
 		"cmd/tidepool/server", "cmd/tidepool/setup", "cmd/tidepool/site", "cache/system", anyFeature,
 		"cmd/tidepool/internal/airgap", "cmd/tidepool/internal/ownimage", "cmd/tidepool/internal/scratch", "cmd/tidepool/internal/workloads",
 		"cmd/tidepool/internal/restore", "cmd/tidepool/internal/cli", "cmd/tidepool/internal/cli/remote", "cmd/tidepool/internal/imagelist",
+		"cmd/tidepool/internal/healthz",
 	}, []string{
 		"github.com/spf13/", "github.com/opencontainers/", "go.uber.org/zap", "github.com/vbauerster/mpb/v8", "github.com/dustin/go-humanize",
 		"go.yaml.in/yaml/v4", "golang.org/x/",
@@ -319,6 +320,7 @@ var importRules = []importRule{
 		"cache/content", "cache/textfile", "cache/warm", "cmd/tidepool/internal/cli", "cmd/tidepool/internal/workloads",
 	}, []string{"github.com/spf13/", "go.yaml.in/yaml/v4"},
 		"it finds names in files, and makes no request"},
+	{"cmd/tidepool/internal/healthz", nil, nil, "it only reads text"},
 	{"cmd/tidepool/internal/testenv", nil, []string{"golang.org/x/sys"}, "tests need it, and nothing else"},
 	{"cmd/tidepool/programtest", []string{"proxy/origintest"}, nil, "it knows tidepool only as a process, so it can run earlier versions"},
 	{"cmd/tidepool/networktest", nil, nil, "it carries bytes, and knows nothing of what they say"},

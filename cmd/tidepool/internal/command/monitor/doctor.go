@@ -25,7 +25,8 @@ func doctorCmd() *cobra.Command {
 		Use:   "doctor [IMAGE]",
 		Short: "Diagnose the setup, or a pull that fails or is slow",
 		Long: `Diagnose tidepool: check the configuration, the disk, the clock, certificates, the running server, each upstream with its credentials
-and rate limits, and the client configuration files on this host. The command changes nothing, and spends no pull except for IMAGE.
+and rate limits, and the client configuration files on this host. It connects as a client does: at access.url, with the certificate's name
+checked, and with a token from the URL that the server names. The command changes nothing, and spends no pull except for IMAGE.
 
 With IMAGE, it also follows a pull through the running server, and shows where the time of the image's last pull went, as the server measured
 it: authentication, waiting for a limit, first byte, transfer, or another member. If no client has downloaded the image recently, the command
