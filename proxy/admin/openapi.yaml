@@ -631,6 +631,7 @@ components:
         ids: {type: array, items: {type: string}, description: "One ID for each member, as used in receipts and inventories."}
         url: {type: string, description: The URL of the client listener. The host is omitted if it is the same as the admin listener's.}
         imported: {type: array, items: {type: string}, description: Registries that are not configured and have imported images.}
+        hosted: {type: array, items: {type: string}, description: Registries that this server hosts.}
     Days:
       type: object
       additionalProperties: false

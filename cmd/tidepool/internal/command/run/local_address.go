@@ -2,6 +2,7 @@ package run
 
 import (
 	"net"
+	"net/url"
 	"os"
 	"strings"
 
@@ -9,6 +10,20 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
+
+// clientURL returns the address that the banner and setup give to clients: access.url, or else that of the listener.
+func clientURL(cfg config.Config, listen string) string {
+	u := url.URL(cfg.Door.URL)
+	switch {
+	case u.Host == "":
+		return server.SchemeOf(cfg) + "://" + localAddress(cfg, listen)
+	case u.Port() != "":
+		return u.Scheme + "://" + u.Host
+	case u.Scheme == "https": // clients' files need the port
+		return "https://" + u.Host + ":443"
+	}
+	return "http://" + u.Host + ":80"
+}
 
 // localAddress returns the address that clients on this machine use for a listener. If it listens on every address and
 // its certificate is not valid for loopback, that is an address or a name in the certificate. Otherwise clients would

@@ -190,7 +190,7 @@ func warnOpen(cfg config.Config, log *zap.Logger) {
 
 // printBanner prints the addresses and how to use them.
 func printBanner(out io.Writer, r *server.Server, cfg config.Config) {
-	clients, admin, metrics := server.Reachable(r.Addr.String()), "off", ""
+	clients, admin, metrics := clientURL(cfg, r.Addr.String()), "off", ""
 	if r.AdminAddr != nil {
 		admin = "http://" + server.Reachable(r.AdminAddr.String())
 		admin += "\n  web UI      " + admin + "/"
@@ -199,11 +199,11 @@ func printBanner(out io.Writer, r *server.Server, cfg config.Config) {
 		metrics = "\n  metrics     http://" + server.Reachable(r.MetricsAddr.String()) + "/metrics"
 	}
 	fmt.Fprintf(out, `tidepool %[1]s serves pulls
-  clients     %[5]s://%[2]s
-  admin       %[3]s%[6]s
+  clients     %[2]s
+  admin       %[3]s%[5]s
   data        %[4]s
-  docker      "registry-mirrors": ["%[5]s://%[7]s"]     in /etc/docker/daemon.json
-  containerd  tidepool setup containerd --write --address %[5]s://%[7]s
+  docker      "registry-mirrors": ["%[2]s"]     in /etc/docker/daemon.json
+  containerd  tidepool setup containerd --write --address %[2]s
 To configure other clients: tidepool setup --help
-`, cli.Build().Version, clients, admin, cfg.Data, r.Scheme(), metrics, localAddress(cfg, r.Addr.String()))
+`, cli.Build().Version, clients, admin, cfg.Data, metrics)
 }

@@ -24,15 +24,16 @@ var (
 // chooseRegistries chooses the registries that the client is led to the server for: those of the flags, or else of cfg, which is
 // empty if this machine has none that can be read.
 func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cfg config.Config) (warnings []string, err error) {
-	said := t.registries
+	said, hosted := t.registries, t.hosted
 	if len(said) == 0 {
 		to.AnyUpstream = t.anyUpstream || cfg.AnyUpstream && !t.anySaid
 		said = cfg.ClientNames()
 		if cfg.Upstreams == nil {
 			said = to.Names()
 		}
-		imported, err := importedAt(ctx, cfg)
-		said = append(said, imported...)
+		running, err := askRunningServer(ctx, cfg)
+		said = append(said, running.Imported...)
+		hosted = slices.Concat(hosted, running.Hosted)
 		if err != nil && cfg.Offline {
 			warnings = append(warnings, fmt.Sprintf("registries that have only imported images are left out; specify all registries with --registry: %v",
 				err))
@@ -42,7 +43,7 @@ func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cf
 				"such names to %q", cfg.DefaultUpstream))
 		}
 	}
-	said = slices.Concat(said, t.hosted)
+	said = slices.Concat(said, hosted)
 	said = slices.DeleteFunc(slices.Clone(said), func(name string) bool {
 		registry, part, _ := strings.Cut(name, "/")
 		return part != "" && slices.Contains(said, registry)
@@ -66,29 +67,31 @@ func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cf
 	slices.Sort(names)
 	to.Registries = slices.Compact(names)
 	for _, name := range to.Registries {
-		if slices.Contains(t.hosted, name) || cfg.HasAlone(name) {
+		if slices.Contains(hosted, name) || cfg.HasAlone(name) {
 			to.Hosted = append(to.Hosted, name)
 		}
 	}
 	return append(warnings, t.limits(*to)...), nil
 }
 
-// importedAt returns the registries that this machine's server has only by imports.
-func importedAt(ctx context.Context, cfg config.Config) ([]string, error) {
+// askRunningServer asks this host's server for the registries that the configuration may lack: imported ones, and those of --hosted.
+func askRunningServer(ctx context.Context, cfg config.Config) (doc server.About, err error) {
 	if cfg.Upstreams == nil {
-		return nil, nil // there is no configuration
+		return doc, nil // there is no configuration
 	}
 	if cfg.Admin == config.Off {
-		return nil, fmt.Errorf("the admin listener is turned off (admin: %s)", config.Off)
+		return doc, fmt.Errorf("the admin listener is turned off (admin: %s)", config.Off)
 	}
 	t := cli.LocalAdmin(cfg)
 	token, err := cli.ReadToken(os.Getenv("TIDEPOOL_TOKEN_FILE"))
-	var doc server.About
 	t.Token = token
 	if err == nil {
 		_, err = t.Call(ctx, http.MethodGet, "/api/v1/about", nil, &doc)
 	}
-	return slices.DeleteFunc(doc.Imported, func(name string) bool { return !cli.RegistryHost.MatchString(name) }), err
+	isNoHost := func(name string) bool { return !cli.RegistryHost.MatchString(name) }
+	doc.Imported = slices.DeleteFunc(doc.Imported, isNoHost)
+	doc.Hosted = slices.DeleteFunc(doc.Hosted, isNoHost)
+	return doc, err
 }
 
 // nameForClient returns a registry, or a part of one, by the name that images have in the client's file. Without a name, why says

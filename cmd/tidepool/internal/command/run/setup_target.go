@@ -47,11 +47,10 @@ func (t setupTarget) server(ctx context.Context) (to deploy.Server, warnings []s
 	case err != nil && len(t.registries) == 0:
 		warnings = append(warnings, fmt.Sprintf("cannot read this host's configuration, so the well-known registries are assumed: specify others "+
 			"with --registry (%v)", err))
+	case err == nil && !complete && address == "":
+		scheme, address, _ = strings.Cut(clientURL(cfg.Config, string(cfg.Listen)), "://")
 	case err == nil:
 		scheme = cmp.Or(scheme, server.SchemeOf(cfg.Config))
-		if !complete && address == "" {
-			address = localAddress(cfg.Config, string(cfg.Listen))
-		}
 	}
 	if to.Address, err = clientAddress(scheme, address); err != nil {
 		return to, nil, cli.Misuse(fmt.Errorf("--address: %q is not an address that clients can use: expected HOST:PORT, such as 10.0.0.1:5000, "+

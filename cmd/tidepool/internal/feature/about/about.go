@@ -47,6 +47,7 @@ type About struct {
 	IDs      []string `json:"ids"`                // one for each member
 	URL      string   `json:"url,omitempty"`      // of the clients' listener; without a host if that is the one of the admin listener
 	Imported []string `json:"imported,omitempty"` // registries that are not configured and have imported images
+	Hosted   []string `json:"hosted,omitempty"`   // registries that this server hosts
 	Restores bool     `json:"restores,omitempty"` // all members can restore the push order of a backup
 
 	Name      string `json:"name,omitempty"`       // the registry and the repository that ?name= stands for here
@@ -58,7 +59,7 @@ type About struct {
 const AboutPath = "/v2/_tidepool/about"
 
 func (s *service) about(l *feature.Live) About {
-	doc := About{Schema: feature.Schema, IDs: s.IDs(), URL: s.clientsURL(l), Restores: true}
+	doc := About{Schema: feature.Schema, IDs: s.IDs(), URL: s.clientsURL(l), Hosted: l.Config.HostedNames(), Restores: true}
 	doc.Imported = slices.DeleteFunc(s.Store.PushedRegistries(), func(name string) bool {
 		return name == content.ListsRegistry || l.Config.Upstreams[name] != nil
 	})
