@@ -14,30 +14,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 )
 
-// table writes rows in columns. Without a row it writes nothing, not even its head.
-type table struct {
-	*tabwriter.Writer
-	head []any // nil: it is written
-}
-
-// NewTable returns a table with these column headers.
-func NewTable(out io.Writer, head ...any) *table { return &table{Columns(out), head} }
-
 // Columns aligns text with tabs, when it is flushed.
 func Columns(out io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(out, 0, 0, 2, ' ', 0) }
-
-// Row writes cells, which may have foreign text. Flush says what went wrong.
-func (t *table) Row(cells ...any) {
-	if head := t.head; head != nil {
-		t.head = nil
-		t.Row(head...)
-	}
-	texts := make([]string, len(cells))
-	for i, c := range cells {
-		texts[i] = Printable(fmt.Sprint(c))
-	}
-	fmt.Fprintln(t, strings.Join(texts, "\t"))
-}
 
 // Minute formats a time in UTC, without seconds.
 func Minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") }

@@ -59,17 +59,18 @@ func showPullsOf(out io.Writer, m server.MemberPulls) error {
 	if m.Member != "" {
 		name = Printable(m.Member) + ": "
 	}
+	since := When(out, m.Since)
 	switch {
 	case m.Unknown != "":
 		fmt.Fprintf(out, "  %sunknown: %s\n", name, Printable(m.Unknown))
 		return nil
 	case len(m.Pulls) == 0:
-		fmt.Fprintf(out, "  %snobody since %s\n", name, Minute(m.Since))
+		fmt.Fprintf(out, "  %snobody since %s\n", name, since)
 	default:
-		fmt.Fprintf(out, "  %ssince %s\n", name, Minute(m.Since))
-		table := NewTable(out, "    CLIENT", "USER", "REQUESTS", "LAST PULL", "IMAGE")
+		fmt.Fprintf(out, "  %ssince %s\n", name, since)
+		table := NewTable(out, "    CLIENT", "USER", "REQUESTS", "LAST PULL", "IMAGE").Optional("REQUESTS")
 		for _, p := range m.Pulls {
-			table.Row("    "+p.Client, cmp.Or(p.User, "-"), p.Requests, Minute(p.Last), p.Image+"@"+p.Digest)
+			table.Row("    "+p.Client, cmp.Or(p.User, "-"), p.Requests, p.Last, p.Image+"@"+p.Digest)
 		}
 		if err := table.Flush(); err != nil {
 			return err

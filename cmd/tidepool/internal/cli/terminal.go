@@ -2,16 +2,36 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
+
+// Terminal is output that a person reads, unlike that to a pipe or a file.
+type Terminal struct {
+	io.Writer
+	Width int       // in columns
+	Now   time.Time // that times are relative to
+}
+
+// TerminalOf returns w as a Terminal, if it is one.
+func TerminalOf(w io.Writer) (Terminal, bool) {
+	if t, ok := w.(Terminal); ok {
+		return t, true
+	}
+	if !OnTerminal(w) {
+		return Terminal{}, false
+	}
+	return Terminal{w, cmp.Or(ColumnsOf(w), 80), time.Now()}, true // docker exec -t sets the size only after the start
+}
 
 // OnTerminal reports whether w is a terminal that can be drawn on.
 func OnTerminal(w io.Writer) bool {

@@ -27,7 +27,8 @@ func lsCmd() *cobra.Command {
 		Short:   "List cached and pushed images",
 		Long: `List the tags that a running server and the other members of its cluster have stored, or only those whose names contain TEXT. STORED
 shows whether an image is complete, or else which of its platforms are. RETENTION shows whether it is cached (and may be evicted), pinned or
-pushed. LAST PULL is when the tag was last requested, in UTC. DIGEST is what a new node gets, unless NOTE says that pulls fail.
+pushed. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node gets, unless NOTE says
+that pulls fail.
 
 Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-.
 
@@ -66,9 +67,9 @@ func showImages(out io.Writer, list server.Images) error {
 		fmt.Fprintln(out, "no images found")
 		return cli.ReportSilent(out, list.Silent)
 	}
-	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE")
+	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE").Optional("DIGEST", "RETENTION", "STORED")
 	for _, i := range list.Images {
-		stored, kept, pulled := "complete", "cached", "-"
+		stored, kept, pulled := "complete", "cached", any("-")
 		if !i.Whole {
 			stored = "partial"
 		}
@@ -82,7 +83,7 @@ func showImages(out io.Writer, list server.Images) error {
 			kept = "pinned"
 		}
 		if !i.Pulled.IsZero() {
-			pulled = cli.Minute(i.Pulled)
+			pulled = i.Pulled
 		}
 		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, noteOn(i.State, i.Fails))
 	}

@@ -18,13 +18,13 @@ func showPins(out io.Writer, list server.Pins) error {
 		fmt.Fprintln(out, "nothing is pinned here")
 		return cli.ReportSilent(out, list.Silent)
 	}
-	table := cli.NewTable(out, "IMAGE", "DIGEST", "SIZE", "PINNED AT", "PINNED BY", "STORED")
+	table := cli.NewTable(out, "IMAGE", "DIGEST", "SIZE", "PINNED AT", "PINNED BY", "STORED").Optional("DIGEST", "PINNED AT")
 	for _, p := range list.Pins {
 		stored := "yes"
 		if !p.Whole {
 			stored = "incomplete: run tidepool warm again"
 		}
-		table.Row(p.Image, cli.ShortDigest(p.Digest), cli.Size(p.Size), cli.Minute(p.Pinned), pinnedBy(p), stored)
+		table.Row(p.Image, cli.ShortDigest(p.Digest), cli.Size(p.Size), p.Pinned, pinnedBy(p), stored)
 	}
 	return errors.Join(table.Flush(), cli.ReportSilent(out, list.Silent))
 }

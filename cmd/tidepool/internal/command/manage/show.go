@@ -178,7 +178,11 @@ func orRecentPulls(ctx context.Context, find cli.AdminFinder, image content.Ref,
 }
 
 func showImage(out io.Writer, i inspect.Image) error {
-	fmt.Fprintf(out, "%s\n%s  %s\n\n", cli.Printable(i.Image), i.Digest, cli.Printable(i.MediaType))
+	separator := "  "
+	if _, ok := cli.TerminalOf(out); ok {
+		separator = "\n" // this digest stays whole, for copying, and fills a line
+	}
+	fmt.Fprintf(out, "%s\n%s%s%s\n\n", cli.Printable(i.Image), i.Digest, separator, cli.Printable(i.MediaType))
 	table := cli.NewTable(out, "PLATFORM", "LAYERS", "SIZE", "DIGEST")
 	for _, p := range i.Platforms {
 		table.Row(cmp.Or(p.Platform, "-"), len(p.Layers), cli.Size(p.Size), p.Digest)

@@ -207,8 +207,12 @@ func (p PullTiming) show(out io.Writer) error {
 			"client uses tidepool (tidepool setup CLIENT --check), and how long it takes to unpack the layers.")
 		return err
 	}
-	fmt.Fprintf(out, "\nWhere the time went, summed over %s that missed the cache or were slow (the last one at %s UTC):\n",
-		cli.Count(p.Requests, "request"), cli.Minute(p.Last))
+	title := "\nWhere the time went, summed over " + cli.Count(p.Requests, "request") + " that missed the cache or were slow"
+	if terminal, ok := cli.TerminalOf(out); ok {
+		fmt.Fprintf(out, "\n%s\n", cli.Reflow(title+" (the last one "+terminal.Relative(p.Last)+"):", terminal.Width))
+	} else {
+		fmt.Fprintf(out, "%s (the last one at %s UTC):\n", title, cli.Minute(p.Last))
+	}
 	table, rows := cli.NewTable(out, "  PHASE", "TIME", "SHARE"), p.rows()
 	for _, row := range rows {
 		share := percent(row.seconds, p.Total())

@@ -25,6 +25,13 @@ const sampleStatus = `{
 	"cluster": null
 }`
 
+func TestManualShowsHowStatusOpens(t *testing.T) {
+	opening, _, _ := strings.Cut(onTerminal(t, troubled(t), 80), "\n\n")
+	if page, err := os.ReadFile("../../../../../docs/monitoring.md"); err != nil || !strings.Contains(string(page), opening) {
+		t.Errorf("%v; want monitoring.md to show\n%s", err, opening)
+	}
+}
+
 func TestManualShowsWhatStatusPrints(t *testing.T) {
 	s := everything(t)
 	s.Upstreams[0].Endpoints = s.Upstreams[0].Endpoints[:1]

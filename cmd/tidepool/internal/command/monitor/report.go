@@ -110,7 +110,7 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 		table.Row([]any{part.title, "BYTES SAVED", "PULLS SAVED", "PULLS SPENT", "MONEY SAVED"}[:columns]...)
 		for i, row := range part.rows {
 			if most > 0 && i == most {
-				fmt.Fprintf(table, "and %d more\t\t\t\n", len(part.rows)-most)
+				table.Row(fmt.Sprintf("and %d more", len(part.rows)-most), "", "", "")
 				break
 			}
 			worth := fmt.Sprintf("%.2f", price*float64(row.Saved.Bytes)/1e9)
@@ -132,7 +132,7 @@ func showMissing(out io.Writer, doc server.MissingClients) error {
 	fmt.Fprintln(out)
 	table := cli.NewTable(out, "CLIENT", "LAST PULL", "ACTIVE DAYS", "REASON")
 	for _, c := range doc.Missing {
-		table.Row(c.Client, cli.Minute(c.Last), c.Days, c.Why)
+		table.Row(c.Client, c.Last, c.Days, c.Why)
 	}
 	return table.Flush()
 }

@@ -60,7 +60,7 @@ Images that only this member has are then not found, and their tags can be pushe
 }
 
 func showRing(out io.Writer, doc server.Ring) error {
-	p := page{cli.Columns(out), cli.InColor(out)}
+	p := newPage(out)
 	p.membersOf(doc.Self, doc.Members)
 	p.pushes(doc.Pushes, time.Now())
 	if len(doc.Silent) > 0 {
@@ -74,18 +74,26 @@ func showRing(out io.Writer, doc server.Ring) error {
 		p.head("TAGS, MANIFESTS AND LISTS OF", "OWNER", "STANDBY")
 		p.row(plainly, append([]string{doc.Repo}, doc.Owners...)...)
 	}
-	return p.Flush()
+	return p.write(out, cli.InColor(out))
 }
 
-func (p page) cluster(c *server.ClusterStatus, now time.Time) {
+// members shows the members, and what is wrong with any of them.
+func (p page) members(c *server.ClusterStatus, now time.Time) {
 	if c == nil {
 		return
 	}
-	fmt.Fprintln(p)
+	p.gap()
 	p.membersOf(c.Self, c.Members)
 	p.clocks(c)
 	p.lost(c.Lost, now)
 	p.pushes(c.Pushes, now)
+}
+
+// cluster shows the traffic between members.
+func (p page) cluster(c *server.ClusterStatus) {
+	if c == nil {
+		return
+	}
 	p.rollouts(c.Rollouts)
 	p.head("REQUESTS TO MEMBERS", "FAILED", "SERVED BY NON-OWNERS", "REQUESTS TO UPSTREAMS")
 	p.row(plainly, comma(c.Asked), comma(c.Silent), comma(c.Held), comma(c.Hub))
@@ -95,6 +103,14 @@ func (p page) cluster(c *server.ClusterStatus, now time.Time) {
 	if c.Trouble != "" {
 		p.row(bad, c.Trouble)
 	}
+}
+
+// relative returns a time in the same form as the other times on a terminal, and in words for a pipe.
+func (p page) relative(at, now time.Time) string {
+	if p.terminal != nil {
+		return p.terminal.Relative(at)
+	}
+	return humanize.RelTime(at, now, "ago", "from now")
 }
 
 // clocks writes which members' clocks differ from that of the member that reports.
@@ -125,7 +141,7 @@ func (p page) pushes(s *server.PushStatus, now time.Time) {
 		if m.Replaced {
 			name += " (its previous data directory)"
 		}
-		p.row(bad, name, humanize.RelTime(m.Since, now, "ago", "from now"), humanize.RelTime(m.Until, now, "ago", "from now"),
+		p.row(bad, name, p.relative(m.Since, now), p.relative(m.Until, now),
 			"tidepool ring --lost "+m.Name)
 	}
 	switch {
@@ -145,7 +161,7 @@ func (p page) pushes(s *server.PushStatus, now time.Time) {
 		p.head("CONFLICTING PUSHES", "DETECTED", "TAG POINTS TO", "KEPT BY DIGEST")
 	}
 	for _, c := range s.Conflicts {
-		p.row(fair, c.Tag, humanize.RelTime(c.At, now, "ago", "from now"), c.Kept, c.Other)
+		p.row(fair, c.Tag, p.relative(c.At, now), c.Kept, c.Other)
 	}
 }
 
@@ -173,7 +189,7 @@ func (p page) lost(all []server.LostStatus, now time.Time) {
 	all = slices.Clone(all)
 	content.SortBy(all, func(a, b server.LostStatus) int { return b.Since.Compare(a.Since) })
 	for _, m := range all[:min(len(all), mostLost)] {
-		p.row(bad, m.Name, "", "", "", "", "", "", "", "", "lost "+humanize.RelTime(m.Since, now, "ago", "from now"))
+		p.row(bad, m.Name, "", "", "", "", "", "", "", "", "lost "+p.relative(m.Since, now))
 	}
 	if more := len(all) - mostLost; more > 0 {
 		p.row(bad, "and "+comma(uint64(more))+" more", "", "", "", "", "", "", "", "", "lost within the last day")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
@@ -26,7 +28,9 @@ func statusCmd() *cobra.Command {
 		Aliases: []string{"stats"},
 		Short:   "Show hit rates, savings, disk usage, upstreams and rate limits",
 		Long: "Show the status of a running server: where responses came from, what the cache has saved at upstreams, disk and memory usage, the " +
-			"health of upstreams, what remains of their rate limits, and who has spent them. The command queries the admin listener.",
+			"health of upstreams, what remains of their rate limits, and who has spent them. The command queries the admin listener.\n\n" +
+			"On a terminal, it begins with the server's health, the hit rate and the outage readiness, followed by what needs attention. A pipe gets " +
+			"plain tables with exact times.",
 		Example: "  tidepool status\n  tidepool status --watch --server http://tidepool.corp:5001\n  tidepool status --output json",
 		Args:    cobra.NoArgs,
 	}
@@ -65,15 +69,31 @@ func (v view) once(ctx context.Context) error {
 	if v.json {
 		return cli.PrintJSON(v.out, raw)
 	}
-	return v.screen(v.out, s)
+	return v.screen(ctx, v.out, s)
 }
 
-// screen writes a status as text, and below it what is wrong with clients of this machine.
-func (v view) screen(out io.Writer, s server.Status) error {
+// screen writes a status as text to out, in the form for v.out. It includes what is wrong with clients of this machine.
+func (v view) screen(ctx context.Context, out io.Writer, s server.Status) error {
+	if terminal, ok := cli.TerminalOf(v.out); ok {
+		terminal.Writer = out
+		return overview{s, v.failedChecks(ctx), setup.Installed("/")}.write(terminal, v.colour)
+	}
 	if err := screen(out, s, v.colour); err != nil {
 		return err
 	}
 	return clientsHere(out, setup.Installed("/"), v.colour)
+}
+
+// failedChecks asks for the server's health checks, so that the verdict is the one that monitoring and doctor get.
+func (v view) failedChecks(ctx context.Context) []healthz.Failure {
+	status, body, err := v.there.Ask(ctx, http.MethodGet, "/healthz", nil)
+	if err == nil && status != http.StatusOK && status != http.StatusServiceUnavailable {
+		err = errors.New(cli.StatusText(status))
+	}
+	if err != nil {
+		return []healthz.Failure{{Name: "health checks", State: "cannot be read: " + err.Error(), IsMild: true}}
+	}
+	return healthz.Failures(string(body))
 }
 
 func (v view) read(ctx context.Context) (s server.Status, raw json.RawMessage, err error) {
@@ -95,7 +115,7 @@ func (v view) watch(ctx context.Context) error {
 		case err != nil:
 			v.missing(err)
 		default:
-			if err := v.show(s, raw); err != nil {
+			if err := v.show(ctx, s, raw); err != nil {
 				return err
 			}
 		}
@@ -117,14 +137,14 @@ func (v view) missing(err error) {
 	_, _ = io.WriteString(v.trouble, text) // what cannot be said is no reason to end
 }
 
-func (v view) show(s server.Status, raw json.RawMessage) error {
+func (v view) show(ctx context.Context, s server.Status, raw json.RawMessage) error {
 	var b bytes.Buffer
 	if v.json {
 		if err := json.Compact(&b, raw); err != nil {
 			return err
 		}
 		b.WriteByte('\n')
-	} else if err := v.screen(&b, s); err != nil {
+	} else if err := v.screen(ctx, &b, s); err != nil {
 		return err
 	}
 	text := b.String()

@@ -13,11 +13,19 @@ const maxRisksShown = 10
 
 // outage shows how many images in use would survive an outage of their registries, and why the others would not.
 func (p page) outage(s server.Status) {
-	o := s.Outage
-	if o == nil {
-		return
+	if s.Outage != nil {
+		p.head(outageSummary(s))
+		p.atRisk(s)
 	}
-	summary := fmt.Sprintf("%d of %s in use would survive an outage", o.Safe, cli.Count(o.InUse, "image"))
+}
+
+func survivors(s server.Status) string {
+	return fmt.Sprintf("%d of %s in use would survive an outage", s.Outage.Safe, cli.Count(s.Outage.InUse, "image"))
+}
+
+func outageSummary(s server.Status) string {
+	o := s.Outage
+	summary := survivors(s)
 	if o.Important > 0 && o.Important < o.InUse {
 		safe := o.Important
 		for _, n := range o.ImportantAtRisk {
@@ -31,7 +39,14 @@ func (p page) outage(s server.Status) {
 	if len(o.Silent) > 0 {
 		summary += "; no data from " + strings.Join(o.Silent, ", ")
 	}
-	p.head(summary)
+	return summary
+}
+
+func (p page) atRisk(s server.Status) {
+	o := s.Outage
+	if o == nil {
+		return
+	}
 	shown := o.AtRisk[:min(len(o.AtRisk), maxRisksShown)]
 	if len(shown) > 0 {
 		p.head("AT RISK", "REASON", "WHAT TO DO")

@@ -52,10 +52,16 @@ func (p page) spenders(s server.Status) {
 	if slices.ContainsFunc(s.Upstreams, func(u server.UpstreamStatus) bool { return u.Denial != nil }) {
 		return // the largest spender is probably the one being denied, so a cap is the wrong advice
 	}
-	if i := slices.IndexFunc(all, func(x upstream.Spender) bool { return strings.Contains(x.Client, ":") && x.Share == "" }); i >= 0 {
+	if i := slices.IndexFunc(all, func(x upstream.Spender) bool { return isWorthLimiting(x, all) }); i >= 0 {
 		p.row(plainly, fmt.Sprintf("To limit a client, add it to upstreams.%s.shares: {who: %q, share: 10%%}; 0%% stops it.",
 			all[i].Registry, all[i].Client))
 	}
+}
+
+// isWorthLimiting reports whether a client can be given a share, and somebody else would gain from that.
+func isWorthLimiting(x upstream.Spender, all []upstream.Spender) bool {
+	competes := func(other upstream.Spender) bool { return other.Registry == x.Registry && other.Client != x.Client }
+	return strings.Contains(x.Client, ":") && x.Share == "" && slices.ContainsFunc(all, competes)
 }
 
 // heldBack shows the tags whose stored images clients get in order to save pulls.

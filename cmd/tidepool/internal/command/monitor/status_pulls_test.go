@@ -45,3 +45,27 @@ func TestStatusShowsDeniedPulls(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusDoesNotTellASoleClientToLimitItself(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	err := screen(&out, server.Status{Pulls: &shares.Pulls{Spenders: []upstream.Spender{
+		{Registry: "docker.io", Client: "network:10.1.0.1", Agent: "docker/28", Pulls: 10},
+		{Registry: "docker.io", Client: "network:10.1.0.1", Agent: "skopeo/1.20", Pulls: 1},
+		{Registry: "quay.io", Client: "network:10.1.0.2", Pulls: 1},
+	}}}, false)
+	if err != nil || !strings.Contains(out.String(), "docker/28") || strings.Contains(out.String(), "To limit a client") {
+		t.Errorf("%v; want the client without advice to limit it in\n%s", err, &out)
+	}
+}
+
+func TestStatusShowsTheForecast(t *testing.T) {
+	t.Parallel()
+	s := everything(t)
+	s.Upstreams[0].Endpoints[0].Accounts[0].Ends = s.Now.Add(87 * time.Minute)
+	var out strings.Builder
+	const want = "used up at 2026-03-01T13:27:00Z (in 1h27m) at the current rate"
+	if err := screen(&out, s, false); err != nil || !strings.Contains(out.String(), want) {
+		t.Errorf("%v; want %q in\n%s", err, want, &out)
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -18,49 +17,12 @@ import (
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
-// severity is the importance of a line, and its colour.
-type severity string
-
-const (
-	plainly severity = ""
-	good    severity = "\x1b[32m" // green
-	fair    severity = "\x1b[33m" // yellow: clients are served, but not as ever
-	bad     severity = "\x1b[31m" // red
-)
-
-// page writes tables with an empty line between them.
-type page struct {
-	*tabwriter.Writer
-	colour bool
-}
-
-// row writes cells. Only the last one is coloured, because the table counts the codes of colours as width.
-func (p page) row(m severity, cells ...string) {
-	line := make([]string, len(cells))
-	for i, c := range cells {
-		line[i] = cli.Printable(c)
-	}
-	last := len(line) - 1
-	if p.colour && m != plainly {
-		line[last] = string(m) + line[last] + "\x1b[0m"
-	}
-	fmt.Fprintln(p, strings.Join(line, "\t")) // Flush says what went wrong
-}
-
-// head begins another table.
-func (p page) head(cells ...string) {
-	fmt.Fprintln(p)
-	p.row(plainly, cells...)
-}
-
-// screen writes a status as text.
+// screen writes a status as text for a pipe or a file. Scripts may read it, so its order and formats do not change.
 func screen(out io.Writer, s server.Status, colour bool) error {
 	s.Complete()
-	p := page{cli.Columns(out), colour}
+	p := newPage(out)
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s in progress", s.Version, lasting(s.Now.Sub(s.Started)), cli.Count(s.Downloads, "download")))
-	if s.Cluster != nil {
-		p.row(plainly, "Responses, savings, storage and upstreams are those of member "+s.Cluster.Self+"; tidepool report covers the whole cluster.")
-	}
+	p.scope(s.Cluster)
 	p.hits(s.Hits, s.Cluster != nil)
 	p.saved(s.Saved)
 	p.deltas(s.Deltas)
@@ -75,13 +37,26 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.vanished(s.Vanished)
 	p.outage(s)
 	p.nodes(s.Nodes)
-	p.cluster(s.Cluster, s.Now)
-	return p.Flush()
+	p.members(s.Cluster, s.Now)
+	p.cluster(s.Cluster)
+	return p.write(out, colour)
 }
 
-// clientsHere writes which clients that setup has configured do not read that, and why.
+func (p page) scope(c *server.ClusterStatus) {
+	if c != nil {
+		p.row(plainly, "Responses, savings, storage and upstreams are those of member "+c.Self+"; tidepool report covers the whole cluster.")
+	}
+}
+
+// clientsHere writes the local clients' table by itself.
 func clientsHere(out io.Writer, all []setup.Installation, colour bool) error {
-	p := page{cli.Columns(out), colour}
+	p := newPage(out)
+	p.localClients(all)
+	return p.write(out, colour)
+}
+
+// localClients shows which clients that setup has configured do not read that, and why.
+func (p page) localClients(all []setup.Installation) {
 	begin := sync.OnceFunc(func() { p.head("LOCAL CLIENT", "POINTS TO", "STATE") })
 	for _, c := range all {
 		problems := c.Others
@@ -93,21 +68,41 @@ func clientsHere(out io.Writer, all []setup.Installation, colour bool) error {
 			p.row(bad, c.Client, c.Address, problem)
 		}
 	}
-	return p.Flush()
 }
 
 const anotherMember = "another member"
 
+type tierHits struct {
+	name string
+	n    uint64
+}
+
+func hitsByTier(h server.Hits) []tierHits {
+	return []tierHits{{"memory", h.Memory}, {"disk", h.Disk}, {"a download in progress", h.Flight}, {anotherMember, h.Peer}, {"upstream", h.Upstream}}
+}
+
 func (p page) hits(h server.Hits, members bool) {
-	all := h.Memory + h.Disk + h.Flight + h.Peer + h.Upstream
 	p.head("RESPONSES FROM", "COUNT", "SHARE")
-	for _, of := range []struct {
-		tier string
-		n    uint64
-	}{{"memory", h.Memory}, {"disk", h.Disk}, {"a download in progress", h.Flight}, {anotherMember, h.Peer}, {"upstream", h.Upstream}} {
-		if of.tier != anotherMember || members {
-			p.row(plainly, of.tier, comma(of.n), percent(float64(of.n), float64(all)))
+	for _, tier := range hitsByTier(h) {
+		if tier.name != anotherMember || members {
+			p.row(plainly, tier.name, comma(tier.n), percent(float64(tier.n), float64(responses(h))))
 		}
+	}
+}
+
+type savings struct {
+	name string
+	sum  metrics.Sum
+}
+
+func savingsByPeriod(s server.SavedStatus) []savings {
+	return []savings{{"since startup", s.Start}, {"last 30 days", s.Last}, {"since " + s.Since.UTC().Format(time.DateOnly), s.Ever}}
+}
+
+func (p page) saved(s server.SavedStatus) {
+	p.head("SAVED", "PULLS", "BYTES")
+	for _, period := range savingsByPeriod(s) {
+		p.row(plainly, period.name, comma(period.sum.Pulls), humanize.IBytes(period.sum.Bytes))
 	}
 }
 
@@ -117,9 +112,9 @@ func (p page) waiting(all []server.WaitingImage) {
 		p.head("QUARANTINED IMAGE", "RELEASE TIME", "CLIENTS GET")
 	}
 	for _, x := range all {
-		m, from, gives := fair, "after tidepool admit", "the previous image"
+		m, from, gives := fair, any("after tidepool admit"), "the previous image"
 		if !x.From.IsZero() {
-			from = x.From.UTC().Format("2006-01-02 15:04")
+			from = x.From
 		}
 		switch {
 		case x.DryRun:
@@ -130,17 +125,7 @@ func (p page) waiting(all []server.WaitingImage) {
 		if x.Scan != nil {
 			gives += " (" + x.Scan.String() + ")"
 		}
-		p.row(m, x.Image, from, gives)
-	}
-}
-
-func (p page) saved(s server.SavedStatus) {
-	p.head("SAVED", "PULLS", "BYTES")
-	for _, of := range []struct {
-		when string
-		sum  metrics.Sum
-	}{{"since startup", s.Start}, {"last 30 days", s.Last}, {"since " + s.Since.UTC().Format(time.DateOnly), s.Ever}} {
-		p.row(plainly, of.when, comma(of.sum.Pulls), humanize.IBytes(of.sum.Bytes))
+		p.values(m, x.Image, from, gives)
 	}
 }
 
@@ -241,7 +226,11 @@ func (p page) upstreams(s server.Status) {
 		counts := []string{u.Name, "", comma(u.Requests), comma(u.Failures), humanize.IBytes(u.Received), fmt.Sprint(u.Downloads)}
 		for _, e := range u.Endpoints {
 			counts[1] = e.URL
-			p.row(severityOf(e.State), append(counts, e.Describe())...)
+			state := e.Describe()
+			if p.terminal != nil {
+				state = e.State // the reason is under the health checks
+			}
+			p.row(severityOf(e.State), append(counts, state)...)
 			counts = make([]string, len(counts)) // they are the upstream's, not each endpoint's
 		}
 	}
@@ -317,7 +306,7 @@ func (p page) pulls(of string, a server.AccountStatus, now time.Time) {
 		}
 	}
 	if !a.Ends.IsZero() {
-		m, state = fair, "used up "+when(a.Ends, now)+"at the current rate"
+		m, state = fair, "used up "+when(a.Ends, now)+" at the current rate"
 	}
 	if !a.Blocked.IsZero() {
 		m, state = bad, "no pulls until "+until(a.Blocked, now)

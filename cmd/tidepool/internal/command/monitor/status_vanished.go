@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -21,17 +22,20 @@ func (p page) vanished(v *server.VanishedImages) {
 		switch x.State {
 		case "kept":
 			m, state = fair, "kept until "+x.Until.UTC().Format(time.DateOnly)
+			if p.terminal != nil {
+				state = "kept for " + cli.Roughly(x.Until.Sub(p.terminal.Now))
+			}
 		case "evictable":
 			m, state = bad, "may be evicted"
 		}
-		pulled, gets := "unknown", "an error"
+		pulled, gets := any("unknown"), "an error"
 		if !x.Pulled.IsZero() {
-			pulled = x.Pulled.UTC().Format("2006-01-02 15:04")
+			pulled = x.Pulled
 		}
 		if x.Served {
 			gets = "this copy"
 		}
-		p.row(m, x.Image, x.Since.UTC().Format(time.DateOnly), pulled, cmp.Or(strings.TrimSpace(x.Login+" "+x.Client), "-"), gets, state)
+		p.values(m, x.Image, cli.Day(x.Since), pulled, cmp.Or(strings.TrimSpace(x.Login+" "+x.Client), "-"), gets, state)
 	}
 	if more := v.Count - len(v.Images); more > 0 {
 		p.row(plainly, fmt.Sprintf("and %d more", more))

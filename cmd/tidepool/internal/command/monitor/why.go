@@ -45,7 +45,11 @@ func showExplanation(out io.Writer, x tags.Explanation, typed string, now time.T
 	if x.Newest != "" {
 		table.Row("upstream has:", x.Newest)
 	}
-	if !x.Checked.IsZero() {
+	switch _, onTerminal := cli.TerminalOf(out); {
+	case x.Checked.IsZero():
+	case onTerminal:
+		table.Row("last checked:", x.Checked)
+	default:
 		table.Row("last checked:", cli.Minute(x.Checked)+" UTC ("+lasting(now.Sub(x.Checked))+" ago)")
 	}
 	if x.Expires.After(now) {

@@ -141,7 +141,7 @@ func configShowCmd() *cobra.Command {
 		}
 		t := cli.NewTable(cmd.OutOrStdout(), "KEY", "VALUE", "ORIGIN")
 		for _, v := range cfg.Values() {
-			t.Row(v.Key, v.Value, v.Origin)
+			t.Row(v.Key, cli.Verbatim(fmt.Sprint(v.Value)), v.Origin)
 		}
 		return t.Flush()
 	}

@@ -134,7 +134,7 @@ func showRecalls(out io.Writer, list server.Recalls) error {
 	}
 	table := cli.NewTable(out, "RECALLED", "BY", "REASON", "IMAGE")
 	for _, i := range list.Images {
-		table.Row(cli.Minute(i.At), cmp.Or(i.By, "-"), i.Because, i.Image)
+		table.Row(i.At, cmp.Or(i.By, "-"), i.Because, i.Image)
 	}
 	return table.Flush()
 }

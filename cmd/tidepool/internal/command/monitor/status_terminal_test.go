@@ -1,0 +1,99 @@
+package monitor
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+)
+
+func onTerminal(t *testing.T, o overview, width int) string {
+	t.Helper()
+	var out strings.Builder
+	if err := o.write(cli.Terminal{Writer: &out, Width: width}, false); err != nil {
+		t.Fatal(err)
+	}
+	return out.String()
+}
+
+// troubled returns an overview with every kind of table.
+func troubled(t *testing.T) overview {
+	s := everything(t)
+	cluster := s.Cluster
+	beforeNow := strings.NewReplacer("2026-12", "2026-01", "2027-01", "2026-02", "2027-02", "2026-03")
+	if err := json.Unmarshal([]byte(beforeNow.Replace(sampleStatus)), &s); err != nil {
+		t.Fatal(err)
+	}
+	s.Cluster = cluster
+	return overview{Status: s, failures: []healthz.Failure{
+		{Name: "disk", State: "read-only file system"},
+		{Name: "upstream docker.io", State: "https://b.test is down: connection \x1b[2Jrefused; next retry at 2026-03-01T12:00:12Z", IsMild: true},
+	}}
+}
+
+func TestStatusOnATerminal(t *testing.T) {
+	const path = "testdata/status_terminal.txt"
+	got := onTerminal(t, troubled(t), 80)
+	if *update {
+		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(path); err != nil || got != string(want) {
+		t.Errorf("%s is not this (-update writes it), %v:\n%s", path, err, got)
+	}
+}
+
+func TestStatusFitsEveryTerminal(t *testing.T) {
+	exact := regexp.MustCompile(`\d\d:\d\d|[0-9a-f]{13}|\x1b`)
+	for width := 72; width <= 200; width++ {
+		text := onTerminal(t, troubled(t), width)
+		if !regexp.MustCompile(`^Health .*\nHit rate .*\nOutage .*\n\nNeeds attention\n(?s:.*)\nDetails\n`).MatchString(text) {
+			t.Fatalf("%d columns: want three lines, what needs attention and the details, in\n%s", width, text)
+		}
+		for line := range strings.SplitSeq(text, "\n") {
+			if utf8.RuneCountInString(line) > width || exact.MatchString(line) {
+				t.Fatalf("%d columns: want no long line, clock time, full digest or escape code, got %q", width, line)
+			}
+		}
+	}
+}
+
+func TestHealthLineHasTheServersVerdict(t *testing.T) {
+	for checks, want := range map[string]string{
+		"ok\n": "Health    ok\n",
+		"[~] upstream a.test: offline: only stored content is served\n": "Health    ok\n",
+		"[~] configuration: it was rejected\n":                          "Health    degraded: configuration\n",
+		"[-] disk: full\n[~] cluster: alone\n":                          "Health    failing: disk, cluster\n",
+		"":                                                              "Health    degraded: health checks\n",
+	} {
+		bubble(t, want, func(t *testing.T) {
+			v, stop := viewIn(t, func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.URL.Path != "/healthz":
+					_ = json.NewEncoder(w).Encode(server.Status{Schema: server.Schema, Hits: server.Hits{Disk: 3, Upstream: 1}})
+				case checks == "":
+					http.NotFound(w, r)
+				default:
+					_, _ = io.WriteString(w, checks)
+				}
+			})
+			defer stop()
+			var out bytes.Buffer
+			v.out = cli.Terminal{Writer: &out, Width: 80}
+			want += "Hit rate  75.0 % of 4 responses since startup\n"
+			if err := v.once(t.Context()); err != nil || !strings.HasPrefix(out.String(), want) {
+				t.Errorf("%v; want the beginning %q in\n%s", err, want, &out)
+			}
+		})
+	}
+}
