@@ -1,7 +1,8 @@
 # docker build -t tidepool .
 # docker run --read-only -p 127.0.0.1:5000:5000 -v tidepool:/var/lib/tidepool tidepool
 
-FROM --platform=$BUILDPLATFORM golang:1.26-bookworm AS build
+# Only BuildKit sets BUILDPLATFORM. For the legacy builder, "linux" means the host's architecture.
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.26-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

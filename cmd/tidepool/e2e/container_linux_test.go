@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -11,15 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-containerregistry/pkg/name"
-	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/empty"
-	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/static"
-	"github.com/google/go-containerregistry/pkg/v1/tarball"
-	"github.com/google/go-containerregistry/pkg/v1/types"
-
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/ownimage"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -72,24 +64,38 @@ func (g *guide) onDockerHost(script string) {
 	}
 }
 
-// saveOwnImage writes the image of the program under test, which trusts the test's Docker Hub.
-func (g *guide) saveOwnImage(file, version string) {
-	t := g.t
-	bin, err := program()
-	must(t, err)
-	layer, err := ownimage.Layer([]byte(read(t, bin)), []byte(read(t, filepath.Join(g.shared, "ca.pem"))))
-	must(t, err)
-	img, err := mutate.ConfigFile(empty.Image,
-		&v1.ConfigFile{OS: "linux", Architecture: own().Architecture, Config: ownimage.Config(version), RootFS: v1.RootFS{Type: "layers"}})
-	must(t, err)
-	img, err = mutate.AppendLayers(img, static.NewLayer(layer, types.DockerUncompressedLayer))
-	must(t, err)
-	must(t, tarball.WriteToFile(filepath.Join(g.shared, file), name.MustParseReference("tidepool:latest"), img))
-}
+// toolchainScript creates a stand-in for the Dockerfile's base image, which cannot be pulled here. Its go copies the program under test, and
+// its CA certificates are those of the test's Docker Hub.
+const toolchainScript = `mkdir -p toolchain/bin toolchain/etc/ssl/certs
+cp "$(command -v busybox)" "$PROGRAM" toolchain/bin/
+for tool in sh cp mkdir chmod; do ln -s busybox toolchain/bin/$tool; done
+mv "toolchain/bin/${PROGRAM##*/}" toolchain/compiled
+install -m 644 ca.pem toolchain/etc/ssl/certs/ca-certificates.crt
+cat >toolchain/bin/go <<'END'
+#!/bin/sh -e
+[ "$1" = build ] || exit 0
+[ "${GOOS:-linux}/${GOARCH:-$NATIVE}" = "linux/$NATIVE" ]
+while [ "$1" != -o ]; do shift; done
+mkdir -p "${2%/*}" && cp /compiled "$2"
+END
+chmod +x toolchain/bin/go
+tar -C toolchain -c . | docker import --change "ENV PATH=/bin NATIVE=$ARCH" - "$(grep -o 'golang:[^ ]*' checkout/Dockerfile)"
+`
 
 // containerChecks follow the page's commands. They use the restored and upgraded server, and then make the mistakes that the page lists.
 const containerChecks = `
-docker pull localhost:5000/apps.corp/team/app:1
+docker rmi tidepool.corp:5000/apps.corp/team/app:1
+docker pull tidepool.corp:5000/apps.corp/team/app:1
+docker exec tidepool tidepool doctor apps.corp/team/app:1
+docker exec tidepool tidepool cert tidepool.corp
+fails docker exec tidepool tidepool token create other
+docker run --rm --user "$(id -u)" -v "$PWD/config:/etc/tidepool" tidepool token revoke ci --tokens /etc/tidepool/tokens
+while docker login -u ci --password-stdin tidepool.corp:5000 <ci-token; do sleep 0.2; done
+
+echo PUBLIC_URL=http://tidepool.corp:5000 >>.env && docker compose up -d && ready
+fails docker login -u ann --password-stdin tidepool.corp:5000 <password
+fails docker exec tidepool tidepool doctor
+docker exec tidepool tidepool config check
 echo PUBLIC_URL=http://tidepool.corp:8000 >>.env && docker compose up -d && ready
 docker inspect --format 'version {{index .Config.Labels "org.opencontainers.image.version"}}' tidepool
 curl -fsS -u "ann:$(cat password)" localhost:5001/api/v1/session
@@ -115,33 +121,40 @@ press
 docker push localhost:5000/apps.corp/team/app:1
 `
 
+// TestContainerPage runs the page's commands in order. The legacy builder makes the first image, and BuildKit the one for the upgrade.
 func TestContainerPage(t *testing.T) {
 	testenv.NeedsLong(t)
-	g := newDockerHost(t, "container.md", "docker-compose", "openssl")
+	g := newDockerHost(t, "container.md", "docker-compose", "openssl", "busybox")
 	if g == nil {
 		return
 	}
 	g.serveHub()
-	g.saveOwnImage("old.tar", "1")
-	g.saveOwnImage("new.tar", "2")
+	must(t, os.Mkdir(filepath.Join(g.shared, "checkout"), 0o755))
+	for _, name := range []string{"Dockerfile", ".dockerignore", "go.mod", "go.sum"} {
+		mustWrite(t, filepath.Join(g.shared, "checkout", name), read(t, "../../../"+name))
+	}
+	build := regexp.MustCompile("`(docker build .*?)`").FindStringSubmatch(g.page)[1]
 	blocks := guideBlock.FindAllStringSubmatch(g.page, -1)
 	mustWrite(t, filepath.Join(g.shared, "compose.yaml"), blocks[0][1])
 	mustWrite(t, filepath.Join(g.shared, "compose.override.yaml"),
-		fmt.Sprintf(`services: {tidepool: {extra_hosts: ["registry-1.docker.io:%s", "auth.docker.io:%[1]s"]}}`, hubAddress))
-	script := "ready() { until docker exec tidepool tidepool health; do sleep 0.2; done; }\nstart_docker\ndocker load -i old.tar\n"
+		fmt.Sprintf(`services: {tidepool: {extra_hosts: ["registry-1.docker.io:%s", "auth.docker.io:%[1]s", "tidepool.corp:%s"]}}`,
+			hubAddress, gateway))
+	script := "ready() { until docker exec tidepool tidepool health; do sleep 0.2; done; }\nsudo() { \"$@\"; }\nstart_docker\n" +
+		"ARCH=" + own().Architecture + "\n" + toolchainScript + "(cd checkout; DOCKER_BUILDKIT=0 " + build + ")\n"
 	for _, block := range blocks[1:] {
 		switch {
 		case strings.Contains(block[1], "tidepool import"):
 			script += "docker exec tidepool tidepool config show\ndocker compose down --volumes\n"
 		case strings.Contains(block[1], "compose run"):
-			script += "docker load -i new.tar\n"
+			script += "(cd checkout; DOCKER_BUILDKIT=1 " + build + " --build-arg VERSION=2)\n"
 		}
 		script += block[1] + "ready\n"
 	}
 	g.onDockerHost(script + containerChecks)
 	g.shows(`^docker.io/library/alpine:3 `, `username.*acme`, `^version 2$`, `"url": ?"http://tidepool.corp:8000"`, `^anonymous admin 401`,
 		`^tidepool-debug/status.json`, `read-only file system.*-o -`, `sudo chown -R 65532`, `only inside this container: set TIDEPOOL_ADMIN`,
-		`put the name in access.url \(TIDEPOOL_ACCESS_URL`)
+		`put the name in access.url \(TIDEPOOL_ACCESS_URL`, `^Successfully tagged tidepool`, `^ok .*pull alpine:3`, `is inside the data directory`,
+		`^Run this command in another container`, `^ERROR address: clients cannot use http://tidepool.corp:5000`, `the server has TLS, but`)
 	g.fetchedOnce("library/alpine")
 }
 

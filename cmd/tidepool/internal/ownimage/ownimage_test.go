@@ -90,3 +90,10 @@ func TestLayerHasTheFilesOfTheDockerfile(t *testing.T) {
 		}
 	}
 }
+
+// The legacy builder sets none of BuildKit's platform variables, and rejects an empty --platform.
+func TestDockerfileNeedsNoBuildKit(t *testing.T) {
+	if needs := regexp.MustCompile(`--platform=\$(\w+|\{\w+\})|--mount=|--link|--chmod=|<<`).FindString(dockerfile(t)); needs != "" {
+		t.Errorf("the Dockerfile has %q, want only what both builders understand", needs)
+	}
+}

@@ -52,7 +52,7 @@ stays the same, so client setup commands that you have handed out keep working. 
 		if err != nil {
 			return err
 		}
-		listen, err := listenAddress(cmd, load)
+		cfg, err := serverConfig(cmd, load)
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,11 @@ stays the same, so client setup commands that you have handed out keep working. 
 		if time.Until(issued.Server.Expires) < expiresSoon {
 			cli.Warn(cmd, []string{fmt.Sprintf("%s expires at %s: replace it with --renew", issued.Server.Cert, issued.Server.Expires.Format(time.RFC3339))})
 		}
-		guide := newCertGuide(issued, hosts, listen)
+		if isInside(at, cfg.Data) {
+			cli.Warn(cmd, []string{fmt.Sprintf("%s is inside the data directory, and backups do not include it. Without these files the server "+
+				"does not start, and every client must trust a new CA: keep them with the configuration, using --dir", at)})
+		}
+		guide := newCertGuide(issued, hosts, string(cfg.Listen))
 		if *asJSON {
 			return cli.PrintJSON(cmd.OutOrStdout(), guide)
 		}
@@ -89,16 +93,29 @@ func certDir(flag string) (string, error) {
 	return filepath.Join(home, "tidepool", "tls"), nil
 }
 
-// listenAddress returns where the server listens by this machine's configuration. That may name certificates that are yet
+// isInside reports whether an absolute path is dir or below it.
+func isInside(path, dir string) bool {
+	if dir == "" {
+		return false
+	}
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return false
+	}
+	rest, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rest)
+}
+
+// serverConfig returns this machine's configuration, for its listener and its data directory. That may name certificates that are yet
 // to be created, so a faulty one is an error only if the command line names it.
-func listenAddress(cmd *cobra.Command, load func() (config.Loaded, error)) (string, error) {
+func serverConfig(cmd *cobra.Command, load func() (config.Loaded, error)) (config.Config, error) {
 	cfg, err := load()
 	if err == nil {
-		return string(cfg.Listen), nil
+		return cfg.Config, nil
 	}
 	if cmd.Flags().Changed("config") || cmd.Flags().Changed("listen") {
-		return "", err
+		return config.Config{}, err
 	}
 	cli.Warn(cmd, []string{fmt.Sprintf("cannot read this host's configuration, so port 5000 is assumed: specify another with --listen (%v)", err)})
-	return "127.0.0.1:5000", nil
+	return config.Config{Listen: "127.0.0.1:5000", Data: cfg.Data}, nil
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -43,7 +45,7 @@ The command prompts for the password, or reads it from the first line of stdin. 
 		if err != nil {
 			return err
 		}
-		err = accounts.Change(file, func(b []byte) ([]byte, error) { return accounts.SetUser(b, args[0], password) })
+		err = changeAccounts(file, func(b []byte) ([]byte, error) { return accounts.SetUser(b, args[0], password) })
 		if err == nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s can log in (%s)\n", cli.Printable(args[0]), file)
 		}
@@ -53,7 +55,7 @@ The command prompts for the password, or reads it from the first line of stdin. 
 }
 
 func removeUser(out io.Writer, file, name string) error {
-	err := accounts.Change(file, func(b []byte) ([]byte, error) {
+	err := changeAccounts(file, func(b []byte) ([]byte, error) {
 		changed, found, err := accounts.RemoveUser(b, name)
 		if err == nil && !found {
 			err = fmt.Errorf("there is no user %s", cli.Printable(name))
@@ -62,6 +64,16 @@ func removeUser(out io.Writer, file, name string) error {
 	})
 	if err == nil {
 		_, err = fmt.Fprintf(out, "%s can no longer log in (%s)\n", cli.Printable(name), file)
+	}
+	return err
+}
+
+// changeAccounts changes a file of users or tokens. A server's container usually cannot write its own configuration.
+func changeAccounts(file string, change func([]byte) ([]byte, error)) error {
+	err := accounts.Change(file, change)
+	if errors.Is(err, syscall.EROFS) && cli.InContainer() {
+		return fmt.Errorf("%w\nRun this command in another container that can write the file, as in: "+
+			`docker run --rm -i --user "$(id -u)" -v "$PWD/config:%s" tidepool …`, err, filepath.Dir(file))
 	}
 	return err
 }

@@ -47,22 +47,25 @@ func tokenFile(cmd *cobra.Command) func() (string, error) {
 
 func tokenCreateCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "create --name NAME",
+		Use:   "create NAME",
 		Short: "Create a token and print its secret, which is shown only once",
 		Long: `Create an access token and print its secret, which is shown only once. Clients send it as the password, with any username: docker
 login -u NAME --password-stdin HOST.
 
 --may and --on set the token's own permissions. In addition, it has the permissions that the server's rules grant to everyone or to token:NAME.`,
-		Example: "  tidepool token create --name ci --may pull,push --on 'site/**' --expires 90d\n  tidepool token create --name grafana --may admin",
-		Args:    cli.NoArguments,
+		Example: "  tidepool token create ci --may pull,push --on 'site/**' --expires 90d\n  tidepool token create grafana --may admin",
+		Args:    cobra.MaximumNArgs(1),
 	}
 	file, asJSON := tokenFile(cmd), cli.OutputFlags(cmd)
-	name := cmd.Flags().String("name", "", "`NAME` of the token, used in logs and to revoke it")
+	name := cmd.Flags().String("name", "", "`NAME` of the token, instead of the argument")
 	may := cmd.Flags().StringSlice("may", nil, "`ACTIONS` that the token allows: pull, push, delete, admin")
 	on := cmd.Flags().StringSlice("on", nil, "`REPOSITORIES` that the actions apply to, such as docker.io/team/** (default: all)")
 	expires := cmd.Flags().String("expires", "", "`DURATION` after which the token expires, such as 90d (default: never)")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := newToken(*name, *may, *on, *expires, time.Now())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && *name != "" {
+			return cli.Misuse(errors.New("specify the token's name once, as in tidepool token create ci"))
+		}
+		t, err := newToken(cmp.Or(*name, strings.Join(args, "")), *may, *on, *expires, time.Now())
 		if err != nil {
 			return cli.Misuse(err)
 		}
@@ -71,7 +74,7 @@ login -u NAME --password-stdin HOST.
 			return err
 		}
 		var secret string
-		err = accounts.Change(path, func(b []byte) (changed []byte, err error) {
+		err = changeAccounts(path, func(b []byte) (changed []byte, err error) {
 			changed, secret, err = accounts.AddToken(b, t)
 			return changed, err
 		})
@@ -96,7 +99,7 @@ login -u NAME --password-stdin HOST.
 func newToken(name string, may, on []string, expires string, now time.Time) (accounts.Token, error) {
 	t := accounts.Token{Name: name, May: may, On: on, Created: now.UTC().Truncate(time.Second)}
 	if name == "" {
-		return t, errors.New("specify the token's name with --name")
+		return t, errors.New("specify the token's name, as in tidepool token create ci")
 	}
 	for _, text := range may {
 		if err := new(access.Action).UnmarshalText([]byte(text)); err != nil {
@@ -169,12 +172,12 @@ func showTokens(out io.Writer, all []accounts.Token, now time.Time) error {
 	for _, t := range all {
 		expires := "never"
 		if !t.Expires.IsZero() {
-			expires = cli.Minute(t.Expires)
+			expires = cli.When(out, t.Expires)
 		}
 		if t.Expired(now) {
 			expires += " (expired)"
 		}
-		table.Row(t.Name, cmp.Or(strings.Join(t.May, ","), "as the rules allow"), cmp.Or(strings.Join(t.On, ","), "all"), cli.Minute(t.Created), expires)
+		table.Row(t.Name, cmp.Or(strings.Join(t.May, ","), "as the rules allow"), cmp.Or(strings.Join(t.On, ","), "all"), t.Created, expires)
 	}
 	return table.Flush()
 }
@@ -187,7 +190,7 @@ func tokenRevokeCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		err = accounts.Change(path, func(b []byte) ([]byte, error) {
+		err = changeAccounts(path, func(b []byte) ([]byte, error) {
 			changed, found, err := accounts.RemoveToken(b, args[0])
 			if err == nil && !found {
 				err = fmt.Errorf("there is no token %s: tidepool token list shows the existing ones", cli.Printable(args[0]))
