@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -8,6 +9,7 @@ import (
 
 const (
 	columnGap = 2
+	indent    = "  " // of a line that belongs to the row above
 	// A column is wrapped only if it is wider than narrowText, and keeps words of up to longWord characters on one line while it can.
 	narrowText = 24
 	longWord   = 40
@@ -50,38 +52,83 @@ type column struct {
 	minWidth int // below this, it is hard to read
 }
 
-func (c column) hasOnlyAHeader() bool {
-	isHeader := c.cells[0] == strings.ToUpper(c.cells[0]) && len(c.cells) > 1
-	return isHeader && !slices.ContainsFunc(c.cells[1:], func(text string) bool { return text != "" })
+// filled returns how many rows below the first have text in the column.
+func (c column) filled() (n int) {
+	for _, text := range c.cells[1:] {
+		if text != "" {
+			n++
+		}
+	}
+	return n
 }
 
+func (c column) hasHeader() bool {
+	return c.cells[0] == strings.ToUpper(c.cells[0]) && len(c.cells) > 1
+}
+
+func (c column) hasOnlyAHeader() bool { return c.hasHeader() && c.filled() == 0 }
+
+// totalWidth adds up a width of each column, and the gaps.
+func totalWidth(columns []column, of func(column) int) int {
+	sum := -columnGap
+	for _, c := range columns {
+		sum += of(c) + columnGap
+	}
+	return sum
+}
+
+func currentWidth(c column) int { return c.width }
+
 func (t Terminal) writeColumns(out *strings.Builder, rows []tableRow, optional []string) {
-	columns, hidden := fit(t.columnsOf(rows), optional, t.Width)
+	columns, notes := splitNotes(slices.DeleteFunc(t.columnsOf(rows), column.hasOnlyAHeader), t.Width)
+	columns, hidden := fit(columns, optional, t.Width)
 	for i, row := range rows {
-		wrapped := make([][]string, len(columns))
-		height := 0
-		for k, c := range columns {
-			wrapped[k] = wrap(c.cells[i], c.width)
-			height = max(height, len(wrapped[k]))
-		}
-		for n := range height {
-			line := ""
-			for k, c := range columns {
-				text := ""
-				if n < len(wrapped[k]) {
-					text = wrapped[k][n]
-				}
-				if k < len(columns)-1 {
-					line += text + strings.Repeat(" ", max(0, c.width+columnGap-widthOf(text)))
-				} else if text != "" {
-					line += styled(row.style, text)
-				}
+		writeRow(out, columns, i, row.style)
+		if i > 0 && notes != nil && notes[i] != "" {
+			for _, line := range wrap(notes[i], max(1, t.Width-len(indent))) {
+				out.WriteString(indent + styled(row.style, line) + "\n")
 			}
-			out.WriteString(strings.TrimRight(line, " ") + "\n")
 		}
 	}
 	if len(hidden) > 0 {
 		t.writeText(out, tableRow{cells: []any{"(a wider terminal or a pipe also shows " + strings.Join(hidden, ", ") + ")"}})
+	}
+}
+
+// splitNotes takes a last column that few rows use out of a table that is too wide. Its cells go below their rows, and leave their room to
+// the other columns.
+func splitNotes(columns []column, width int) (_ []column, notes []string) {
+	if totalWidth(columns, currentWidth) <= width {
+		return columns, nil
+	}
+	last := columns[len(columns)-1]
+	if !last.hasHeader() || 2*last.filled() >= len(last.cells) {
+		return columns, nil
+	}
+	return columns[:len(columns)-1], last.cells
+}
+
+func writeRow(out *strings.Builder, columns []column, row int, style string) {
+	wrapped := make([][]string, len(columns))
+	height := 0
+	for k, c := range columns {
+		wrapped[k] = wrap(c.cells[row], c.width)
+		height = max(height, len(wrapped[k]))
+	}
+	for n := range height {
+		line := ""
+		for k, c := range columns {
+			text := ""
+			if n < len(wrapped[k]) {
+				text = wrapped[k][n]
+			}
+			if k < len(columns)-1 {
+				line += text + strings.Repeat(" ", max(0, c.width+columnGap-widthOf(text)))
+			} else if text != "" {
+				line += styled(style, text)
+			}
+		}
+		out.WriteString(strings.TrimRight(line, " ") + "\n")
 	}
 }
 
@@ -104,25 +151,16 @@ func (t Terminal) columnsOf(rows []tableRow) (columns []column) {
 	return columns
 }
 
-// fit leaves out empty columns and optional ones that have no room, and then narrows the widest. It returns the headers of those that had
-// no room.
+// fit leaves out optional columns that have no room, and then narrows the widest ones. It returns the headers that it left out.
 func fit(columns []column, optional []string, width int) (_ []column, hidden []string) {
-	columns = slices.DeleteFunc(columns, column.hasOnlyAHeader)
-	total := func(of func(column) int) int {
-		sum := -columnGap
-		for _, c := range columns {
-			sum += of(c) + columnGap
-		}
-		return sum
-	}
 	for _, header := range optional {
 		i := slices.IndexFunc(columns, func(c column) bool { return c.cells[0] == header })
-		if i >= 0 && total(func(c column) int { return c.minWidth }) > width {
+		if i >= 0 && totalWidth(columns, func(c column) int { return c.minWidth }) > width {
 			columns = slices.Delete(columns, i, i+1)
 			hidden = append(hidden, header)
 		}
 	}
-	for excess := total(func(c column) int { return c.width }) - width; excess > 0; excess-- {
+	for excess := totalWidth(columns, currentWidth) - width; excess > 0; excess-- {
 		c := &columns[widest(columns)]
 		c.width = max(1, c.width-1)
 	}
@@ -142,19 +180,22 @@ func widest(columns []column) (best int) {
 
 // wrap breaks a cell into lines: between words, or else between the parts of an image's name. Nothing is cut off.
 func wrap(text string, width int) (lines []string) {
-	for widthOf(text) > width {
-		head := string([]rune(text)[:width])
+	prefix := ""
+	for widthOf(prefix+text) > width {
+		head := string([]rune(text)[:width-len(prefix)])
 		end := strings.LastIndexByte(text[:len(head)+1], ' ')
-		if end <= 0 {
-			end = strings.LastIndexAny(head, "/@") + 1
+		isInWord := end <= 0
+		if isInWord {
+			end = cmp.Or(strings.LastIndexAny(head, "/@")+1, len(head))
 		}
-		if end == 0 {
-			end = len(head)
-		}
-		lines = append(lines, strings.TrimRight(text[:end], " "))
+		lines = append(lines, prefix+strings.TrimRight(text[:end], " "))
 		text = strings.TrimLeft(text[end:], " ")
+		prefix = ""
+		if isInWord && width > 2*len(indent) {
+			prefix = indent
+		}
 	}
-	return append(lines, text)
+	return append(lines, prefix+text)
 }
 
 func widthOf(text string) int { return utf8.RuneCountInString(text) }

@@ -23,7 +23,7 @@ ghcr.io/acme/notebook:1  sha256:0123456789ab  5m ago  quarantined for 3d by a
 `,
 		48: `IMAGE                PULLED  STATE
 ghcr.io/acme/        5m ago  quarantined for 3d
-notebook:1                   by a rule
+  notebook:1                 by a rule
 (a wider terminal or a pipe also shows DIGEST)
 `,
 	} {
@@ -37,6 +37,21 @@ notebook:1                   by a rule
 		if err := table.Flush(); err != nil || text.String() != want {
 			t.Errorf("%d columns: %v, got\n%swant\n%s", width, err, &text, want)
 		}
+	}
+}
+
+func TestRareNotesGoBelowTheirRows(t *testing.T) {
+	var text strings.Builder
+	table := NewTable(Terminal{&text, 30, noon}, "IMAGE", "SIZE", "NOTE").Optional("SIZE")
+	table.Row("docker.io/acme/app:1", "7 MiB", "newer image quarantined")
+	table.Row("docker.io/acme/app:2", "8 MiB", "")
+	const want = `IMAGE                 SIZE
+docker.io/acme/app:1  7 MiB
+  newer image quarantined
+docker.io/acme/app:2  8 MiB
+`
+	if err := table.Flush(); err != nil || text.String() != want {
+		t.Errorf("%v, got\n%swant\n%s", err, &text, want)
 	}
 }
 
