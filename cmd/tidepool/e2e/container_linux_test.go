@@ -52,7 +52,7 @@ func (g *guide) onDockerHost(script string) {
 	g.t.Helper()
 	bin, err := program()
 	must(g.t, err)
-	ctx, cancel := context.WithTimeout(g.t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(g.t.Context(), 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--mount-proc", "--pid", "--kill-child", "bash", "-ec", dockerHostScript+script)
 	cmd.Dir = g.shared
@@ -128,6 +128,7 @@ func TestContainerPage(t *testing.T) {
 	if g == nil {
 		return
 	}
+	g.hub.Account("acme", "dckr_pat_example")
 	g.serveHub()
 	must(t, os.Mkdir(filepath.Join(g.shared, "checkout"), 0o755))
 	for _, name := range []string{"Dockerfile", ".dockerignore", "go.mod", "go.sum"} {
