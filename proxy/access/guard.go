@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -199,6 +198,10 @@ func (g *Guard) Explain(d Decision, id *Identity, action Action, repository stri
 	case len(g.rules) == 0:
 		return "without rules, this requires a user account (access.htpasswd in tidepool's configuration), or access.open: true"
 	}
+	if who, _ := id.Principal(); who == "" && !id.Address.IsLoopback() {
+		// A rule for an unknown client would admit everybody, or everybody behind the same gateway, to images that may be private.
+		return "no rule allows it (access.rules in tidepool's configuration)"
+	}
 	advice := " to access.rules in tidepool's configuration, such as " + ruleFor(id, action, repository)
 	if i := slices.IndexFunc(g.rules, func(p *permission) bool { return p.endsAtGrant(id, action, repository) }); i >= 0 {
 		return fmt.Sprintf("%s is for tokens in general, and %s is limited to what it was created for (--may, --on): add a rule for its name%s",
@@ -207,10 +210,10 @@ func (g *Guard) Explain(d Decision, id *Identity, action Action, repository stri
 	return "no rule allows it: add one" + advice
 }
 
-// ruleFor returns the rule that would allow a request.
+// ruleFor returns the rule that would allow a request of a known client, or of this host.
 func ruleFor(id *Identity, action Action, repository string) string {
 	who, _ := id.Principal()
-	if who == "" && id.Address.IsValid() {
+	if who == "" {
 		who = Who("network:" + id.Address.String())
 	}
 	actions, on := string(action), ""
@@ -220,7 +223,7 @@ func ruleFor(id *Identity, action Action, repository string) string {
 	if action != Admin {
 		on = fmt.Sprintf(", on: %q", repository)
 	}
-	return fmt.Sprintf("{who: %q, may: [%s]%s}", truncate(string(cmp.Or(who, Anyone))), actions, on)
+	return fmt.Sprintf("{who: %q, may: [%s]%s}", truncate(string(who)), actions, on)
 }
 
 // Refusal is the answer to a request that is not allowed.
