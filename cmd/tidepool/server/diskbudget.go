@@ -20,9 +20,39 @@ const freeFile = "free-space"
 // diskBudget returns the disk budget in bytes.
 func diskBudget(cfg config.Config) int64 {
 	if !cfg.Disk.OfFree {
-		return cfg.Disk.Of(config.Space(cfg.Data))
+		return cfg.Disk.Of(volumeSize(cfg.Data))
 	}
 	return max(cfg.Disk.Of(freeFor(cfg.Data)), 1) // 0 would be the store's own default
+}
+
+// claimVariable has the size of the chart's volume claim. It is not a configuration key, because an older image would reject that.
+const claimVariable = "POD_VOLUME_SIZE"
+
+// volumeSize returns the size of the file system of dir. The volumes of k3s and kind are only directories on the node's disk, and nothing
+// enforces their size, so there it is at most that of the claim.
+func volumeSize(dir string) int64 {
+	total := config.Space(dir)
+	var claim config.Size
+	if claim.UnmarshalText([]byte(os.Getenv(claimVariable))) != nil || claim <= 0 {
+		return total
+	}
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it, the claim applies
+	if isWholeFileSystem(string(mounts), dir) {
+		return total
+	}
+	return min(total, int64(claim))
+}
+
+// isWholeFileSystem reports whether the root of a file system is mounted at dir, rather than one of its directories. mounts has the format
+// of proc_pid_mountinfo(5), in which later mounts cover earlier ones.
+func isWholeFileSystem(mounts, dir string) (isWhole bool) {
+	const root, mountPoint = 3, 4
+	for line := range strings.Lines(mounts) {
+		if fields := strings.Fields(line); len(fields) > mountPoint && fields[mountPoint] == filepath.Clean(dir) {
+			isWhole = fields[root] == "/"
+		}
+	}
+	return isWhole
 }
 
 // checkVolume returns an error if there is no store although there must be one, or if the file system is too small for the budget and has

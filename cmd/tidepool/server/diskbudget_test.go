@@ -66,3 +66,23 @@ func TestDiskSmallerThanBudget(t *testing.T) {
 		}
 	}
 }
+
+func TestClaimLimitsTheBudgetOnlyInADirectoryOfAnotherFileSystem(t *testing.T) {
+	cfg := config.Default()
+	cfg.Data = t.TempDir()
+	cfg.Disk = config.Budget{Percent: 80}
+	t.Setenv(claimVariable, "10MiB")
+	if got := diskBudget(cfg); got > 8<<20 || got < 7<<20 {
+		t.Errorf("the budget is %d, want 80%% of the claim", got)
+	}
+	const mounts = `30 20 8:1 /var/lib/rancher/k3s/storage/pvc-1 /directory rw - ext4 /dev/sda1 rw
+31 20 8:16 / /dedicated rw - ext4 /dev/sdb rw
+32 20 8:32 / /covered rw - ext4 /dev/sdc rw
+33 32 8:1 /volumes/1 /covered rw - ext4 /dev/sda1 rw
+`
+	for dir, want := range map[string]bool{"/directory": false, "/dedicated": true, "/covered": false} {
+		if got := isWholeFileSystem(mounts, dir); got != want {
+			t.Errorf("%s is a whole file system: %t, want %t", dir, got, want)
+		}
+	}
+}

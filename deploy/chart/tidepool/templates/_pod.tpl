@@ -124,6 +124,10 @@ spec:
 {{- if eq .Values.kind "DaemonSet" }}{{ $field = "spec.nodeName" }}{{ end -}}
 - name: TIDEPOOL_RELOAD_ON_CHANGE
   value: "true"
+{{- if eq (include "tidepool.volume" .) "pvc" }}
+- name: POD_VOLUME_SIZE # what a share in disk refers to, if the volume is only a directory on the node's disk
+  value: {{ default "50Gi" .Values.persistence.size }}B
+{{- end }}
 {{- if include "tidepool.clustered" . }}
 - name: TIDEPOOL_CLUSTER_NAME
   valueFrom: {fieldRef: {fieldPath: {{ $field }}}}
