@@ -191,6 +191,9 @@ func (r *listRun) run() (string, error) {
 	host, port, err := net.SplitHostPort(r.client.CoreV1().RESTClient().Get().URL().Host)
 	must(r.t, err)
 	cmd.Env = []string{"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port}
+	for _, variable := range r.job.Containers[0].Env {
+		cmd.Env = append(cmd.Env, variable.Name+"="+variable.Value)
+	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

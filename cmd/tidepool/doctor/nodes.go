@@ -18,7 +18,8 @@ func (e Examination) nodes(ctx context.Context) (found []Finding) {
 		found = append(found, mild(problem("pull secrets", nodes.DeniedAdvice, "%s", nodes.Denials(r))))
 	}
 	for _, v := range r.Clusters {
-		if reasons := slices.Concat(v.Obstacles, v.Doubts); len(reasons) > 0 {
+		if nodes.NeedsAttention(v) {
+			reasons := slices.Concat(v.Obstacles, v.Doubts)
 			found = append(found, mild(problem(strings.TrimSpace("new nodes "+v.List), strings.Join(reasons, "; "), "%s", nodes.Summary(v))))
 		}
 		if v.Unseen > 0 {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,47 +33,6 @@ func (w *pool) pullsAsNode(node, address string) {
 func (w *pool) verdict() nodes.Verdict {
 	w.t.Helper()
 	return docOf[Status](w.t, w, "/api/v1/status").Nodes.Clusters[0]
-}
-
-func TestStatusSaysWhetherANewNodeCouldStart(t *testing.T) {
-	t.Setenv("POOL_SERVICE_HOST", "10.96.0.50")
-	bubble(t, "", func(t *testing.T) {
-		o := origintest.New()
-		o.PutImage(repo, "1", origintest.Spec{})
-		w := inBubble(t, o)
-		says := func(obstacle, doubt string) {
-			t.Helper()
-			matches := func(got []string, want string) bool {
-				return (len(got) == 0) == (want == "") && strings.Contains(fmt.Sprint(got), want)
-			}
-			if v := w.verdict(); !matches(v.Obstacles, obstacle) || !matches(v.Doubts, doubt) {
-				t.Errorf("want the obstacle %q and the doubt %q, got %+v", obstacle, doubt, v)
-			}
-		}
-		w.pullsAsNode("a", "pool:5000")
-		says("", "imageList.enabled")
-		c := workloads.Cluster{Nodes: []workloads.Node{{Name: "a.corp", Addresses: []string{"10.0.0.11"}}}, BootImages: []string{"app:1"}}
-		w.replacesList(listOf("app:1"))
-		w.replacesNodes(c)
-		says("app:1 (pending", "sandbox")
-		c.HasSandbox = true
-		w.replacesNodes(c)
-		time.Sleep(time.Minute)
-		says("", "configured at boot")
-		for _, x := range [][2]string{{"10.96.0.50:5000", "once the node runs pods"}, {"10.0.0.11:30500", "single node"}, {"pool:5000", ""}} {
-			time.Sleep(time.Minute)
-			w.pullsAsNode("A; boot", x[0])
-			says(x[1], "")
-		}
-		w.close()
-		w.open()
-		time.Sleep(2 * aDay)
-		says("", "more than a day old")
-		c.BootImages = []string{"nowhere.test/pause:3"}
-		c.NotKept = map[string]string{"nowhere.test/pause:3": "not configured"}
-		w.replacesNodes(c)
-		says("pause:3 (not configured)", "")
-	})
 }
 
 func TestStatusCountsNodesThatNeverPulled(t *testing.T) {

@@ -51,9 +51,9 @@ func examples(t *testing.T, languages ...string) (all []example) {
 
 // otherYAML are the YAML examples that are not tidepool's configuration, by how they begin, or by their page.
 var otherYAML = map[string]string{
-	"docs/kubernetes-providers.md":    "settings of nodes, which deploy/charttest parses",
+	"docs/kubernetes-providers.md":    "values of the chart and settings of nodes, which deploy/charttest parses",
 	"docs/kubernetes.md":              "values of the chart, which deploy/charttest renders",
-	"deploy/chart/tidepool/README.md": "values of the chart",
+	"deploy/chart/tidepool/README.md": "values of the chart, which deploy/charttest renders",
 	"docs/ci.md":                      "files of CI systems",
 	"services:":                       "Docker Compose",
 	"scrape_configs:":                 "Prometheus",
@@ -61,7 +61,6 @@ var otherYAML = map[string]string{
 	"apiVersion: v1alpha1":            "Talos",
 	"provision:":                      "Lima",
 
-	"apiVersion: node.eks.aws/v1alpha1":        "the user data of EKS nodes",
 	"apiVersion: kubelet.config.k8s.io/v1":     "the kubelet's, which deploy/charttest runs",
 	"apiVersion: rbac.authorization.k8s.io/v1": "objects of Kubernetes, which deploy/charttest applies",
 }

@@ -101,24 +101,13 @@ func (s *apiServer) list(ctx context.Context, into *Inventory, resource string) 
 // Placement returns the chart's checksum of the nodes that a DaemonSet, given as NAMESPACE/NAME, selects. It is empty if the DaemonSet is
 // being deleted.
 func Placement(ctx context.Context, dir, daemonSet string) (string, error) {
-	s, err := connect(dir)
-	if err != nil {
-		return "", err
-	}
-	defer s.client.CloseIdleConnections()
-	namespace, name, _ := strings.Cut(daemonSet, "/")
-	body, err := s.get(ctx, "apis/apps/v1/namespaces/"+namespace+"/daemonsets/"+name)
-	if err != nil {
-		return "", err
-	}
-	defer body.Close()
 	var found struct {
 		Metadata struct {
 			DeletionTimestamp string
 			Annotations       map[string]string
 		}
 	}
-	if err := json.NewDecoder(body).Decode(&found); err != nil || found.Metadata.DeletionTimestamp != "" {
+	if err := readObject(ctx, dir, "apis/apps/v1", "daemonsets", daemonSet, &found); err != nil || found.Metadata.DeletionTimestamp != "" {
 		return "", err
 	}
 	return found.Metadata.Annotations["tidepool/placement"], nil
@@ -172,4 +161,20 @@ func (s *apiServer) getOnce(ctx context.Context, path string) (io.ReadCloser, er
 	_ = json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&status) // the code still tells
 	seconds, _ := strconv.Atoi(res.Header.Get("Retry-After"))
 	return nil, &statusError{res.StatusCode, res.Status + ": " + status.Message, time.Duration(seconds) * time.Second}
+}
+
+// readObject decodes one object, given as NAMESPACE/NAME.
+func readObject(ctx context.Context, dir, api, resource, object string, into any) error {
+	s, err := connect(dir)
+	if err != nil {
+		return err
+	}
+	defer s.client.CloseIdleConnections()
+	namespace, name, _ := strings.Cut(object, "/")
+	body, err := s.get(ctx, api+"/namespaces/"+namespace+"/"+resource+"/"+name)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	return json.NewDecoder(body).Decode(into)
 }

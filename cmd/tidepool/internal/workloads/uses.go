@@ -28,8 +28,12 @@ func (v *Inventory) Uses() map[string]Use {
 	for p := range v.placed {
 		use := all[p.image]
 		_, isInSpec := v.named[p.image]
-		isWindows := cmp.Or(v.systems[p.NodeName], p.OS.Name, p.NodeSelector.OS) == "windows"
+		isWindows := v.isOnWindows(p.placement)
 		all[p.image] = Use{IsObserved: !isInSpec, OnLinux: use.OnLinux || !isWindows, OnWindows: use.OnWindows || isWindows}
 	}
 	return all
+}
+
+func (v *Inventory) isOnWindows(p placement) bool {
+	return cmp.Or(v.systems[p.NodeName], p.OS.Name, p.NodeSelector.OS) == "windows"
 }

@@ -25,7 +25,7 @@ type Inventory struct {
 
 // Images returns the images, sorted. One that a pod runs has that pod's digest, because its tag may have moved since.
 func (v *Inventory) Images() []string {
-	all := slices.Collect(maps.Keys(v.running))
+	all := slices.AppendSeq(v.sandboxes(), maps.Keys(v.running))
 	for image, isRunning := range v.named {
 		if !isRunning {
 			all = append(all, image)
@@ -43,7 +43,7 @@ type object struct {
 	Metadata objectMetadata
 	Spec     spec
 	Status   struct {
-		nodeStatus
+		bootStatus
 		Phase                                    string
 		ContainerStatuses, InitContainerStatuses []struct{ Name, ImageID string }
 		NodeInfo                                 struct{ OperatingSystem, Architecture string }
@@ -74,11 +74,11 @@ func (v *Inventory) add(o *object) {
 	if o.Status.Phase == "Succeeded" || o.Status.Phase == "Failed" { // such a pod never starts again
 		return
 	}
-	v.addBoot(o)
 	ids := map[string]string{}
 	for _, c := range slices.Concat(o.Status.ContainerStatuses, o.Status.InitContainerStatuses) {
 		ids[c.Name] = c.ImageID
 	}
+	v.addBoot(o, ids)
 	v.addSpec(&o.Spec, ids)
 }
 

@@ -64,9 +64,14 @@ template:
           {{- range $list.extraImages }}
           - {{ quote . }}
           {{- end }}
-        {{- if $ca }}
-        env: [{name: SSL_CERT_FILE, value: /run/tidepool/ca/ca.crt}]
-        {{- end }}
+        env:
+          - {name: POD_SERVICE, value: {{ .Release.Namespace }}/{{ include "tidepool.fullname" . }}}
+          {{- with .Values.containerd.address }}
+          - {name: POD_NODES_ADDRESS, value: {{ trimPrefix "https://" . | trimPrefix "http://" | quote }}}
+          {{- end }}
+          {{- if $ca }}
+          - {name: SSL_CERT_FILE, value: /run/tidepool/ca/ca.crt}
+          {{- end }}
         terminationMessagePolicy: FallbackToLogsOnError
         resources:
           requests: {cpu: 10m, memory: 48Mi}

@@ -70,6 +70,10 @@ func (f *listFlags) replace(cmd *cobra.Command, find cli.AdminFinder, files, arg
 	if err == nil {
 		o, nodes, err = f.order(cmd, listed, args, platforms)
 	}
+	var job *chartJob
+	if err == nil {
+		job, err = readChartJob(cmd.Context(), f.kubernetes)
+	}
 	if err != nil {
 		return fmt.Errorf("%w; the list is unchanged", err)
 	}
@@ -78,6 +82,13 @@ func (f *listFlags) replace(cmd *cobra.Command, find cli.AdminFinder, files, arg
 	defer t.StayConnected()() // during a rollout, the nodes could otherwise go to a member that does not accept this list yet
 	path := inuse.ListsPath + "/" + f.name
 	status, body, err := t.AskFor(ctx, http.MethodPut, path, o, cli.MaxInventory)
+	if job != nil {
+		nodes.Addresses = job.addresses
+		if job.trustNodesName(t, err) {
+			status, body, err = t.AskFor(ctx, http.MethodPut, path, o, cli.MaxInventory)
+		}
+		err = explainCertificate(t, err)
+	}
 	if status == http.StatusBadRequest && len(o.Details) > 0 && bytes.Contains(body, []byte("details")) { // a server of release 1.0.0
 		o.Details = nil
 		status, body, err = t.AskFor(ctx, http.MethodPut, path, o, cli.MaxInventory)
@@ -90,7 +101,7 @@ func (f *listFlags) replace(cmd *cobra.Command, find cli.AdminFinder, files, arg
 		err = sayListed(cmd, doc, asJSON)
 	}
 	if err == nil && (len(nodes.Nodes) > 0 || f.clear) {
-		err = sendNodes(ctx, t, path, nodes, doc)
+		err = sendNodes(ctx, t, path, nodes, doc, job != nil)
 	}
 	switch {
 	case err != nil:

@@ -14,8 +14,15 @@ func (p page) nodes(r *nodes.Report) {
 	}
 	for _, v := range r.Clusters {
 		p.head(cmp.Or(v.List, "kubernetes") + ": " + nodes.Summary(v))
+		for _, fact := range nodes.Evidence(v) {
+			p.row(plainly, "- "+fact)
+		}
+		level := plainly
+		if nodes.NeedsAttention(v) {
+			level = fair
+		}
 		for _, reason := range slices.Concat(v.Obstacles, v.Doubts) {
-			p.row(fair, "- "+reason)
+			p.row(level, "- "+reason)
 		}
 		if v.Unseen > 0 {
 			p.row(fair, nodes.Bypassing(v))

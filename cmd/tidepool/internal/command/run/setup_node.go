@@ -81,7 +81,7 @@ var registryInURL = regexp.MustCompile(`/v2/([^/"]+)`)
 // limit user data to as little as 16 KB.
 func printBootScript(w io.Writer, to deploy.Server) error {
 	dir := deploy.CertsDir("containerd")
-	to.Node = "$node; boot"
+	to.Node = "$node"
 	var script strings.Builder
 	fmt.Fprintf(&script, bootScriptStart, to.URL(), dir)
 	if to.CA != "" {

@@ -37,7 +37,7 @@ func TestBootScriptWritesWhatSetupWould(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 		}
-		to.Node = hostname + "; boot"
+		to.Node = hostname
 		want := deploy.Files("containerd", to)
 		if to.CA != "" {
 			want = append(want, deploy.File{Path: deploy.CAFile("containerd", to), Text: certificate})

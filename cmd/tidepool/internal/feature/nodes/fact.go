@@ -20,8 +20,9 @@ import (
 type fact struct {
 	Of      string             `json:"of"`
 	At      time.Time          `json:"at"`
-	Address string             `json:"address,omitempty"`
+	Request *request           `json:"request,omitempty"` // of some sightings
 	Cluster *workloads.Cluster `json:"cluster,omitempty"`
+	History *history           `json:"history,omitempty"` // of that cluster
 }
 
 func (f *fact) Key() string {
@@ -35,14 +36,18 @@ func (f *fact) Check() error {
 	if f.Key() == "" || f.At.IsZero() {
 		return errors.New("it lacks a subject or a timestamp")
 	}
+	if f.History != nil && (f.Cluster == nil || !f.History.isComplete()) {
+		return errors.New("its history of boots is incomplete")
+	}
 	return nil
 }
 
-// Merge returns the later fact. Of two with the same time, all members choose the same one.
+// Merge returns the later fact. Of two with the same time, all members choose the same one: the longer, because earlier releases
+// pass facts on without the fields that they do not know.
 func (f *fact) Merge(other *fact) *fact {
 	a, _ := json.Marshal(f)
 	b, _ := json.Marshal(other)
-	if cmp.Or(other.At.Compare(f.At), bytes.Compare(b, a)) > 0 {
+	if cmp.Or(other.At.Compare(f.At), len(b)-len(a), bytes.Compare(b, a)) > 0 {
 		return other
 	}
 	return f

@@ -1,5 +1,6 @@
 // Package nodes reports whether a new Kubernetes node could start during an outage, and which nodes bypass the cache. It compares what a
-// cluster's image list says about its nodes with the requests that have come from them.
+// cluster's image list says about its nodes with the requests that have come from them, and says yes only on evidence: all boot images pass
+// a dry run, and a node has got its own through tidepool.
 package nodes
 
 import (
@@ -7,6 +8,8 @@ import (
 	_ "embed"
 	"fmt"
 	"net/http"
+	"sync"
+	"sync/atomic"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
@@ -27,6 +30,9 @@ type service struct {
 	clusters  *shared.List[*fact] // by the name of their list
 	sightings *shared.List[*fact] // see sighting
 	recent    recent
+
+	watched  atomic.Pointer[watchlist] // nil: no cluster is known
+	watching sync.Mutex                // held while it is replaced
 }
 
 // New makes the feature.
@@ -36,6 +42,8 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) { return &
 func (s *service) Start() error {
 	s.clusters = s.openFacts("nodes")
 	s.sightings = s.openFacts("nodes-seen")
+	s.watchBootImages()
+	s.Go(s.followClusters)
 	s.Go(s.maintainSightings)
 	return nil
 }
@@ -46,6 +54,9 @@ var description string
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Describe(description)
 	r.Observe(s.observe)
+	if s.Live() != l { // a reload may have added the registry of a boot image
+		r.Begin(s.watchBootImages)
+	}
 	s.HandleList(l, r, Suffix, func(w http.ResponseWriter, req *http.Request) {
 		admin.Ordered(func(ctx context.Context, c workloads.Cluster) (map[string]int, error) {
 			return map[string]int{"schema": feature.Schema}, s.replace(ctx, req.PathValue("name"), c)
@@ -63,20 +74,23 @@ func (s *service) replace(ctx context.Context, list string, c workloads.Cluster)
 		return fmt.Errorf("a list may have %d nodes, and this one has %d", maxNodes, len(c.Nodes))
 	}
 	f := &fact{Of: list, At: s.Now().UTC(), Cluster: &c}
-	if was, ok := s.clusters.Get(list); ok {
+	was, ok := s.clusters.Get(list)
+	if ok {
 		f.At = shared.Later(f.At, was.At)
 	}
+	f.History = s.nextHistory(was, c)
 	_, err := s.clusters.Add(f)
+	s.watchBootImages()
 	s.clusters.Tell(ctx)
 	return err
 }
 
 // knownClusters returns those that have nodes, by the names of their lists.
-func (s *service) knownClusters() map[string]workloads.Cluster {
-	all := map[string]workloads.Cluster{}
+func (s *service) knownClusters() map[string]*fact {
+	all := map[string]*fact{}
 	for _, f := range s.clusters.All() {
 		if f.Cluster != nil && len(f.Cluster.Nodes) > 0 {
-			all[f.Of] = *f.Cluster
+			all[f.Of] = f
 		}
 	}
 	return all

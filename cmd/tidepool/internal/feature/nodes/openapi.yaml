@@ -24,6 +24,8 @@ paths:
                       name: {type: string}
                       created: {type: string, format: date-time}
                       addresses: {type: array, items: {type: string}}
+                      first_images: {type: array, items: {type: string}, description: "The boot images that it has, if it is new and ready."}
+                addresses: {type: array, items: {type: string}, description: Where new nodes reach tidepool. A change outdates earlier boots.}
                 boot_images: {type: array, items: {type: string}, description: The listed images that a node needs to start.}
                 has_sandbox: {type: boolean, description: "The sandbox image is among them, or comes with the nodes."}
                 not_kept: {type: object, additionalProperties: {type: string}, description: Why the list did not take some of them.}
@@ -54,11 +56,21 @@ components:
               items:
                 type: object
                 additionalProperties: false
-                required: [nodes, unseen]
+                required: [nodes, unseen, images_safe]
                 properties:
                   list: {type: string}
                   obstacles: {type: array, items: {type: string}}
-                  doubts: {type: array, items: {type: string}}
+                  doubts: {type: array, items: {type: string}, description: The evidence that is missing.}
+                  images_safe: {type: boolean, description: Every boot image is known to be safe.}
+                  last_boot:
+                    type: object
+                    description: The last node that got its first images through tidepool.
+                    additionalProperties: false
+                    required: [at, address]
+                    properties:
+                      node: {type: string}
+                      at: {type: string, format: date-time}
+                      address: {type: string, description: The URL that it used.}
                   nodes: {type: integer}
                   unseen: {type: integer, description: How many nodes have never pulled through tidepool.}
                   unseen_names: {type: array, items: {type: string}, description: Up to 100 of them.}

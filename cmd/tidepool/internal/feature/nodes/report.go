@@ -1,12 +1,10 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
-	"net/netip"
-	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -29,12 +27,24 @@ const DeniedAdvice = "if pods pull them with imagePullSecrets, they bypass the c
 type Verdict struct {
 	List      string   `json:"list,omitempty"`
 	Obstacles []string `json:"obstacles,omitempty"`
-	Doubts    []string `json:"doubts,omitempty"` // what the server would have to know
+	Doubts    []string `json:"doubts,omitempty"` // the evidence that is missing
+
+	ImagesSafe bool  `json:"images_safe"`         // every boot image is known to be safe
+	LastBoot   *Boot `json:"last_boot,omitempty"` // nil: no node has been seen getting its first images through tidepool
 
 	Nodes       int      `json:"nodes"`
 	Unseen      int      `json:"unseen"`                 // how many of them have never pulled through tidepool
 	UnseenNames []string `json:"unseen_names,omitempty"` // for those who may see clients
 }
+
+// Boot is when a node got its first images through tidepool.
+type Boot struct {
+	Node    string    `json:"node,omitempty"` // for those who may see clients
+	At      time.Time `json:"at"`
+	Address string    `json:"address"` // the URL that it used
+}
+
+const staleListDoubt = "the image list is more than a day old: check its CronJob"
 
 const (
 	maxNames  = 100
@@ -44,83 +54,40 @@ const (
 // Assessment makes the Report from that on all images in use, which another feature provides and which may be nil.
 type Assessment func(images *cache.InUseReport) *Report
 
-// Status returns an Assessment, or nil if nothing suggests Kubernetes.
+// Status returns an Assessment, or nil if there is nothing to say. Whoever sends no list of nodes has not asked about new ones.
 func (s *service) Status(ctx context.Context) any {
 	clusters := s.knownClusters()
-	if len(clusters) == 0 && s.sightings.Len() == 0 && os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
+	showsNames := feature.MayShowClients(ctx)
+	r := &Report{Clusters: []Verdict{}}
+	if showsNames {
+		r.Denied = s.deniedRepositories()
+	}
+	if len(clusters) == 0 && len(r.Denied) == 0 {
 		return nil
 	}
 	return Assessment(func(images *cache.InUseReport) *Report {
-		r := &Report{}
-		showsNames := feature.MayShowClients(ctx)
-		if showsNames {
-			r.Denied = s.deniedRepositories()
-		}
 		for _, list := range slices.Sorted(maps.Keys(clusters)) {
-			v := Verdict{List: list}
-			s.checkImages(&v, clusters[list], images, showsNames)
-			s.checkNodes(&v, clusters[list].Nodes, showsNames)
+			f := clusters[list]
+			v := Verdict{List: list, Nodes: len(f.Cluster.Nodes)}
+			if s.Now().Sub(f.At) > staleList {
+				v.Doubts = append(v.Doubts, staleListDoubt)
+			}
+			s.checkBoots(&v, f.History, showsNames)
+			deniedNodes := s.checkRules(&v, f, showsNames)
+			s.checkImages(ctx, &v, f.Cluster, images, showsNames)
+			s.countUnseen(&v, f.Cluster.Nodes, deniedNodes, showsNames)
 			r.Clusters = append(r.Clusters, v)
-		}
-		if len(clusters) == 0 {
-			r.Clusters = []Verdict{{Doubts: []string{"no image list with nodes has arrived: set imageList.enabled in the chart"}}}
 		}
 		return r
 	})
 }
 
-func (s *service) checkImages(v *Verdict, c workloads.Cluster, images *cache.InUseReport, showsNames bool) {
-	if sent, _ := s.clusters.Get(v.List); s.Now().Sub(sent.At) > staleList {
-		v.Doubts = append(v.Doubts, "the image list is more than a day old: check its CronJob")
-	}
-	if !c.HasSandbox {
-		v.Doubts = append(v.Doubts, "no node reports its sandbox (pause) image: add it to imageList.extraImages")
-	}
-	if images == nil {
-		v.Doubts = append(v.Doubts, "the images have not been evaluated yet: try again in a minute")
-		return
-	}
-	shown := len(images.AtRisk)
-	isCutOff := shown > 0 && shown < images.InUse-images.Safe && images.AtRisk[shown-1].Use == "listed"
-	if isCutOff || len(images.Silent) > 0 {
-		v.Doubts = append(v.Doubts, "the list of images at risk is incomplete: resolve those on it, and check that all members respond")
-	}
-	find := feature.Finder(s.Live().Config)
-	for _, image := range c.BootImages {
-		ref, _, _ := find(image)
-		if !showsNames && s.Live().Upstream(ref.Registry).Callers > 0 {
-			v.Doubts = append(v.Doubts, "it needs a private image of "+ref.Registry+": run tidepool status on the server")
-		} else if why := whyUnsafe(image, c, find, images); why != "" {
-			v.Obstacles = append(v.Obstacles, fmt.Sprintf("it needs %s (%s)", image, why))
-		}
-	}
-}
-
-// whyUnsafe returns the reason and the remedy if an image would not survive an outage.
-func whyUnsafe(image string, c workloads.Cluster, find feature.Find, images *cache.InUseReport) string {
-	names := []string{image}
-	ref, places, _ := find(image) // the list has rejected an image that is not found
-	for _, at := range append(places, ref) {
-		names = append(names, at.String())
-	}
-	for _, risk := range images.AtRisk {
-		if slices.Contains(names, risk.Image) {
-			return fmt.Sprintf("%s: %s", risk.Reason, risk.Advice)
-		}
-	}
-	return c.NotKept[image]
-}
-
-func (s *service) checkNodes(v *Verdict, nodes []workloads.Node, showsNames bool) {
-	v.Nodes = len(nodes)
-	var bootAddress string
-	var newest time.Time
+// countUnseen adds the nodes that have never pulled through tidepool to a verdict, except those that are reported as denied.
+func (s *service) countUnseen(v *Verdict, nodes []workloads.Node, deniedNodes []string, showsNames bool) {
+	unidentified := s.lastUnidentifiedPull(s.listedPulls())
 	for _, n := range nodes {
-		if address, ok := s.find(booted, n); ok && !n.Created.Before(newest) {
-			bootAddress = address
-			newest = n.Created
-		}
-		if _, ok := s.find(pulled, n); ok {
+		mayHavePulled := unidentified != nil && unidentified.At.After(n.Created.Add(-resolution))
+		if mayHavePulled || s.find(sighting{kind: pulled}, n, resolution) != nil || slices.Contains(deniedNodes, n.Name) {
 			continue
 		}
 		v.Unseen++
@@ -128,25 +95,6 @@ func (s *service) checkNodes(v *Verdict, nodes []workloads.Node, showsNames bool
 			v.UnseenNames = append(v.UnseenNames, n.Name)
 		}
 	}
-	if bootAddress == "" {
-		v.Doubts = append(v.Doubts, "no listed node was configured at boot: add one with the script of tidepool setup containerd --boot")
-	} else if flaw := flawOf(bootAddress, nodes); flaw != "" {
-		v.Obstacles = append(v.Obstacles, fmt.Sprintf("the boot script's address, %s, %s: use a load balancer", bootAddress, flaw))
-	}
-}
-
-// flawOf returns why a new node cannot rely on an address.
-func flawOf(address string, nodes []workloads.Node) string {
-	host := (&url.URL{Host: address}).Hostname()
-	ip, _ := netip.ParseAddr(host)
-	isClusterIP := slices.ContainsFunc(os.Environ(), func(variable string) bool { return strings.HasSuffix(variable, "_SERVICE_HOST="+host) })
-	switch {
-	case isClusterIP || ip.IsLoopback() || host == "localhost":
-		return "works only once the node runs pods"
-	case slices.ContainsFunc(nodes, func(n workloads.Node) bool { return slices.Contains(n.Addresses, host) }):
-		return "depends on a single node"
-	}
-	return ""
 }
 
 func (s *service) deniedRepositories() (repos []string) {
@@ -172,6 +120,24 @@ func Summary(v Verdict) string {
 		return "it is unknown whether a new node could start during an outage"
 	}
 	return "a new node could start during an outage"
+}
+
+// Evidence describes the facts that are known, a line each.
+func Evidence(v Verdict) (lines []string) {
+	if v.ImagesSafe {
+		lines = append(lines, "all boot images are safe")
+	}
+	if b := v.LastBoot; b != nil {
+		when := b.At.UTC().Format("2006-01-02 15:04 MST")
+		lines = append(lines, fmt.Sprintf("%s got its first images through %s on %s", cmp.Or(b.Node, "a node"), b.Address, when))
+	}
+	return lines
+}
+
+// NeedsAttention reports whether a verdict calls for action. Evidence that has never existed does not: many platforms cannot supply it.
+func NeedsAttention(v Verdict) bool {
+	hasLapsed := v.LastBoot != nil && len(v.Doubts) > 0
+	return len(v.Obstacles) > 0 || hasLapsed || slices.Contains(v.Doubts, staleListDoubt)
 }
 
 // Bypassing describes the nodes that have never pulled through tidepool; it is empty if there are none.
