@@ -127,6 +127,9 @@ networkPolicy:
   clients: [{ipBlock: {cidr: 10.0.0.0/8}}]
   egressPorts: [443, 5000]
   extraEgress: [{to: [{ipBlock: {cidr: 10.1.0.0/16}}]}]`,
+	"the networks of the clients": `
+clientNetworks: [10.0.0.0/24, "fd00::/8"]
+service: {type: LoadBalancer}`,
 	"a StatefulSet whose nodes are configured": `
 containerd: {configureNodes: true, nodeSelector: {pool: a}, tolerations: [{key: b, operator: Exists}]}`,
 	"a StatefulSet whose nodes are to be left": `
@@ -297,6 +300,7 @@ func TestRefused(t *testing.T) {
 		"config: {access: {tls_cert: /a}}":                         "access",
 		"config: {door: {tls_cert: /a}}":                           "door",
 		"persistence: {size: 50G}":                                 "size",
+		"clientNetworks: [nodes]":                                  "clientNetworks",
 		"drainSeconds: 1m":                                         "drainSeconds",
 		"kind: DaemonSet\ncluster: {tls: {secretPrefix: a}}":       "DaemonSet does not have",
 		"serviceMonitor: {enabled: true}":                          "metrics.expose=true",

@@ -15,16 +15,17 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// What docs/kubernetes.md shows is what works.
+// What the guides and the README show is what works.
 
 // shown are the blocks of the guide in a language, without the indentation that lists have.
 func shown(t *testing.T, language string) (all []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/kubernetes.md")
-	must(t, err)
-	providers, err := os.ReadFile("../../docs/kubernetes-providers.md")
-	must(t, err)
-	text = append(text, providers...)
+	var text []byte
+	for _, path := range []string{"../../docs/kubernetes.md", "../../docs/kubernetes-providers.md", dir + "/README.md"} {
+		page, err := os.ReadFile(path)
+		must(t, err)
+		text = append(text, page...)
+	}
 	for _, m := range regexp.MustCompile("(?ms)^( *)```"+language+"\n(.*?)^ *```$").FindAllStringSubmatch(string(text), -1) {
 		all = append(all, regexp.MustCompile("(?m)^"+m[1]).ReplaceAllString(m[2], ""))
 	}
@@ -47,7 +48,7 @@ func block(t *testing.T, language, with string) string {
 func TestGuideValues(t *testing.T) {
 	n := 0
 	for _, b := range shown(t, "yaml") {
-		if regexp.MustCompile(`^(apiVersion:|registryHosts:|mirrors:)`).MatchString(b) { // the nodes' own configuration
+		if regexp.MustCompile(`^(apiVersion:|registryHosts:)`).MatchString(b) { // the nodes' own configuration
 			values(t, b)
 		} else {
 			n++
@@ -64,7 +65,7 @@ func TestGuideShowsTheTestedRecipe(t *testing.T) {
 	file, err := os.ReadFile(dir + "/outage-proof.yaml")
 	must(t, err)
 	_, want, _ := strings.Cut(string(file), "\n")
-	if got := block(t, "yaml", "externalTrafficPolicy"); got != want {
+	if got := block(t, "yaml", "clientNetworks"); got != want {
 		t.Errorf("the guide shows\n%s\nwant outage-proof.yaml:\n%s", got, want)
 	}
 }

@@ -18,7 +18,7 @@ func TestReadmeValues(t *testing.T) {
 	must(t, err)
 	text, err := os.ReadFile(dir + "/README.md")
 	must(t, err)
-	_, table, _ := strings.Cut(string(text), "| value | default |")
+	_, table, _ := strings.Cut(string(text), "| Value | Default |")
 	n := 0
 	for _, key := range leaves(c.Values, "") {
 		n++

@@ -22,6 +22,10 @@ fullnameOverride: ""
 # admin, metrics, data, disk, memory, cluster, shutdown_delay, drain, access.tls_cert and access.tls_key.
 config: {}
 
+# The networks of your nodes and pods. Only they may pull, unless config.access.rules, which come first, allow more. They are also the
+# default of service.loadBalancerSourceRanges, and make service.externalTrafficPolicy default to Local. Empty: anyone may pull.
+clientNetworks: []
+
 # Run tidepool config check in a Job before each upgrade, with the new image, configuration and Secrets, and abort if it fails. Disable this
 # if the same upgrade creates a Secret or ConfigMap that the pods use, or if another pod cannot mount extraVolumes.
 checkUpgrades: true
@@ -52,8 +56,8 @@ cluster:
   # The address that members listen on. The default covers all IPv4 and IPv6 addresses.
   address: 0.0.0.0
 
-# The disk budget. Defaults to 80% of a dedicated volume. In a directory on the node, it defaults to half of the space that is free when the
-# pod is created, capped at 80% of persistence.size if that is set.
+# The disk budget. Defaults to 80% of a volume, or of persistence.size if the volume is only a directory on the node's disk, as with k3s.
+# Without a volume, it defaults to half of the space that is free when the pod is created, capped at 80% of persistence.size if that is set.
 disk: ""
 # The in-memory cache for manifests and small blobs. resources.limits.memory must be at least 192Mi larger.
 memory: 64MiB
@@ -177,17 +181,19 @@ networkPolicy:
   extraEgress: []
 
 # A CronJob that reports the images this cluster runs, so that they survive a registry outage (docs/outage.md). It uses tidepool's image,
-# may only list nodes, pods and workloads, and has a token that can only replace its own list.
+# may only list nodes, pods and workloads and read its Service, and has a token that can only replace its own list.
 imageList:
   enabled: false
   name: kubernetes
   schedule: "17 * * * *"
-  # Images to keep that no workload names, such as the sandbox image of a node pool that is scaled to zero.
+  # Images to keep that no workload names, such as the sandbox image of a node pool that is scaled to zero. If no node reports an
+  # image named pause, the sandbox image must be one of these: the one with that name, or else the first.
   extraImages: []
   # An existing Secret with that token, at least 16 characters long. By default, the chart generates one; with Argo CD, supply your own.
   existingSecret: ""
   secretKey: token
-  # The URL at which the job reaches the members; by default, their Service. Set it if their certificate does not cover that name.
+  # The URL at which the job reaches the members; by default, their Service. Set it if their certificate covers neither that name,
+  # nor containerd.address, nor an address of the Service.
   server: ""
 
 # For the Prometheus Operator. Requires metrics.expose, and networkPolicy.metrics to admit Prometheus.

@@ -30,11 +30,20 @@
 {{ kindIs "slice" . | ternary . (compact (list .)) | toYaml }}
 {{- end -}}
 
-{{- /* config as it was meant: Helm reads the key on as true, and the value off as false. The token of imageList is added. */ -}}
+{{- /* config as it was meant: Helm reads the key on as true, and the value off as false. The token of imageList and the
+rules for clientNetworks are added. */ -}}
 {{- define "tidepool.given" -}}
 {{- $config := deepCopy .Values.config -}}
 {{- with include "tidepool.imageList" . | fromYaml -}}
 {{- $config = mustMergeOverwrite $config (dict "in_use" (dict "lists" (dict .name (dict "token_file" "/run/tidepool/list/token")))) -}}
+{{- end -}}
+{{- with .Values.clientNetworks -}}
+{{- $who := list -}}
+{{- range . }}{{ $who = append $who (printf "network:%s" .) }}{{ end -}}
+{{- $key := hasKey (default dict $config.door) "rules" | ternary "door" "access" -}}
+{{- $access := default dict (get $config $key) -}}
+{{- $added := list (dict "who" $who "may" "pull") (dict "who" "network:127.0.0.1" "may" (list "pull" "admin")) -}}
+{{- $_ := set $config $key (set $access "rules" (concat (include "tidepool.list" $access.rules | fromYamlArray) $added)) -}}
 {{- end -}}
 {{- $text := regexReplaceAll "(?m)^([ -]*)\"true\":" (toYaml $config) "${1}\"on\":" -}}
 {{ regexReplaceAll "(?m)^([ -]*(?:limit|requests|scrub|audit|proxy)): false$" $text "${1}: \"off\"" }}

@@ -55,6 +55,12 @@ true
 {{ default (printf "%s-cluster" (include "tidepool.fullname" .)) .Values.cluster.existingSecret }}
 {{- end -}}
 
+{{- /* The rules for clientNetworks need the clients' addresses. With the policy Cluster, any outsider would have that of a node. */ -}}
+{{- define "tidepool.trafficPolicy" -}}
+{{- $needsAddresses := and .Values.clientNetworks (ne .Values.service.type "ClusterIP") -}}
+{{ default (empty $needsAddresses | ternary "" "Local") .Values.service.externalTrafficPolicy }}
+{{- end -}}
+
 {{- /* pvc: a volume of its own; hostPath; emptyDir. */ -}}
 {{- define "tidepool.volume" -}}
 {{- if .Values.persistence.hostPath -}}hostPath
@@ -203,7 +209,7 @@ that cannot be a host's. */ -}}
 {{- $_ := set $own "access" (dict "tls_cert" "/run/tidepool/tls/tls.crt" "tls_key" "/run/tidepool/tls/tls.key") -}}
 {{- end -}}
 {{- /* Where something hides clients behind its own or the nodes' addresses, a few of these have all connections. */ -}}
-{{- $hidden := and (ne .Values.service.type "ClusterIP") (ne .Values.service.externalTrafficPolicy "Local") -}}
+{{- $hidden := and (ne .Values.service.type "ClusterIP") (ne (include "tidepool.trafficPolicy" .) "Local") -}}
 {{- /* Nodes that do not name themselves look alike then, and one could get the earlier image that was meant for another. */ -}}
 {{- if and $hidden (not (include "tidepool.setsUp" .)) -}}
 {{- $_ := set $own "tags" (include "tidepool.tagsWithoutFallback" . | fromYamlArray) -}}

@@ -17,7 +17,7 @@ spec:
   {{- with .Values.service.ipFamilies }}
   ipFamilies: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with .Values.service.externalTrafficPolicy }}
+  {{- with include "tidepool.trafficPolicy" . }}
   externalTrafficPolicy: {{ . }}
   {{- end }}
   {{- $distribution := .Values.service.trafficDistribution | default "auto" }}
@@ -26,7 +26,7 @@ spec:
   {{- else if and (eq $distribution "auto") (semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version) }}
   trafficDistribution: {{ ternary "PreferSameZone" "PreferClose" (semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version) }}
   {{- end }}
-  {{- with .Values.service.loadBalancerSourceRanges }}
+  {{- with or .Values.service.loadBalancerSourceRanges (and (eq .Values.service.type "LoadBalancer") .Values.clientNetworks) }}
   loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
   {{- end }}
   selector: {{- include "tidepool.selector" . | nindent 4 }}
