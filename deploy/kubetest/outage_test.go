@@ -10,7 +10,7 @@ func TestNewNodeStartsInAnOutage(t *testing.T) {
 	r := startCluster(t, 2).installRecipe("StatefulSet", "--set replicas=2")
 	r.withoutBypass("", func() { r.runWorkloads(6) })
 	r.keepsOutsidersOut()
-	r.awaitOutput(r.tidepool("status"), "was configured at boot") // so the first list has come by itself
+	r.awaitVerdict(isUnknown, "no node has been seen") // so the first list has come by itself
 	r.upgrade("--reuse-values", r.publish("2.0.1"))
 	r.sendList()
 	r.awaitSafe(false)
@@ -18,7 +18,7 @@ func TestNewNodeStartsInAnOutage(t *testing.T) {
 	r.rig("outage", "503")
 	r.withoutBypass("3", func() { r.bootNewNode("3", "an upgrade") })
 	r.sendList()
-	r.awaitOutput(r.tidepool("status"), "kubernetes: a new node could start")
+	r.awaitVerdict(couldStart, "node-3 http://tidepool.corp:5000")
 }
 
 // keepsOutsidersOut requests a cached private image at both addresses that the recipe opens.

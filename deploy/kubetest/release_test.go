@@ -56,6 +56,14 @@ func (r *release) tidepool(args string) string {
 	return fmt.Sprintf("kubectl -n tidepool exec %s/tidepool -- /usr/bin/tidepool %s", r.kind, args)
 }
 
+func inPod(pod, args string) string {
+	return fmt.Sprintf("kubectl -n tidepool exec %s -- /usr/bin/tidepool %s", pod, args)
+}
+
+func (r *release) memberPods() []string {
+	return strings.Fields(r.query("kubectl get pods " + members + " -o name"))
+}
+
 func (r *release) awaitRollout() {
 	r.Helper()
 	for _, workload := range []string{r.kind + "/tidepool", "daemonset/tidepool-nodes"} {
@@ -63,16 +71,17 @@ func (r *release) awaitRollout() {
 	}
 }
 
-// upgrade expects all members to run an image afterwards.
-func (r *release) upgrade(flags, image string) {
+// upgrade expects all members to run an image afterwards, and returns Helm's notes.
+func (r *release) upgrade(flags, image string) (notes string) {
 	r.Helper()
-	r.run("helm upgrade tidepool " + chartURL + " -n tidepool " + flags)
+	notes = r.run("helm upgrade tidepool " + chartURL + " -n tidepool " + flags)
 	r.awaitRollout()
 	images := strings.Fields(r.query("kubectl get pods " + members + " -o jsonpath={..spec.containers[0].image}"))
 	if !slices.Equal(slices.Compact(images), []string{image}) {
 		r.Fatalf("after helm upgrade %s, the members run %q, want %s", flags, images, image)
 	}
 	r.step("upgraded with %s", flags)
+	return notes
 }
 
 // pushWorkloads creates images at all registries. A third are private.
@@ -164,13 +173,27 @@ func (r *release) awaitSafe(withoutOne bool) {
 func (r *release) bootNewNode(node, after string) {
 	r.Helper()
 	r.schedule(node)
-	r.rig("create", node)
-	r.must(os.WriteFile(filepath.Join(r.dir, "node-"+node, "user-data"), []byte(r.bootScript+"\n"), 0o600))
-	booted := time.Now()
-	r.rig("boot", node)
+	booted := r.bootWithScript(node, r.bootScript)
 	first, last := r.awaitWorkloads(node)
 	r.step("after %s, a new node runs the first workload %.0f s after boot, and all %d after %.0f s", after, first.Sub(booted).Seconds(),
 		len(r.workloads), last.Sub(booted).Seconds())
+}
+
+// bootWithScript returns when the node was powered on.
+func (r *release) bootWithScript(node, script string) time.Time {
+	r.Helper()
+	r.rig("create", node)
+	r.must(os.WriteFile(filepath.Join(r.dir, "node-"+node, "user-data"), []byte(script+"\n"), 0o600))
+	booted := time.Now()
+	r.rig("boot", node)
+	return booted
+}
+
+// awaitNode waits until a node is ready, and the chart's pod on it too.
+func (r *release) awaitNode(node string) {
+	r.Helper()
+	r.query("kubectl wait --for=condition=Ready --timeout=1m node/node-" + node)
+	r.awaitRollout()
 }
 
 // removeNode terminates a node without warning, and deletes its pods sooner than Kubernetes would.
@@ -181,9 +204,19 @@ func (r *release) removeNode(node string) {
 
 // earlierChart unpacks the chart of a commit.
 func (c *cluster) earlierChart(commit string) string {
-	out, err := exec.Command("sh", "-c", `git -C ../.. archive "$0" deploy/chart | tar -x -C "$1"`, commit, c.dir).CombinedOutput()
+	dir := filepath.Join(c.dir, commit)
+	out, err := exec.Command("sh", "-c", `mkdir -p "$1" && git -C ../.. archive "$0" deploy/chart | tar -x -C "$1"`, commit, dir).CombinedOutput()
 	if err != nil {
 		c.Fatalf("%v: %s", err, out)
 	}
-	return filepath.Join(c.dir, "deploy/chart/tidepool")
+	return filepath.Join(dir, "deploy/chart/tidepool")
+}
+
+// publishEarlier releases a commit, whose binary the step longcluster has built, and returns its image.
+func (c *cluster) publishEarlier(commit, version string) string {
+	if version == "1.0.0" {
+		c.Setenv("DIGEST_IN_VALUES", "1")
+		defer c.Setenv("DIGEST_IN_VALUES", "")
+	}
+	return c.rig("publish", filepath.Join(os.Getenv("TIDEPOOL_RELEASES"), "tidepool-"+commit), c.earlierChart(commit), version)
 }

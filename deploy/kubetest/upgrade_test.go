@@ -1,6 +1,7 @@
 package kubetest
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,9 +16,7 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 3), kind: "StatefulSet"}
 	r.loadUnevenly()
-	t.Setenv("DIGEST_IN_VALUES", "1")
-	r.rig("publish", os.Getenv("TIDEPOOL_EARLIER"), r.earlierChart("083af2e1"), "1.0.0")
-	t.Setenv("DIGEST_IN_VALUES", "")
+	r.publishEarlier("083af2e1", "1.0.0")
 	const values = "--set containerd.configureNodes=true,shutdownDelaySeconds=2"
 	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace " + values)
 	r.awaitRollout()
@@ -32,12 +31,62 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	r.upgrade("--reuse-values", image)
 	r.reportsPullSecrets()
 	r.upgrade(values+",imageList.enabled=true,containerd.fallback=false", image)
-	r.awaitOutput(r.tidepool("status"), "a new node could not start")
+	r.awaitVerdict(isUnknown, "not safe", "registry.corp/tidepool")
 	r.reportsNodeThatIgnoresItsFiles()
 	r.staysConfiguredWhenPreempted()
 
 	r.run("helm uninstall tidepool -n tidepool")
 	r.query("! ls $RIG/node-*/containerd/certs.d/*/hosts.toml")
+}
+
+// TestUpgradesFromEarlierCharts installs each release with a small volume that is only a directory, pushes an image, and upgrades.
+func TestUpgradesFromEarlierCharts(t *testing.T) {
+	long(t)
+	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
+	first := r.publishEarlier("083af2e1", "1.0.0")
+	r.publishEarlier("8fa1b67c", "1.1.0")
+	image := r.publish("2.0.0")
+	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=1Gi,service.type=NodePort," +
+		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
+	const pushed = "10.0.0.11:30500/apps.corp/app:1"
+	install := func(version, flags string) {
+		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
+		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version " + version + " " + values + " " + flags)
+		r.awaitRollout()
+		r.query("crane copy --insecure registry.k8s.io/pause:3.10 " + pushed)
+		r.step("installed %s", version)
+	}
+	for _, from := range []struct{ version, flags string }{
+		{"1.1.0", values}, {"1.1.0", "--reuse-values"}, {"1.0.0", values}, {"1.0.0", "--reuse-values"},
+	} {
+		install(from.version, "")
+		r.upgrade(from.flags, image)
+		r.query("crane validate --insecure --remote " + pushed)
+		r.staysWithinItsClaim()
+		if out := r.query(r.tidepool("status")) + r.query(r.tidepool("doctor || true")); strings.Contains(out, "new node") {
+			t.Errorf("want nothing about new nodes without a list, got:\n%s", out)
+		}
+	}
+	_, digest, _ := strings.Cut(first, "@")
+	r.upgrade("--reuse-values --set image.digest="+digest, first)
+	r.upgrade("--reuse-values --set image.digest=", image)
+
+	own := "registry.corp/own@" + digest
+	r.run("crane copy " + first + " registry.corp/own:1")
+	install("1.0.0", "--set image.repository=registry.corp/own,image.tag="+digest)
+	for _, flags := range []string{"--reuse-values", "--reuse-values --set image.tag=" + digest} {
+		if notes := r.upgrade(flags, own); !strings.Contains(notes, "was not upgraded") {
+			t.Errorf("want a note that the image was not upgraded, got:\n%s", notes)
+		}
+	}
+}
+
+func (r *release) staysWithinItsClaim() {
+	var status struct{ Disk struct{ Budget int64 } }
+	r.must(json.Unmarshal([]byte(r.query(r.tidepool("status --json"))), &status))
+	if budget := status.Disk.Budget; budget < 1<<29 || budget > 1<<30 {
+		r.Errorf("the budget is %d bytes, want most of the claim's 1Gi", budget)
+	}
 }
 
 // loadUnevenly makes node 1 the scheduler's favorite.
