@@ -39,21 +39,22 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	r.query("! ls $RIG/node-*/containerd/certs.d/*/hosts.toml")
 }
 
-// TestUpgradesFromEarlierCharts installs each release with a small volume that is only a directory, pushes an image, and upgrades.
+// TestUpgradesFromEarlierCharts installs each release on a volume that is only a directory, pushes more than its claim, and upgrades.
 func TestUpgradesFromEarlierCharts(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
 	first := r.publishEarlier("083af2e1", "1.0.0")
 	r.publishEarlier("8fa1b67c", "1.1.0")
 	image := r.publish("2.0.0")
-	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=1Gi,service.type=NodePort," +
+	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=16Mi,service.type=NodePort," +
 		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
 	const pushed = "10.0.0.11:30500/apps.corp/app:1"
+	r.rig("image", "quay.io/acme/large:1", "20")
 	install := func(version, flags string) {
 		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
 		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version " + version + " " + values + " " + flags)
 		r.awaitRollout()
-		r.query("crane copy --insecure registry.k8s.io/pause:3.10 " + pushed)
+		r.query("crane copy --insecure quay.io/acme/large:1 " + pushed)
 		r.step("installed %s", version)
 	}
 	for _, from := range []struct{ version, flags string }{
@@ -82,10 +83,14 @@ func TestUpgradesFromEarlierCharts(t *testing.T) {
 }
 
 func (r *release) staysWithinItsClaim() {
-	var status struct{ Disk struct{ Budget int64 } }
+	var status struct {
+		Disk struct {
+			Budget int64 `json:"budget_bytes"`
+		}
+	}
 	r.must(json.Unmarshal([]byte(r.query(r.tidepool("status --json"))), &status))
-	if budget := status.Disk.Budget; budget < 1<<29 || budget > 1<<30 {
-		r.Errorf("the budget is %d bytes, want most of the claim's 1Gi", budget)
+	if budget := status.Disk.Budget; budget < 8<<20 || budget > 16<<20 {
+		r.Errorf("the budget is %d bytes, want most of the claim's 16Mi", budget)
 	}
 }
 
