@@ -21,7 +21,7 @@ func TestClientNetworksGuardTheServiceAndThePulls(t *testing.T) {
 		if !slices.Equal(service.LoadBalancerSourceRanges, []string{"10.0.0.0/24"}) || service.ExternalTrafficPolicy != "Local" {
 			t.Errorf("want a load balancer that admits the network and preserves addresses, got %+v", service)
 		}
-		guard, err := access.NewGuard(access.GuardOptions{Rules: load(t, all, podsOf(t, all)).Door.Rules})
+		guard, err := access.NewGuard(access.GuardOptions{Rules: load(t, all, podsOf(t, all)).Guard().Rules})
 		must(t, err)
 		for request, want := range map[string]bool{
 			"10.0.0.7 pull docker.io": true, "10.0.0.7 pull ghcr.io": false, "10.0.1.7 pull docker.io": false,
