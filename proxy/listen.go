@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"syscall"
 	"time"
@@ -27,3 +28,8 @@ func Listen(ctx context.Context, network, addr string) (net.Listener, error) {
 
 // connKey is the context key for the connection of a request.
 type connKey struct{}
+
+// tlsConn is a *tls.Conn, or package plain's wrapper of one.
+type tlsConn interface{ NetConn() net.Conn }
+
+var _ tlsConn = (*tls.Conn)(nil)

@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"crypto/tls"
 	"errors"
 	"io"
 	"net/http"
@@ -88,7 +87,7 @@ func (a *response) sendFile(to io.ReaderFrom, src io.Reader) (n int64, ok bool, 
 // corkTLS has the kernel join the TLS records of the next n bytes, which are written one by one, into full segments. An HTTP/2
 // connection is left alone, because other responses share it.
 func (a *response) corkTLS(n int64) {
-	encrypted, ok := a.r.Context().Value(connKey{}).(*tls.Conn)
+	encrypted, ok := a.r.Context().Value(connKey{}).(tlsConn)
 	if !ok || a.r.ProtoMajor != 1 || n < corkFrom {
 		return
 	}

@@ -85,7 +85,7 @@ func (t *tunnel) Read(p []byte) (int, error) { return t.readFrom(t.Conn, p) }
 
 // tunnelOf returns the tunnel of a request, or nil.
 func tunnelOf(r *http.Request) *tunnel {
-	c, ok := r.Context().Value(connKey{}).(*tls.Conn)
+	c, ok := r.Context().Value(connKey{}).(tlsConn)
 	if !ok {
 		return nil
 	}

@@ -2,6 +2,7 @@ package plain
 
 import (
 	"context"
+	"crypto/tls"
 	"log"
 	"net"
 	"net/http"
@@ -47,6 +48,8 @@ type conn struct {
 	Conn
 	server   *Server
 	listener *listener
+	socket   net.Conn             // below TLS, so that closing it never blocks
+	tls      *tls.ConnectionState // nil: the connection is not encrypted
 	ctx      context.Context
 	client   string // address
 	state    atomic.Int32
@@ -79,6 +82,9 @@ var headers = sync.Pool{New: func() any { return http.Header{} }}
 
 // serve answers requests until the client or the server ends the connection, or until one is not plain.
 func (c *conn) serve() {
+	if !c.handshake() {
+		return
+	}
 	c.ctx = context.WithValue(context.Background(), http.ServerContextKey, c.server.http)
 	if with := c.server.http.ConnContext; with != nil {
 		c.ctx = with(c.ctx, c.Conn)
@@ -94,7 +100,15 @@ func (c *conn) serve() {
 
 // readWithin sets the time within which the next request must come.
 func (c *conn) readWithin(timeout time.Duration) {
-	_ = c.reads.move(time.Now().Add(timeout), c.SetReadDeadline) // the next read reports the error
+	_ = c.reads.move(deadlineAfter(timeout), c.SetReadDeadline) // the next read reports the error
+}
+
+// deadlineAfter returns the deadline for one of http.Server's timeouts, where zero means none.
+func deadlineAfter(timeout time.Duration) time.Time {
+	if timeout <= 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(timeout)
 }
 
 // next reads the next plain request. It returns false if the connection is closed or was passed to net/http.
@@ -143,6 +157,7 @@ func (c *conn) answer() (again bool) {
 	*w = response{conn: c, method: r.Method, ctx: ctx, header: headers.Get().(http.Header), length: -1}
 	r.Request = *r.WithContext(ctx)
 	r.RemoteAddr = c.client
+	r.TLS = c.tls
 	defer func() {
 		if v := recover(); v != nil && v != http.ErrAbortHandler {
 			c.logf("http: panic serving %v: %v\n%s", c.client, v, debug.Stack())

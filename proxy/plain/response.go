@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -116,10 +117,10 @@ func (w *response) send(p []byte) (int, error) {
 		w.out = append(w.out, p...)
 		return len(p), nil
 	}
-	n, err := (&net.Buffers{w.out, p}).WriteTo(w.conn.Conn)
+	n, err := w.conn.writeBoth(w.out, p)
 	w.out = w.out[:0]
 	w.failed = w.failed || err != nil
-	return max(0, int(n)-waiting), err
+	return max(0, n-waiting), err
 }
 
 // FlushError writes what waits.
@@ -150,12 +151,33 @@ func (w *response) release() {
 	}
 }
 
+// writeBoth writes a header and the start of its body with one system call. TLS has no vectored write, so there they are joined if small.
+func (c *conn) writeBoth(header, body []byte) (int, error) {
+	if c.tls != nil && len(header) > 0 && len(header)+len(body) <= pieceSize {
+		piece := pieces.Get().(*[pieceSize]byte)
+		defer pieces.Put(piece)
+		return c.Write(append(append(piece[:0], header...), body...))
+	}
+	if len(header) == 0 {
+		return c.Write(body)
+	}
+	n, err := (&net.Buffers{header, body}).WriteTo(c.Conn)
+	return int(n), err
+}
+
+const pieceSize = 32 << 10
+
+// pieces has the buffers through which a body is copied if the connection cannot read it itself.
+var pieces = sync.Pool{New: func() any { return new([pieceSize]byte) }}
+
 // ReadFrom writes src. The connection may be able to do that without copying it.
 func (w *response) ReadFrom(src io.Reader) (int64, error) {
 	w.WriteHeader(http.StatusOK)
 	to, ok := w.conn.Conn.(io.ReaderFrom)
 	if !ok || w.length < 0 || !w.hasBody {
-		return io.Copy(writer(w.Write), src)
+		piece := pieces.Get().(*[pieceSize]byte)
+		defer pieces.Put(piece)
+		return io.CopyBuffer(writer(w.Write), src, piece[:])
 	}
 	if err := w.flush(); err != nil {
 		return 0, err

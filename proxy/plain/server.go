@@ -3,7 +3,8 @@
 // A plain request is a GET or HEAD of HTTP/1.1 without a body, written in the one usual way, with no header field but
 // those that registry clients send. The handler is the same for both, and so are the answers, if the handler sets their
 // Content-Type, and sends no body for HEAD. The connection of a request that is not plain, or that has not arrived
-// completely, is passed to net/http with the bytes that were read, and stays there.
+// completely, is passed to net/http with the bytes that were read, and stays there. The same holds for TLS
+// connections, except that those which negotiate HTTP/2 are passed on right after the handshake.
 package plain
 
 import (
@@ -67,21 +68,33 @@ func (s *Server) stop(all bool) {
 	defer s.mu.Unlock()
 	s.stopping.Store(true)
 	for c := range s.conns {
-		if c.state.CompareAndSwap(waiting, closed) || all {
-			_ = c.Close() // the client sees it
+		isIdle := c.state.CompareAndSwap(waiting, closed)
+		if all {
+			_ = c.socket.Close()
+		} else if isIdle {
+			go c.Close() // TLS first sends an alert, which blocks if the client does not read
 		}
 	}
 }
 
 // serve serves c until it is closed or passed on.
-func (s *Server) serve(l *listener, c Conn) {
+func (s *Server) serve(l *listener, c net.Conn) {
+	p := &conn{server: s, listener: l, socket: c}
+	switch c := c.(type) {
+	case *tls.Conn:
+		p.Conn = &encrypted{c, unreadable{Conn: c}}
+		p.socket = c.NetConn()
+	case Conn:
+		p.Conn = c
+	default:
+		p.Conn = &unreadable{Conn: c}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping.Load() {
-		_ = c.Close()
+		_ = p.socket.Close()
 		return
 	}
-	p := &conn{Conn: c, server: s, listener: l}
 	s.conns[p] = struct{}{}
 	s.running.Go(func() {
 		p.serve()
@@ -113,15 +126,7 @@ func (l *listener) run() {
 				return
 			}
 		}
-		if _, encrypted := c.(*tls.Conn); encrypted { // it may be for HTTP/2
-			l.pass(c)
-			continue
-		}
-		own, ok := c.(Conn)
-		if !ok {
-			own = &unreadable{Conn: c}
-		}
-		l.server.serve(l, own)
+		l.server.serve(l, c)
 	}
 }
 

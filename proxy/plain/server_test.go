@@ -2,12 +2,15 @@ package plain_test
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -20,15 +23,45 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// serve serves h on a port of its own, with or without a plain.Server, until the test ends.
-func serve(t *testing.T, h http.Handler, with bool) (string, *plain.Server) {
+// endpoint is where a server listens.
+type endpoint struct {
+	address string
+	tls     *tls.Config // for clients; nil: no TLS
+}
+
+// overBoth runs a test without and with TLS.
+func overBoth(t *testing.T, test func(t *testing.T, isEncrypted bool)) {
+	t.Run("tcp", func(t *testing.T) { test(t, false) })
+	t.Run("tls", func(t *testing.T) { test(t, true) })
+}
+
+func listen(t *testing.T, isEncrypted bool) (net.Listener, endpoint) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := l.Addr().String()
+	if !isEncrypted {
+		return l, endpoint{address: l.Addr().String()}
+	}
+	issuer := httptest.NewTLSServer(nil)
+	defer issuer.Close()
+	forClients := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1", DynamicRecordSizingDisabled: true}
+	forClients.RootCAs.AddCert(issuer.Certificate())
+	l = tls.NewListener(l, &tls.Config{Certificates: issuer.TLS.Certificates, NextProtos: []string{"http/1.1", "h2"}})
+	return l, endpoint{l.Addr().String(), forClients}
+}
+
+// serve serves h on a port of its own, with or without a plain.Server, until the test ends.
+func serve(t *testing.T, h http.Handler, with, isEncrypted bool) (endpoint, *plain.Server) {
+	t.Helper()
 	s := &http.Server{Handler: h, ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
+	return start(t, s, with, isEncrypted)
+}
+
+func start(t *testing.T, s *http.Server, with, isEncrypted bool) (endpoint, *plain.Server) {
+	t.Helper()
+	l, addr := listen(t, isEncrypted)
 	p := plain.New(s)
 	if with {
 		l = p.Listener(l)
@@ -45,11 +78,14 @@ func serve(t *testing.T, h http.Handler, with bool) (string, *plain.Server) {
 	return addr, p
 }
 
-func dial(t *testing.T, addr string) net.Conn {
+func dial(t *testing.T, addr endpoint) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", addr)
+	c, err := net.Dial("tcp", addr.address)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if addr.tls != nil {
+		c = tls.Client(c, addr.tls)
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
@@ -59,7 +95,7 @@ func dial(t *testing.T, addr string) net.Conn {
 var dates = regexp.MustCompile(`Date: [^\r]*\r\n`)
 
 // talk sends raw and returns everything that comes back until the connection ends.
-func talk(t *testing.T, addr, raw string) string {
+func talk(t *testing.T, addr endpoint, raw string) string {
 	t.Helper()
 	c := dial(t, addr)
 	if _, err := io.WriteString(c, raw); err != nil {
@@ -79,7 +115,7 @@ const (
 
 // answers are handlers by path, for each way in which a handler can use its ResponseWriter.
 var answers = map[string]func(w http.ResponseWriter, r *http.Request){
-	"/last": func(w http.ResponseWriter, r *http.Request) { sized(w, "last") },
+	"/last": func(w http.ResponseWriter, r *http.Request) { sized(w, fmt.Sprint("last", r.TLS != nil)) },
 	"/body": func(w http.ResponseWriter, r *http.Request) { sized(w, "body") },
 	"/large": func(w http.ResponseWriter, r *http.Request) {
 		sized(w, strings.Repeat("0123456789", 50_000))
@@ -89,6 +125,10 @@ var answers = map[string]func(w http.ResponseWriter, r *http.Request){
 		for range 90 {
 			_, _ = io.WriteString(w, strings.Repeat("x", 100))
 		}
+	},
+	"/medium": func(w http.ResponseWriter, r *http.Request) { sized(w, strings.Repeat("0123456789", 800)) },
+	"/tls": func(w http.ResponseWriter, r *http.Request) {
+		sized(w, fmt.Sprint(r.TLS != nil && r.TLS.HandshakeComplete))
 	},
 	"/nothing": func(http.ResponseWriter, *http.Request) {},
 	"/unsized": func(w http.ResponseWriter, r *http.Request) {
@@ -172,10 +212,12 @@ func sized(w http.ResponseWriter, body string) {
 }
 
 // TestAnswersAreThoseOfNetHTTP compares each byte of the answers, alone and with other requests behind them.
-func TestAnswersAreThoseOfNetHTTP(t *testing.T) {
+func TestAnswersAreThoseOfNetHTTP(t *testing.T) { overBoth(t, testAnswersAreThoseOfNetHTTP) }
+
+func testAnswersAreThoseOfNetHTTP(t *testing.T, isEncrypted bool) {
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answers[r.URL.Path](w, r) })
-	with, _ := serve(t, h, true)
-	without, _ := serve(t, h, false)
+	with, _ := serve(t, h, true, isEncrypted)
+	without, _ := serve(t, h, false, isEncrypted)
 	for path := range answers {
 		for _, raw := range []string{
 			"GET " + path + get + last, "HEAD " + path + get + last, "GET /body" + get + "GET " + path + get + "GET /body" + get + last,
@@ -188,8 +230,10 @@ func TestAnswersAreThoseOfNetHTTP(t *testing.T) {
 }
 
 // TestSlowRequest sends a request in two parts, and then another one.
-func TestSlowRequest(t *testing.T) {
-	addr, _ := serve(t, http.HandlerFunc(answers["/body"]), true)
+func TestSlowRequest(t *testing.T) { overBoth(t, testSlowRequest) }
+
+func testSlowRequest(t *testing.T, isEncrypted bool) {
+	addr, _ := serve(t, http.HandlerFunc(answers["/body"]), true, isEncrypted)
 	c := dial(t, addr)
 	answer := make([]byte, 4096)
 	for _, part := range []string{"GET /body" + get + "GET /bo", "dy" + get, "GET /body" + get} {
@@ -203,11 +247,9 @@ func TestSlowRequest(t *testing.T) {
 }
 
 // TestRequestDuringAnswer sends the next request while the handler still waits. It is not a reason to pass the connection on.
-func TestRequestDuringAnswer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestRequestDuringAnswer(t *testing.T) { overBoth(t, testRequestDuringAnswer) }
+
+func testRequestDuringAnswer(t *testing.T, isEncrypted bool) {
 	began, sent := make(chan struct{}), make(chan struct{})
 	var passed atomic.Int32
 	s := &http.Server{ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, ConnState: func(net.Conn, http.ConnState) { passed.Add(1) },
@@ -219,15 +261,8 @@ func TestRequestDuringAnswer(t *testing.T) {
 			}
 			sized(w, r.URL.Path)
 		})}
-	p := plain.New(s)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = s.Serve(p.Listener(l))
-	}()
-	defer func() { <-done }()
-	defer p.Close()
-	c := dial(t, l.Addr().String())
+	addr, _ := start(t, s, true, isEncrypted)
+	c := dial(t, addr)
 	if _, err := io.WriteString(c, "GET /first"+get); err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +285,9 @@ func TestRequestDuringAnswer(t *testing.T) {
 }
 
 // TestClientLeaves checks that a handler that waits for something notices it.
-func TestClientLeaves(t *testing.T) {
+func TestClientLeaves(t *testing.T) { overBoth(t, testClientLeaves) }
+
+func testClientLeaves(t *testing.T, isEncrypted bool) {
 	began, left := make(chan struct{}), make(chan error)
 	addr, _ := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())
@@ -258,7 +295,7 @@ func TestClientLeaves(t *testing.T) {
 		close(began)
 		<-ctx.Done()
 		left <- r.Context().Err()
-	}), true)
+	}), true, isEncrypted)
 	c := dial(t, addr)
 	if _, err := io.WriteString(c, "GET /"+"a"+get); err != nil {
 		t.Fatal(err)
@@ -271,7 +308,9 @@ func TestClientLeaves(t *testing.T) {
 }
 
 // TestContextEnds checks that what a request has started ends with it, whether somebody has waited before or not.
-func TestContextEnds(t *testing.T) {
+func TestContextEnds(t *testing.T) { overBoth(t, testContextEnds) }
+
+func testContextEnds(t *testing.T, isEncrypted bool) {
 	contexts := make(chan context.Context, 1)
 	addr, _ := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/waits" {
@@ -279,7 +318,7 @@ func TestContextEnds(t *testing.T) {
 		}
 		contexts <- r.Context()
 		sized(w, "")
-	}), true)
+	}), true, isEncrypted)
 	for _, path := range []string{"/returns", "/waits"} {
 		c := dial(t, addr)
 		if _, err := io.WriteString(c, "GET "+path+get); err != nil {
@@ -298,7 +337,9 @@ func TestContextEnds(t *testing.T) {
 }
 
 // TestShutdown checks that a running request is finished, and that waiting connections are closed at once.
-func TestShutdown(t *testing.T) {
+func TestShutdown(t *testing.T) { overBoth(t, testShutdown) }
+
+func testShutdown(t *testing.T, isEncrypted bool) {
 	began, goOn := make(chan struct{}), make(chan struct{})
 	var answered atomic.Bool
 	addr, p := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -308,7 +349,7 @@ func TestShutdown(t *testing.T) {
 			answered.Store(true)
 		}
 		sized(w, "answer")
-	}), true)
+	}), true, isEncrypted)
 	idle, slow := dial(t, addr), dial(t, addr)
 	b := make([]byte, 4096)
 	if _, err := io.WriteString(idle, "GET /fast"+get); err != nil {

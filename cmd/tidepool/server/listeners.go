@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -57,9 +58,6 @@ func listen(w Environment, flag string, addr config.Address) (net.Listener, erro
 // makeServers makes the servers for clients, operators and monitoring.
 func (r *Server) makeServers(l *live) {
 	r.clients = proxy.Server(r.counting(r.watched(r.current(func(l *live) http.Handler { return l.routes.Clients }))), r.host.Log)
-	if r.host.TLS != nil {
-		r.clients.TLSConfig = r.host.TLS.Config()
-	}
 	r.clients.ConnContext = withAddress(r.clients.ConnContext)
 	r.plain = plain.New(r.clients)
 	r.admin = adminServer(r.current(func(l *live) http.Handler { return l.routes.Operators }), r.host.Log.Named("admin"))
@@ -70,11 +68,10 @@ func (r *Server) makeServers(l *live) {
 // serveAll has the servers accept at the listeners.
 func (r *Server) serveAll(open listeners) {
 	clients := proxy.Limit(open.clients, r.host.Config.Connections, r.host.Log.Named("proxy"))
-	if r.host.TLS == nil {
-		r.serve(r.clients.Serve, r.plain.Listener(clients))
-	} else {
-		r.serve(byTLS(r.clients), clients)
+	if r.host.TLS != nil {
+		clients = tls.NewListener(clients, r.host.TLS.Config())
 	}
+	r.serve(r.clients.Serve, r.plain.Listener(clients))
 	if tunnels := r.live.Load().routes.Proxy.Tunnels; tunnels != nil {
 		r.serve(r.clients.Serve, tunnels.Listener())
 	}
