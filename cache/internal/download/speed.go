@@ -1,0 +1,101 @@
+package download
+
+import (
+	"runtime"
+	"time"
+)
+
+// The plan also decides how many connections a download uses. Many registries and networks limit each connection, so
+// several ranges at once are faster. A download begins with one connection. The number is doubled as long as that makes
+// the download faster.
+
+const (
+	// measureTime is how long the speed is measured. It is long enough for a few round trips.
+	measureTime = 50 * time.Millisecond
+	// measurements is how often the speed is measured before a new connection counts as useless. A connection over a long
+	// distance needs about half a second to reach its full speed.
+	measurements = 12
+	// worthwhile is how long the rest of a download must take for another connection. A shorter time is not noticed.
+	worthwhile = 400 * time.Millisecond
+	// mostlyWaiting is the share of the time that connections wait for bytes if they are what limits the download, and not
+	// this machine.
+	mostlyWaiting = 0.75
+	// fastConnection is the rate, in bytes per second, above which this process may be the bottleneck even though it waits for bytes.
+	fastConnection = 50e6
+	// minPiece is the smallest range that another connection is opened for.
+	minPiece = 4 << 20
+	// pieceTime is how long one connection needs for one range at most. So what clients read first is not far behind.
+	pieceTime = 4 * time.Second
+)
+
+// speed is the measured speed of a download, and the number of connections that it allows.
+type speed struct {
+	width, limit int // connections now, and at most
+	since        time.Time
+	bytes        int64         // received since then
+	waited       time.Duration // for bytes, by all connections together
+	cpu          time.Duration // that the process had used by then
+	rate         float64       // bytes per second in the last measurement
+	// before is the rate with fewer connections, and prior is their number. tries counts the measurements since then.
+	before float64
+	prior  int
+	tries  int
+}
+
+// restart begins a new measurement.
+func (s *speed) restart() {
+	s.since = time.Now()
+	s.bytes = 0
+	s.waited = 0
+	s.cpu = processCPU()
+}
+
+// lacksCPU reports whether the process has used over half of its CPUs during the measurement, so that it could not double its rate. On a
+// busy host, waiting for a CPU looks like waiting for the network, and splitting a request wastes the bytes that are already in flight.
+func (s *speed) lacksCPU(took time.Duration) bool {
+	return processCPU()-s.cpu > took*time.Duration(runtime.GOMAXPROCS(0))/2
+}
+
+// update records a measurement and returns whether another connection may be added.
+func (s *speed) update(rate float64) bool {
+	s.rate = rate
+	s.tries++
+	gained := s.prior == 0 || rate >= s.before*(1+float64(s.width)/float64(s.prior))/2 // half of what is possible
+	switch {
+	case gained && s.width < s.limit:
+		s.before, s.prior, s.tries = rate, s.width, 0
+		s.width = min(2*s.width, s.limit)
+		return true
+	case !gained && s.tries >= measurements:
+		s.width, s.limit = s.prior, s.prior
+	}
+	return false
+}
+
+// measure records that n bytes were received, for which their connection has waited. It returns the rate if that was
+// measured and other connections may make the download faster, and otherwise 0.
+func (p *plan) measure(n int64, waited time.Duration) (rate float64) {
+	s := &p.speed
+	s.bytes, s.waited = s.bytes+n, s.waited+waited
+	took := time.Since(s.since)
+	if took < measureTime || s.width >= s.limit && s.prior == 0 || p.size < 0 || !p.fetchAll {
+		return 0
+	}
+	rate = float64(s.bytes) / took.Seconds()
+	connections := float64(max(1, p.requests()))
+	waiting := float64(s.waited) / float64(took) / connections
+	isCPUBound := rate/connections > fastConnection && s.lacksCPU(took)
+	s.restart()
+	if isCPUBound {
+		return 0
+	}
+	for _, seg := range p.active {
+		if !seg.answered {
+			return 0 // its connection is not measured yet
+		}
+	}
+	if rest := float64(p.size-p.received.Total()) / rate; rest > worthwhile.Seconds() && waiting > mostlyWaiting {
+		return rate
+	}
+	return 0
+}
