@@ -155,7 +155,9 @@ func (s *Store) lookup(kind content.Kind, d Digest, isUse bool) (*Document, *dis
 }
 
 // chargeRead charges the memory for reading a large document from the disk. A use waits for it, however long that takes: stored content
-// is always served. A peek does not wait, because its caller may hold a lock.
+// is always served. It waits even if its client leaves, because callers would take a failed lookup for missing content, and download it
+// or report it as lost. The waiting request still counts against its client's connections. A peek does not wait, because its caller may
+// hold a lock.
 func (s *Store) chargeRead(kind content.Kind, size int64, isUse bool) *inflight.Lease {
 	if kind == content.KindBlob || size <= inflight.Free || size > MaxList {
 		return nil
