@@ -92,11 +92,15 @@ func (c *registryClient) refusal(r *response) error {
 	if f.kind == content.ErrDenied && f.scope == chain.Object {
 		f.kind = content.ErrWithheld
 	}
+	wantsCredentials := r.StatusCode == http.StatusUnauthorized && len(c.conf.Credentials) > 0
+	isMovedRegistry := wantsCredentials && r.foreign && r.asked.isForManifest()
 	switch {
 	case r.StatusCode == http.StatusLoopDetected:
 		f.text += ": the request went round in a loop"
 	case r.StatusCode < 300:
 		f.text += ", which was not requested"
+	case isMovedRegistry:
+		f.text += "; credentials do not follow a redirect: if the registry has moved, set endpoints under upstreams." + c.name
 	}
 	return f
 }

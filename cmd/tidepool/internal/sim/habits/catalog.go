@@ -41,7 +41,10 @@ var redirects = []Habit{
 		r.redirect("/old/token", http.StatusFound, func(req *http.Request) string { return "/token?" + req.URL.RawQuery })
 	}},
 	{Name: "token-redirects-to-https", Apply: func(r *Registry) { r.nameTokenServerWithoutTLS(r.Host) }},
-	{Name: "anonymous-token-redirects-to-another-host", Apply: func(r *Registry) { r.moveTo("auth", "/token") }},
+	{Name: "anonymous-token-redirects-to-another-host", MovesAuthentication: true, Apply: func(r *Registry) { r.moveTo("auth", "/token") }},
+	{Name: "private-token-redirects-to-another-host", IsPrivate: true, Exception: "An unknown token server", Apply: func(r *Registry) {
+		r.moveTo("auth", "/token")
+	}},
 	{Name: "manifest-redirects-to-another-path", Apply: func(r *Registry) { r.redirectRepeatedly("/manifests/", 1) }},
 	{Name: "layers-redirect-eight-times", Apply: func(r *Registry) { r.redirectRepeatedly("/blobs/", 8) }},
 	{Name: "layers-redirect-to-storage", Apply: func(r *Registry) { r.RedirectBlobs("https://"+r.alias("storage"), time.Hour) }},
@@ -51,12 +54,15 @@ var redirects = []Habit{
 	{Name: "layers-redirect-to-a-private-address", Exception: "An unsafe redirect", Apply: func(r *Registry) {
 		r.RedirectBlobs("https://"+r.alias(insideAlias), time.Hour)
 	}},
-	{Name: "redirect-to-another-registry", Apply: func(r *Registry) { r.moveTo("new", "/v2/") }},
-	{Name: "redirect-to-a-registry-behind-a-tls-proxy", Apply: func(r *Registry) {
+	{Name: "redirect-to-another-registry", MovesAuthentication: true, Apply: func(r *Registry) { r.moveTo("new", "/v2/") }},
+	{Name: "redirect-to-a-private-registry", IsPrivate: true, Exception: "A registry that has moved", Apply: func(r *Registry) {
+		r.moveTo("new", "/v2/")
+	}},
+	{Name: "redirect-to-a-registry-behind-a-tls-proxy", MovesAuthentication: true, Apply: func(r *Registry) {
 		r.moveTo("new", "/v2/")
 		r.nameTokenServerWithoutTLS(r.alias("new"))
 	}},
-	{Name: "redirect-to-a-registry-without-scope", Apply: func(r *Registry) {
+	{Name: "redirect-to-a-registry-without-scope", MovesAuthentication: true, Apply: func(r *Registry) {
 		r.moveTo("new", "/v2/")
 		r.challenge(`Bearer realm="REALM",service="registry"`)
 	}},

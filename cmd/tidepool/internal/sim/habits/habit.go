@@ -22,6 +22,9 @@ type Habit struct {
 	IsPrivate bool // clients need the credentials User and Password
 	IsSlow    bool // even the best client has to wait
 
+	// MovesAuthentication is set if another host authenticates, which never gets the credentials. A habit with an Exception shows that.
+	MovesAuthentication bool
+
 	// Exception is the row of the table in docs/pull-failures.md that says why tidepool does not pull with default settings.
 	Exception string
 }

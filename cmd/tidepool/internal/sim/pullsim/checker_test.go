@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
@@ -54,15 +56,37 @@ func (w *world) request(c client, method, path string) *httptest.ResponseRecorde
 	switch {
 	case isServed && (took <= longestWait || w.quirk.IsSlow):
 	case wouldServe && w.wouldServe(method, path): // this request may have been the one that spent the last pull
-		if began.Sub(w.recovered) < longestBackoff || w.isHeldForOthers(c, got) {
+		isBackingOff := began.Sub(w.recovered) < longestBackoff || w.obeysLateRefusal(got)
+		if isBackingOff || w.isHeldForOthers(c, got) || w.isRenewalPaused(path) {
 			w.excused++
 			break
 		}
-		w.violate("%s %s by %v: %d after %v, but the registry would serve it (%d pulls left): %s", method, path, c, got.Code, took, left, got.Body)
+		w.violate("%s %s by %v: %d after %v, but the registry would serve it (%d pulls left): %s %s", method, path, c, got.Code, took, left,
+			got.Header().Get("Cache-Status"), got.Body)
 	case !isServed && w.central != nil && w.central.request(w.t.Context(), c, method, path).Code == http.StatusOK:
 		w.violate("%s %s by %v: %d, but the central cache serves it: %s", method, path, c, got.Code, got.Body)
 	}
 	return got
+}
+
+var limitedUntil = regexp.MustCompile(`limits \w+ of \S+ until ([0-9T:-]+Z)`)
+
+// obeysLateRefusal reports whether a denial ends in a moment because of a slow 429: its Retry-After was already outdated on arrival.
+func (w *world) obeysLateRefusal(got *httptest.ResponseRecorder) bool {
+	found := limitedUntil.FindStringSubmatch(got.Body.String())
+	if !w.quirk.IsSlow || found == nil {
+		return false
+	}
+	until, err := time.Parse(time.RFC3339, found[1])
+	return err == nil && time.Until(until) <= longestBackoff
+}
+
+// isRenewalPaused reports whether a token may have been revoked within a minute after a denial in the same repository.
+func (w *world) isRenewalPaused(path string) bool {
+	isRecentDenial := origintest.Where(func(r *origintest.Request) bool {
+		return r.Status == http.StatusForbidden && time.Since(r.Time) < time.Minute && strings.HasPrefix(path, "/v2/"+r.Repo+"/")
+	})
+	return strings.HasPrefix(w.quirk.Name, "revoked-token") && w.hub.Count(isRecentDenial) > 0
 }
 
 func (w *world) violate(format string, args ...any) {

@@ -85,6 +85,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 		isBehindNAT: w.oneIn(2),
 		needsScope:  w.oneIn(2),
 	}
+	if w.quirk.MovesAuthentication {
+		w.credentials = "none"
+	}
 	var conf upstream.Config
 	if w.credentials != "none" {
 		w.user = habits.User
