@@ -7,11 +7,11 @@ import (
 )
 
 // GOGC says how much garbage there may be when the next collection begins, in percent of what is in use. With little in use, Go's
-// default of 100 collects every few thousand requests and takes a tenth of the CPU time. With much in use, as for 100,000
-// pushed tags, 300 would take several times as much memory as the tags.
+// default of 100 collects every few thousand requests and takes a tenth of the CPU time. With much in use, as in an aged
+// cache, 300 would take several times as much memory as its records.
 const (
 	mostPercent, leastPercent = 300, 100
-	mostGarbage               = 256 << 20
+	mostGarbage               = 96 << 20
 )
 
 // collectAt returns GOGC for the bytes that are in use.

@@ -50,12 +50,15 @@ func serveCmd() *cobra.Command {
 		// net/http's client logs unexpected data of servers there, unfiltered.
 		stdlog.SetOutput(io.Discard)
 		logStartup(cfg, log)
+		ctx, stop := context.WithCancel(cmd.Context())
+		defer stop()
+		go releaseIdleMemory(ctx)
 		// Go ends a program that crashes with the exit status 2, which says that the configuration is wrong. A signal says that it crashed.
 		debug.SetTraceback("crash")
 		if err := system.NoCoreFile(); err != nil {
 			log.Warn("a crash may leave a core file", zap.Error(err))
 		}
-		return serve(cmd.Context(), cfg.Config, log, server.Environment{Dropped: lines.Dropped, Build: cli.Build(), LogLevel: level},
+		return serve(ctx, cfg.Config, log, server.Environment{Dropped: lines.Dropped, Build: cli.Build(), LogLevel: level},
 			cmd.OutOrStdout(), newReloader(load, cfg, log))
 	}
 	return cmd
