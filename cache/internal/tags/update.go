@@ -154,13 +154,19 @@ const maxClockSkew = time.Minute
 // Learn records what another member has heard from the registry about a tag, unless there is a later record.
 func (t *Tags) Learn(tag Ref, d content.Desc, asOf time.Time) {
 	req := Request{Ref: tag}
-	if !t.policy.IsSharedTag(req) || d.Digest.IsZero() || asOf.After(t.policy.Now().Add(maxClockSkew)) {
+	if !t.policy.IsSharedTag(req) || d.Digest.IsZero() {
 		return
 	}
 	if !asOf.After(t.invalidations.of(tag).purged) {
 		return // purged here, which the other member does not know yet
 	}
-	if known := t.records.Known(req); !known.Exists() || known.AsOf.Before(asOf) {
-		t.save(req, catalog.Tag{Desc: d, AsOf: asOf})
+	known := t.records.Known(req)
+	record := catalog.Tag{Desc: d, AsOf: t.notAfterNow(asOf)} // or its TTL would begin only in the future
+	isAgeUnknown := asOf.After(t.policy.Now().Add(maxClockSkew))
+	switch {
+	case isAgeUnknown && !known.Exists():
+		t.AddToHistory(req, record) // it cannot be served, but a recall can still fall back to it
+	case !isAgeUnknown && (!known.Exists() || known.AsOf.Before(asOf)):
+		t.save(req, record)
 	}
 }

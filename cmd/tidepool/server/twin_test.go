@@ -20,7 +20,7 @@ import (
 func TestClusterAnswersAsItsTwin(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	for _, seed := range tunetest.Seeds(t, 20, 1, 2, 3) {
+	for _, seed := range tunetest.Seeds(t, 20, 1, 2, 3, 109, 189) { // the last two found faults with wrong clocks
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, "", func(t *testing.T) { newTwins(t, seed).live() })
