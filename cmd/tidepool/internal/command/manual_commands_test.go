@@ -25,7 +25,7 @@ var notRun = map[string]string{
 	"cosign": "it asks Sigstore for its roots",
 	"crane":  "e2e tests clients", "skopeo": "e2e tests clients", "podman": "e2e tests clients", "ctr": "e2e tests clients",
 	"systemctl": "it needs systemd", "apt": "it changes this machine", "sudo": "it changes this machine",
-	"sh": "e2e runs the installer of an export", "go": "TestManualTests checks the tests",
+	"sh": "e2e runs the installer of an export", "go": "only go run of tidepool is run; TestManualTests checks the tests",
 	"bash": "the step installation of .ci/run builds a release",
 }
 
@@ -48,6 +48,7 @@ setup*--write*) shift; set -- setup --root "$HOME" "$@" ;;
 export*--self*) exit ;; # e2e tests it with a program that has no libraries
 esac
 exec "$TIDEPOOL" "$@"`,
+	"go":   `case "$*" in "run ./cmd/tidepool "*) shift 2; exec tidepool "$@" ;; esac`,
 	"curl": `exec "$CURL" -fsS "$@"`,
 	"jq":   `exec "$JQ" -e "$@"`,
 
@@ -201,9 +202,9 @@ func (w *manualShell) run(block string) {
 	}
 }
 
-var figure = regexp.MustCompile(`\d[\d.]*( (\wi)?B| images?)?`)
+var figure = regexp.MustCompile(`sha256:[0-9a-f]+|\d[\d.]*( (\wi)?B| images?|s ago)?`)
 
-// withoutFigures removes what may differ between a sample and a real run: numbers with their units, and column widths.
+// withoutFigures removes what may differ between a sample and a real run: digests, numbers with their units, and column widths.
 func withoutFigures(text string) string {
 	return strings.Join(strings.Fields(figure.ReplaceAllString(text, "N")), " ")
 }
