@@ -20,7 +20,7 @@ jobs:
     # .ci/run installs Debian's packages. Its tests create network namespaces and mounts, and run real container runtimes.
     container:
       image: golang:1.26-bookworm
-      options: --privileged
+      options: --privileged --init # without an init process, the daemons that tests stop would remain as zombies
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -28,7 +28,7 @@ jobs:
           fetch-depth: 0 # the API is compared with released commits
       - run: git config --global --add safe.directory "$PWD"
       - name: Install micromamba, which provides Kubernetes and the release tools
-        uses: mamba-org/setup-micromamba@00710c78351b6ed4c3468ea1dbd4c233ac3125ff
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

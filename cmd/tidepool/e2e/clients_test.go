@@ -38,15 +38,20 @@ func mustWrite(t *testing.T, name, content string) string {
 	return name
 }
 
-// inMemory is a directory for what a client keeps, on no disk where this machine has the memory: they sync every layer, which
-// on a disk takes longer than all else that they do.
-func inMemory(t *testing.T) string {
+// clientDir returns a directory for a client's state. It is in memory if there is room, because clients sync every layer. Its path is
+// short, unlike that of t.TempDir: Podman rejects a runroot of more than 50 characters, and the paths of sockets are limited too.
+func clientDir(t *testing.T) string {
 	t.Helper()
-	const at, enough = "/dev/shm", 4 << 30 // a few times the largest image, as some keep a copy of each layer with all below it
-	if free, _, err := system.Space(at); err != nil || free < enough {
-		return t.TempDir()
+	const enough = 4 << 30 // a few times the largest image, as some keep a copy of each layer with all below it
+	const longestParent = 50 - len("/tidepool-client-4294967295/run")
+	parent := "/dev/shm"
+	if free, _, err := system.Space(parent); err != nil || free < enough {
+		parent = os.TempDir()
 	}
-	dir, err := os.MkdirTemp(at, "tidepool-client-")
+	if len(parent) > longestParent {
+		parent = "/tmp"
+	}
+	dir, err := os.MkdirTemp(parent, "tidepool-client-")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	return dir
@@ -67,7 +72,7 @@ func startDockerdBy(t *testing.T, conf, mirror string, env ...string) docker {
 	t.Helper()
 	needs(t, "dockerd", "docker")
 	needsRoot(t)
-	dir := inMemory(t)
+	dir := clientDir(t)
 	socket := "unix://" + filepath.Join(dir, "docker.sock")
 	p := start(t, func(cmd *exec.Cmd) { cmd.Env = append(os.Environ(), env...) }, "dockerd", "--config-file", conf, "-H", socket, "-p", filepath.Join(dir, "docker.pid"),
 		"--data-root", filepath.Join(dir, "data"), "--exec-root", filepath.Join(dir, "exec"), "--storage-driver", "vfs",
@@ -143,7 +148,7 @@ func startContainerd(t *testing.T, mirror string) client {
 	t.Helper()
 	needs(t, "containerd", "ctr")
 	needsRoot(t)
-	dir := inMemory(t)
+	dir := clientDir(t)
 	c := containerd{
 		socket: filepath.Join(dir, "containerd.sock"),
 		hosts:  filepath.Join(dir, "certs.d"),
@@ -233,7 +238,7 @@ func newPodman(t *testing.T, mirror string) client {
 	t.Helper()
 	needs(t, "podman")
 	needsRoot(t)
-	dir := inMemory(t)
+	dir := clientDir(t)
 	// The usual locks are in memory that it shares with the machine's own podman.
 	conf := mustWrite(t, filepath.Join(dir, "containers.conf"),
 		"[engine]\nlock_type = \"file\"\ncgroup_manager = \"cgroupfs\"\nevents_logger = \"none\"\n")
