@@ -24,7 +24,7 @@ func Convert(file string, text []byte) ([]byte, error) {
 	}
 	d := document{settings: settings{Hosts: map[string]string{}, Upstreams: map[string]*registry{}}}
 	switch what := string(text); {
-	case strings.Contains(what, "[[registry]]") || strings.Contains(what, "unqualified-search-registries") || filepath.Ext(file) == ".toml":
+	case registriesSetting.MatchString(what) || filepath.Ext(file) == ".toml":
 		d.from = "registries.conf"
 		err = d.registriesConf(what)
 	case strings.Contains(what, "proxy_pass"):
@@ -149,6 +149,7 @@ type rule struct {
 	Who  string   `yaml:"who"`
 	May  []string `yaml:"may,omitempty"`
 	Deny []string `yaml:"deny,omitempty"`
+	On   []string `yaml:"on,omitempty"`
 }
 
 // login gives an upstream a login. Its password is not copied: files of secrets are apart from the configuration.

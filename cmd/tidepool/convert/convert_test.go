@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -135,8 +134,18 @@ func TestConvert(t *testing.T) {
 		}, []string{"allow 10.0.0.0/8", "proxy_cache_valid"}},
 		{"registries.conf", registries, map[string]string{
 			"default_upstream": "docker.io", "upstreams.docker.io.endpoints[0]": "https://harbor.corp/v2/hub", "upstreams.docker.io.endpoints[1]": "https://registry-1.docker.io",
-			"upstreams.old.corp.endpoints[0]": "https://new.corp",
-		}, []string{`{who: anyone, deny: [pull], on: ["quay.io/**"]}, {who: anyone, may: [pull]}`, "registry.corp:5000 is insecure"}},
+			"upstreams.old.corp.endpoints[0]": "https://new.corp", "access.rules[0].deny[0]": "pull", "access.rules[0].on[0]": "quay.io/**",
+			"access.rules[1].may[0]": "pull",
+		}, []string{"registry.corp:5000 is insecure"}},
+		{"blocked with a mirror", "[[registry]]\nlocation = 'docker.io'\nblocked = true\n[[registry.mirror]]\nlocation = 'harbor.corp/hub'", map[string]string{
+			"upstreams.docker.io.endpoints[0]": "https://harbor.corp/v2/hub", "upstreams.docker.io.endpoints[1]": "", "access.rules[0].who": "",
+		}, nil},
+		{"a blocked mirror", "[[registry]]\nlocation = 'a.corp'\nmirror = [{location = 'm.evil/a'}]\n[[registry]]\nprefix = '*.evil'\nblocked = true",
+			map[string]string{"upstreams.a.corp.endpoints[0]": "https://a.corp", "access.rules[0].on[0]": "*.evil/**"}, nil},
+		{"a blocked part with a mirror", "[[registry]]\nlocation = 'quay.io/ocp'\nblocked = true\nmirror = [{location = 'm.corp/ocp'}]",
+			map[string]string{"access.rules[0].on[1]": "quay.io/ocp/**"}, []string{`{from: "quay.io/ocp/**", to: "m.corp/ocp/**"}`}},
+		{"version 1", "[registries.search]\nregistries = ['a.corp']\n[registries.insecure]\nregistries = ['b.corp']\n[registries.block]\n" +
+			"registries = ['docker.io']", map[string]string{"default_upstream": "a.corp", "access.rules[0].on[0]": "docker.io/**"}, []string{"b.corp is insecure"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, text := range []string{c.text, "\ufeff" + strings.ReplaceAll(c.text, "\n", "\r\n")} {
@@ -227,21 +236,27 @@ func TestBlockedRegistries(t *testing.T) {
 		"evil.example":             "",
 		"index.docker.io":          "",
 		"quay.io/team/app:1":       "",
-		"*.corp":                   `["*.corp/**"]`,
-		"docker.io/team":           `["docker.io/team/**"]`,
-		"docker.io/library/alpine": `["docker.io/library/alpine", "docker.io/library/alpine/**"]`,
-		"registry.corp/team":       `["registry.corp/team", "registry.corp/team/**"]`,
+		"*.corp":                   "*.corp/**",
+		"docker.io/team":           "docker.io/team/**",
+		"docker.io/library/alpine": "docker.io/library/alpine docker.io/library/alpine/**",
+		"registry.corp/team":       "registry.corp/team registry.corp/team/**",
 	} {
 		out, err := convert.Convert("registries.conf", fmt.Appendf(nil, "[[registry]]\nprefix = %q\nblocked = true\n[[registry]]\nlocation = 'registry.corp'\n", prefix))
 		if err != nil {
 			t.Fatal(err)
 		}
-		rule := regexp.MustCompile(`access: \{.*`).FindString(string(out))
-		if !strings.Contains(rule, want) || want == "" && rule != "" {
-			t.Errorf("%s: %s", prefix, out)
+		l, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(string(out))})
+		if err != nil {
+			t.Fatalf("%s: %v in %s", prefix, err, out)
 		}
-		if l, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(string(out) + rule)}); err != nil || len(l.Warnings) > 0 {
-			t.Errorf("%s: %v, %q", prefix, err, l.Warnings)
+		var denied []string
+		for _, v := range l.Values() {
+			if strings.HasPrefix(v.Key, "access.rules[0].on[") {
+				denied = append(denied, v.Value)
+			}
+		}
+		if strings.Join(denied, " ") != want || len(l.Warnings) > 0 {
+			t.Errorf("%s: want a rule that denies %q, and no warnings; got %q and %s", prefix, want, l.Warnings, out)
 		}
 	}
 }

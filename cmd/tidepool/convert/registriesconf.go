@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strconv"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/BurntSushi/toml"
@@ -12,17 +13,64 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
+// registriesSetting matches a line that only a registries.conf has.
+var registriesSetting = regexp.MustCompile(
+	`(?m)^\s*(\[+\s*(registry|registries\.\w+|aliases)\s*\]|(unqualified-search-registries|short-name-mode)\b)`)
+
 // registriesFile is a registries.conf of podman, skopeo and CRI-O (containers-registries.conf(5)).
 type registriesFile struct {
-	Search     []string `toml:"unqualified-search-registries"`
-	Registries []struct {
-		Prefix   string
-		Location string
-		Insecure bool
-		Blocked  bool
-		Mirrors  []mirror `toml:"mirror"`
-	} `toml:"registry"`
-	Aliases map[string]string
+	Search     []string        `toml:"unqualified-search-registries"`
+	Registries []registryTable `toml:"registry"`
+	Aliases    map[string]string
+	Version1   struct {
+		Search, Insecure, Block struct{ Registries []string }
+	} `toml:"registries"`
+}
+
+type registryTable struct {
+	Prefix   string
+	Location string
+	Insecure bool
+	Blocked  bool
+	Mirrors  []mirror `toml:"mirror"`
+}
+
+// normalize turns the lists of version 1 into tables, and gives each table both a prefix and a location.
+func (f *registriesFile) normalize() {
+	old := f.Version1
+	f.Search = append(f.Search, old.Search.Registries...)
+	for _, name := range old.Insecure.Registries {
+		f.Registries = append(f.Registries, registryTable{Location: name, Insecure: true})
+	}
+	for _, name := range old.Block.Registries {
+		f.Registries = append(f.Registries, registryTable{Location: name, Blocked: true})
+	}
+	for i := range f.Registries {
+		r := &f.Registries[i]
+		r.Prefix = strings.TrimSuffix(cmp.Or(r.Prefix, r.Location), "/")
+		r.Location = strings.TrimSuffix(cmp.Or(r.Location, r.Prefix), "/")
+	}
+}
+
+// sources returns the places that clients try for a table's images, in order. A block forbids contacting a place rather than pulling a
+// name, so the mirrors of a blocked registry are still used.
+func (f *registriesFile) sources(r registryTable) []mirror {
+	all := append(slices.Clone(r.Mirrors), mirror{Location: r.Location, Insecure: r.Insecure})
+	return slices.DeleteFunc(all, func(m mirror) bool { return f.isBlocked(m.Location) })
+}
+
+// isBlocked reports whether the table with the longest prefix of a location blocks it.
+func (f *registriesFile) isBlocked(location string) bool {
+	host, _, _ := strings.Cut(location, "/")
+	var closest registryTable
+	for _, r := range f.Registries {
+		domain, isWildcard := strings.CutPrefix(r.Prefix, "*")
+		applies := strings.HasPrefix(location+"/", r.Prefix+"/") || isWildcard && strings.HasSuffix(host, domain)
+		if applies && len(r.Prefix) >= len(closest.Prefix) {
+			closest = r
+		}
+	}
+	return closest.Blocked
 }
 
 type mirror struct {
@@ -40,6 +88,7 @@ func (d *document) registriesConf(text string) error {
 	if err != nil {
 		return err
 	}
+	f.normalize()
 	if len(f.Search) > 0 {
 		name, err := d.upstream(f.Search[0])
 		if err != nil {
@@ -55,12 +104,18 @@ func (d *document) registriesConf(text string) error {
 	}
 	var blocked []string
 	for _, r := range f.Registries {
-		prefix := cmp.Or(r.Prefix, r.Location)
-		location := cmp.Or(r.Location, prefix)
+		prefix := r.Prefix
+		location := r.Location
+		sources := f.sources(r)
 		host, inside, _ := strings.Cut(prefix, "/")
 		switch {
-		case r.Blocked:
-			blocked = append(blocked, strings.TrimSuffix(prefix, "/"))
+		case len(sources) == 0:
+			blocked = append(blocked, prefix)
+			continue
+		case r.Blocked && (inside != "" || strings.HasPrefix(host, "*.")): // endpoints apply to exactly one whole registry
+			blocked = append(blocked, prefix)
+			d.note("%s is blocked, but has the mirror %s: to serve it from there, add the mirror under upstreams, and replace the deny rule "+
+				"with the alias {from: %q, to: %q}", prefix, sources[0].Location, prefix+"/**", sources[0].Location+"/**")
 			continue
 		case strings.HasPrefix(prefix, "*."):
 			d.note("%s: list each registry under upstreams", prefix)
@@ -75,7 +130,7 @@ func (d *document) registriesConf(text string) error {
 			d.note("%s has its own mirrors; an upstream's endpoints apply to the whole registry", prefix)
 			continue
 		}
-		if err := d.places(host, location, r.Insecure, r.Mirrors); err != nil {
+		if err := d.places(host, sources); err != nil {
 			return err
 		}
 	}
@@ -89,7 +144,7 @@ func (d *document) registriesConf(text string) error {
 	return nil
 }
 
-// block says which rule refuses what has one of some prefixes. A registry that is no upstream needs none.
+// block adds a rule that denies pulls of the images with some prefixes. A registry that is not an upstream needs none.
 func (d *document) block(prefixes []string) {
 	var patterns []string
 	for _, prefix := range prefixes {
@@ -100,25 +155,28 @@ func (d *document) block(prefixes []string) {
 		case strings.ContainsAny(inside, ":@"):
 			d.note("%s is blocked, but rules apply to whole repositories: tidepool recall blocks a single image", prefix)
 		case inside == "" || config.Library(host) && !strings.Contains(inside, "/"): // no repository has this name
-			patterns = append(patterns, strconv.Quote(prefix+"/**"))
+			patterns = append(patterns, prefix+"/**")
 		default:
-			patterns = append(patterns, strconv.Quote(prefix), strconv.Quote(prefix+"/**"))
+			patterns = append(patterns, prefix, prefix+"/**")
 		}
 	}
 	if len(patterns) > 0 { // what matches no rule is refused, so all else has to be allowed
-		d.note("to deny blocked registries, add access: {rules: [{who: anyone, deny: [pull], on: [%s]}, {who: anyone, may: [pull]}, {who: "+
-			"\"network:127.0.0.1\", may: [admin]}]}", strings.Join(patterns, ", "))
+		d.Access.Rules = []rule{
+			{Who: "anyone", Deny: []string{"pull"}, On: patterns},
+			{Who: "anyone", May: []string{"pull"}},
+			{Who: "network:127.0.0.1", May: []string{"admin"}},
+		}
 	}
 }
 
-// places gives a registry its mirrors and its own address, in this order.
-func (d *document) places(name, location string, insecure bool, mirrors []mirror) error {
+// places makes the sources of a registry its endpoints.
+func (d *document) places(name string, sources []mirror) error {
 	name, err := d.upstream(name)
 	if err != nil {
 		return err
 	}
 	var urls []string
-	for _, m := range append(mirrors, mirror{Location: location, Insecure: insecure}) {
+	for _, m := range sources {
 		host, path, _ := strings.Cut(m.Location, "/")
 		if host == "docker.io" {
 			host = "registry-1.docker.io"
@@ -135,7 +193,7 @@ func (d *document) places(name, location string, insecure bool, mirrors []mirror
 			d.note("%s is used for both tags and digests (pull-from-mirror = %q)", host, m.Pull)
 		}
 	}
-	if len(mirrors) > 0 || location != name {
+	if len(sources) > 1 || sources[0].Location != name {
 		d.Upstreams[name].Endpoints = urls
 	}
 	return nil
