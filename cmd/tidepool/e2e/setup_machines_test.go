@@ -99,6 +99,21 @@ func TestLinesOnOtherMachines(t *testing.T) {
 			m.sh(line("podman"), true, "")
 			m.sh(pull, true, "schemaVersion")
 		},
+		"podman 6": func(m *clientMachine) {
+			const blocks = "[[registry]]\nlocation = 'docker.io'\nblocked = true\n"
+			m.pretend("podman", "podman version 6.0.0")
+			m.write("home/.config/containers/registries.conf", blocks)
+			m.write("home/.config/containers/registries.conf.d/a.conf", blocks)
+			m.sh(line("podman"), true, "")
+			m.sh(check("podman"), true, "points to tidepool")
+			for _, name := range []string{"z.conf", "tidepool.conf"} {
+				file := "etc/containers/registries.rootful.conf.d/" + name
+				m.write(file, blocks)
+				m.sh(line("podman"), false, file)
+				m.sh(check("podman"), false, file)
+				must(m.T, os.Remove(filepath.Join(m.root, file)))
+			}
+		},
 		"an ordinary user": func(m *clientMachine) {
 			m.pretend("id", "1000")
 			m.sh(line("podman"), true, "/home/.config/containers/registries.conf.d/tidepool.conf: written")

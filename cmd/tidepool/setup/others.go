@@ -120,7 +120,7 @@ func (c client) tablesOfOthers(to deploy.Server) (all []obstacle) {
 		return nil
 	}
 	if !slices.Contains(files, ours) {
-		return []obstacle{{why: fmt.Sprintf("%s reads %s instead: move that to %s, or remove it", c.name, files[0], filepath.Dir(ours))}}
+		return []obstacle{{why: c.whyUnread(ours, files)}}
 	}
 	led := tablesIn([]string{ours})
 	for _, t := range tablesIn(files) {

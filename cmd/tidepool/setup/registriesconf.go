@@ -3,17 +3,10 @@ package setup
 import (
 	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/BurntSushi/toml"
-)
-
-const (
-	registriesMain = "/etc/containers/registries.conf"
-	registriesDir  = registriesMain + ".d"
 )
 
 // registryTable is what a registries.conf says about the images with a prefix.
@@ -36,29 +29,6 @@ func (t registryTable) locations() (all []string) {
 		all = append(all, m.Location)
 	}
 	return all
-}
-
-// registriesConfs are the files that podman reads, in this order. The user's add to the machine's, also root's. But if the user has a
-// registries.conf, none of the machine's is read.
-func (c client) registriesConfs() (files []string) {
-	machine, user := client{root: c.root}, client{root: filepath.Join(c.root, "root"), home: true}
-	if home, err := os.UserHomeDir(); c.isHere() && err == nil {
-		machine.root, user.root = "/", home
-	}
-	owners := []client{machine, user}
-	if user.find(registriesMain) != "" {
-		owners = owners[1:]
-	}
-	if main := owners[0].find(registriesMain); main != "" {
-		files = append(files, main)
-	}
-	for _, of := range owners {
-		if dir, err := of.locate(registriesDir); err == nil {
-			more, _ := filepath.Glob(filepath.Join(dir, "*.conf"))
-			files = append(files, more...)
-		}
-	}
-	return files
 }
 
 func readTables(file string) ([]registryTable, error) {
