@@ -3,10 +3,7 @@ package imagelist
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -65,7 +62,7 @@ func (l *List) searchDocument(d document) (found []finding, isStructured bool) {
 	case s.mirrorTool(root):
 		return s.found, len(s.found) > 0 || hasStructure(root)
 	}
-	s.node(root, "")
+	s.search(root)
 	isStructured = len(s.found) > 0 || hasStructure(root)
 	s.sweep(root, "")
 	return s.found, isStructured
@@ -84,12 +81,16 @@ var variableDefault = regexp.MustCompile(`\$\{\w+:?-([^${}]*)\}`)
 
 func (l *List) addFindings(all []finding) {
 	for _, f := range all {
-		text := variableDefault.ReplaceAllString(strings.TrimSpace(f.text), "$1")
+		text := variableDefault.ReplaceAllString(strings.TrimSpace(f.text), "$1") // a copy, so that the JSON reader's chunk can be freed
 		image := text
 		if f.inKubernetes {
 			image = FullyQualified(text)
 		}
+		if f.isFile {
+			image = filepath.Join(filepath.Dir(l.file), text)
+		}
 		switch {
+		case f.isFile && slices.ContainsFunc(l.files, func(file string) bool { return filepath.Clean(file) == image }):
 		case f.isSuspicion:
 			l.suspects = append(l.suspects, suspect{image, l.at(f.line, "%s is skipped: %s", text, f.unclear)})
 		case f.unclear != "":
@@ -147,77 +148,4 @@ func splitDocuments(text []byte) (all []document) {
 	}
 	add(len(text))
 	return all
-}
-
-// jsonDocuments returns the values of a file in JSON: one, or one after the other as docker images --format json prints
-// them. It returns nil for another file. The YAML library would take a minute for what kubectl prints of a large cluster.
-func jsonDocuments(text []byte) (all []document) {
-	r := newJSONReader(bytes.NewReader(text))
-	for r.More() {
-		n, err := r.node(maxJSONDepth)
-		if err != nil {
-			return nil
-		}
-		all = append(all, document{text, 1, n})
-	}
-	return all
-}
-
-const maxJSONDepth = 1000
-
-// jsonReader reads JSON as nodes of YAML.
-type jsonReader struct {
-	*json.Decoder
-	eachItem func(*yaml.Node) // if set, it gets the elements of a top-level "items" array, which are not kept
-
-	uncounted bytes.Buffer // what the decoder has read beyond at
-	at        int64        // up to which lines are counted
-	line      int
-	inItems   bool
-}
-
-func newJSONReader(in io.Reader) *jsonReader {
-	r := &jsonReader{line: 1}
-	r.Decoder = json.NewDecoder(io.TeeReader(in, &r.uncounted))
-	r.UseNumber()
-	return r
-}
-
-func (r *jsonReader) node(depth int) (*yaml.Node, error) {
-	token, err := r.Token()
-	if err != nil || depth == 0 {
-		return nil, cmp.Or(err, errors.New("it is nested too deeply"))
-	}
-	r.line += bytes.Count(r.uncounted.Next(int(r.InputOffset()-r.at)), []byte("\n"))
-	r.at = r.InputOffset()
-	n := &yaml.Node{Kind: yaml.ScalarNode, Line: r.line}
-	switch token := token.(type) {
-	case string:
-		n.Tag, n.Value = "!!str", token
-	case json.Number, bool:
-		n.Value = fmt.Sprint(token)
-	case nil:
-		n.Tag = "!!null"
-	case json.Delim:
-		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
-		if token == '{' {
-			n.Kind = yaml.MappingNode
-		}
-		for r.More() {
-			below, err := r.node(depth - 1)
-			if err != nil {
-				return nil, err
-			}
-			if depth == maxJSONDepth {
-				r.inItems = r.eachItem != nil && below.Value == "items"
-			}
-			if r.inItems && depth == maxJSONDepth-1 && token == '[' {
-				r.eachItem(below)
-			} else {
-				n.Content = append(n.Content, below)
-			}
-		}
-		_, err = r.Token() // the end
-	}
-	return n, err
 }

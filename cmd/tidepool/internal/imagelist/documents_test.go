@@ -3,6 +3,10 @@ package imagelist
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -129,5 +133,53 @@ func TestKubernetesObjectsInAnyForm(t *testing.T) {
 	}
 	if truncated, _, _ := strings.Cut(string(asYAML), "kind: List"); listOf(t, truncated).Err() == nil {
 		t.Error("want an error for YAML that ends within its items")
+	}
+}
+
+func TestWhatIsNotTakenIsReportedWithItsLine(t *testing.T) {
+	const flux = "apiVersion: source.toolkit.fluxcd.io/v1\n"
+	for name, c := range map[string]struct{ text, taken, reported string }{
+		"Compose include": {"include:\n  - db.yaml\n  - path: [a/compose.yml]\nservices: {a: {image: 'a:1'}}", "a:1", "2 db.yaml, 3 a/compose.yml"},
+		"only an include": {"include:\n  - db.yaml", "", "2 db.yaml"},
+		"Compose extends": {"services:\n  a:\n    extends: {file: common.yml, service: web}\n  b: {extends: {service: a}}", "", "3 common.yml"},
+		"Compose ports and volumes": {"services: {a: {image: 'a:1', ports: ['80:80', '53:53/udp'], volumes: ['./c.yaml:/c.yaml', 'data:/d'],\n" +
+			"user: '10:10', links: ['db:database'], environment: {DB: 'db:5432', WEB: 'web:80'}}}", "a:1", ""},
+		"Flux OCIRepository": {flux + "spec:\n  url: oci://ghcr.io/a/charts/b\n  ref: {tag: 1.2.3}", "", "3 ghcr.io/a/charts/b"},
+		"Flux HelmRelease":   {flux + "metadata: {labels: {chart: x-1.0}}\nspec:\n  chart: {spec: {chart: podinfo}}", "", "4 podinfo"},
+		"Kustomize": {"apiVersion: kustomize.config.k8s.io/v1beta1\nresources: [../base]\nhelmCharts: [{name: redis}]\nimages:\n" +
+			"- {name: a, newName: r.corp/a}\n- {name: b, newName: r.corp/b, newTag: '2'}", "r.corp/b:2", "2 ../base, 3 redis, 5 r.corp/a"},
+		"GitLab": {"include: [{remote: 'https://git.corp/a.yml?token=hunter2'}]\ntest:\n  image: ruby:3\n  extends: .base\n  services:\n" +
+			"  - postgres\n  - {name: 'redis:alpine', alias: cache}", "ruby:3", "1 https://git.corp/a.yml, 6 postgres, 7 redis:alpine"},
+		"GitHub": {"jobs:\n  a:\n    container: node:lts\n    strategy: {matrix: {include: [{os: linux}]}}\n    steps:\n" +
+			"    - uses: actions/checkout@v4\n    - uses: docker://alpine:3.8\n    - run: docker run golang:1.26-alpine\n" +
+			"  b: {uses: a/b/.github/workflows/c.yml@v1}", "alpine:3.8", "3 node:lts, 8 golang:1.26-alpine, 9 a/b/.github/workflows/c.yml@v1"},
+		"Istio":                  {"pilot: {hub: gcr.io/istio, image: pilot, tag: 1.22.0}", "gcr.io/istio/pilot:1.22.0", ""},
+		"Istio's global hub":     {"global: {hub: gcr.io/istio, tag: 1.22.0}\npilot: {hub: '', image: pilot}", "", "1 gcr.io/istio, 2 pilot"},
+		"a registry, but no tag": {"app: {registry: r.corp, image: web}", "", "1 r.corp/web"},
+		"the rules of a role":    {"apiVersion: v1\nrules: [{resources: [pods]}]\nspec: {image: 'a:1'}", "docker.io/a:1", ""},
+	} {
+		l := listOf(t, c.text)
+		var reported []string
+		for _, m := range regexp.MustCompile(`(?m)^-:(\d+): "?([^\s"]+)`).FindAllStringSubmatch(strings.Join(l.notes, "\n")+"\n"+fmt.Sprint(l.Err()), -1) {
+			reported = append(reported, m[1]+" "+m[2])
+		}
+		slices.Sort(reported)
+		if taken := strings.Join(l.names, " "); taken != c.taken || strings.Join(reported, ", ") != c.reported {
+			t.Errorf("%s: took %q and reported %q, want %q and %q", name, taken, reported, c.taken, c.reported)
+		}
+	}
+}
+
+func TestAnIncludedFileThatIsPassedTooIsNotReported(t *testing.T) {
+	dir := t.TempDir()
+	var files []string
+	for name, text := range map[string]string{"compose.yaml": "include: [./db.yaml]", "db.yaml": "services: {db: {image: 'db:1'}}"} {
+		files = append(files, filepath.Join(dir, name))
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if l, err := Read(files, nil); err != nil || len(l.notes) > 0 || !slices.Equal(l.names, []string{"db:1"}) {
+		t.Errorf("got %+v and %v, want db:1 and no warning", l, err)
 	}
 }

@@ -35,8 +35,8 @@ func (l *List) streamObjects(in io.Reader) error {
 		l.addFindings(l.searchObject(item))
 		limited.N = maxSize + 1
 	}
-	for r.More() {
-		root, err := r.node(maxJSONDepth)
+	for r.more() {
+		root, err := r.node(0)
 		switch {
 		case limited.N == 0:
 			return fmt.Errorf("%s:%d: an object is larger than %d MiB", l.file, r.line, maxSize>>20)
@@ -44,6 +44,10 @@ func (l *List) streamObjects(in io.Reader) error {
 			return fmt.Errorf("%s:%d: the list of Kubernetes objects is truncated or invalid: %w", l.file, r.line, err)
 		}
 		r.eachItem(root)
+		r.used = 0
+	}
+	if r.err != io.EOF {
+		return r.err
 	}
 	return nil
 }
@@ -75,7 +79,7 @@ func (l *List) searchObject(object *yaml.Node) []finding {
 		}
 		status.Content = nil // a node lists all images on its disk, and a pod repeats its own under other names
 	}
-	s.node(object, "")
+	s.search(object)
 	s.sweep(object, "")
 	for i := range s.found {
 		s.found[i].inKubernetes = true
@@ -93,26 +97,28 @@ func isSecret(object *yaml.Node) bool {
 }
 
 func (l *List) addToCluster(object *yaml.Node) error {
-	text, err := json.Marshal(map[string]any{"apiVersion": "v1", "items": []any{plainValue(object)}})
+	text, err := json.Marshal(map[string]any{"apiVersion": "v1", "items": []any{plainValue(object, workloads.UsedFields)}})
 	if err != nil {
 		return err
 	}
 	return l.cluster.Read(bytes.NewReader(text))
 }
 
-// plainValue converts a node for encoding/json. It keeps only strings, and does not expand aliases.
-func plainValue(n *yaml.Node) any {
+// plainValue converts the wanted parts of a node for encoding/json. It keeps only strings, and does not expand aliases.
+func plainValue(n *yaml.Node, wanted workloads.Fields) any {
 	switch {
 	case n.Kind == yaml.MappingNode:
 		fields := map[string]any{}
 		for key, value := range Children(n) {
-			fields[key.Value] = plainValue(value)
+			if below, isWanted := wanted[strings.ToLower(key.Value)]; isWanted || wanted == nil {
+				fields[key.Value] = plainValue(value, below)
+			}
 		}
 		return fields
 	case n.Kind == yaml.SequenceNode:
 		var items []any
 		for _, item := range n.Content {
-			items = append(items, plainValue(item))
+			items = append(items, plainValue(item, wanted))
 		}
 		return items
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!str":

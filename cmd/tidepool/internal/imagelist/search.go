@@ -19,6 +19,7 @@ type finding struct {
 	unclear string // why it cannot be taken
 
 	isSuspicion  bool // it is only reported, and does not change the exit code
+	isFile       bool // or a chart, rather than an image
 	inKubernetes bool // a short name means docker.io
 	hasFinished  bool // it is in a pod that never starts again
 }
@@ -27,6 +28,7 @@ type finding struct {
 type imageSearch struct {
 	found        []finding
 	inKubernetes bool
+	hasHub       bool // the document sets a registry for its short names
 }
 
 func (s *imageSearch) take(line int, text string) {
@@ -39,6 +41,13 @@ func (s *imageSearch) addDoubtful(line int, text, why string) {
 
 func (s *imageSearch) suspect(line int, text, why string) {
 	s.found = append(s.found, finding{line: line, text: text, unclear: why, isSuspicion: true})
+}
+
+// search searches a whole document.
+func (s *imageSearch) search(root *yaml.Node) {
+	s.hasHub = hasHub(root)
+	s.includes(root)
+	s.node(root, "")
 }
 
 // node searches a node that has this key.
@@ -91,6 +100,7 @@ func (s *imageSearch) sequence(n *yaml.Node, key string) {
 		key = "images"
 	}
 	for i, c := range n.Content {
+		s.reference(key, key, c)
 		s.node(c, key)
 		if i > 0 && (key == "args" || key == "command") {
 			s.argument(c.Line, n.Content[i-1].Value, c.Value)
@@ -102,16 +112,31 @@ func (s *imageSearch) sequence(n *yaml.Node, key string) {
 var bookkeeping = []string{"labels", "matchlabels", "selector", "nodeselector", "managedfields"}
 
 func (s *imageSearch) mapping(n *yaml.Node, key string) {
-	fields := scalars(n)
+	if key == "env" && Child(n, "name").Value != "" {
+		s.setting(n.Line, Child(n, "name").Value, cmp.Or(Child(n, "value").Alias, Child(n, "value")).Value)
+		return
+	}
 	if isSecret(n) {
 		return
 	}
+	var fields map[string]string
+	if mayNameImage(n, key) {
+		fields = scalars(n)
+	}
 	name := imageOf(fields, key)
 	isShort := fields["image"] != "" && !strings.Contains(fields["image"], "/")
+	isBare := isShort && !hasVersion(fields["image"]) && fields["hub"]+fields["registry"]+fields["repository"] == ""
 	isSettled := true // the key image needs no further look
 	switch {
+	case name != "" && name == fields["newname"] && !hasVersion(name):
+		s.addDoubtful(n.Line, name, "it keeps the tag of the manifests: use the output of kustomize build")
+	case isBare && s.hasHub:
+		s.addDoubtful(Child(n, "image").Line, fields["image"], "its registry is the hub that is set elsewhere: use the output of helm template")
 	case name != "":
 		s.take(n.Line, name)
+	case fields["image"] == "" && isHub(fields["hub"]):
+		s.unfollowed(Child(n, "hub").Line, fields["hub"])
+		isSettled = false
 	case isShort && !s.inKubernetes && !Child(n, "build").IsZero():
 		s.suspect(n.Line, fields["image"], "Compose builds it; if it is pulled too, add it to the command line")
 	case isShort && fields["enabled"] == "false" && !hasVersion(fields["image"]):
@@ -119,13 +144,12 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 	default:
 		isSettled = false
 	}
-	if key == "env" && fields["name"] != "" {
-		s.setting(n.Line, fields["name"], fields["value"])
-		return
-	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		below, value := strings.ToLower(n.Content[i].Value), n.Content[i+1]
+		s.reference(key, below, value)
 		switch {
+		case key == "services" && below == "name": // GitLab's long form
+			s.reference(key, key, value)
 		case isSettled && below == "image" && value.Kind != yaml.MappingNode:
 		case s.inKubernetes && slices.Contains(bookkeeping, below):
 		case name != "" && value.Kind == yaml.ScalarNode && !imageSetting.MatchString(below): // a part of the name
@@ -146,6 +170,18 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 			s.node(value, below)
 		}
 	}
+}
+
+// mayNameImage reports whether the values of a mapping with this key can be the parts of an image. Those of most mappings cannot.
+func mayNameImage(n *yaml.Node, key string) bool {
+	for i := 0; i < len(n.Content); i += 2 {
+		for _, part := range []string{"image", "repository", "hub"} {
+			if name := n.Content[i].Value; len(name) == len(part) && strings.EqualFold(name, part) {
+				return true
+			}
+		}
+	}
+	return strings.HasSuffix(key, "image") || key == "images"
 }
 
 // inText takes the values behind image: in a text that begins at a line, as far as isImage accepts them.
@@ -190,6 +226,10 @@ func (s *imageSearch) argument(line int, before, word string) {
 
 // setting looks at the value of an argument or a variable. Operators get the images that they start in this way.
 func (s *imageSearch) setting(line int, name, value string) {
+	isPathOrURL := strings.HasPrefix(value, "/") || strings.Contains(value, "://")
+	if isPathOrURL || !strings.ContainsAny(value, ":/") { // spares most values the regular expressions
+		return
+	}
 	value = unquoted(value)
 	switch isImage := imageSetting.MatchString(name); {
 	case isCredential(name):
@@ -224,6 +264,10 @@ func imageOf(fields map[string]string, key string) string {
 	tag := cmp.Or(fields["newtag"], fields["tag"], fields["imagetag"])
 	digest := fields["digest"]
 	_, hasTag := fields["tag"]
+	registry := fields["registry"]
+	if isHub(fields["hub"]) && !strings.Contains(fields["image"], "/") {
+		registry = fields["hub"]
+	}
 	switch image := fields["image"]; {
 	case hasVersion(image):
 		return ""
@@ -233,7 +277,7 @@ func imageOf(fields map[string]string, key string) string {
 	case image != "" && (isImage || strings.Contains(image, "/")) && fields["version"] != "":
 		name = image
 		tag = cmp.Or(tag, fields["version"])
-	case image != "" && tag+digest != "":
+	case image != "" && tag+digest != "", image != "" && registry != "" && !strings.Contains(image, "/"):
 		name = image
 	case !isImage && !hasTag:
 		return ""
@@ -248,7 +292,7 @@ func imageOf(fields map[string]string, key string) string {
 	if name == "" {
 		return ""
 	}
-	if registry := fields["registry"]; registry != "" && !strings.HasPrefix(name, registry+"/") {
+	if registry != "" && !strings.HasPrefix(name, registry+"/") {
 		name = registry + "/" + name
 	}
 	switch {

@@ -64,7 +64,7 @@ func isCredentialFlag(word string) bool {
 
 // sweepText takes the images in the value of a setting that is named for images, and reports those in any other.
 func (s *imageSearch) sweepText(line int, name, text string) {
-	mayHaveImages := strings.Contains(text, "/") && strings.Contains(text, ":") // spares most values the regular expressions
+	mayHaveImages := strings.Contains(text, ":") && (!s.inKubernetes || strings.Contains(text, "/")) // spares most values the regular expressions
 	if !mayHaveImages || isCredential(name) || secretKind.MatchString(text) {
 		return
 	}
@@ -73,21 +73,38 @@ func (s *imageSearch) sweepText(line int, name, text string) {
 	for one := range strings.Lines(text) {
 		before := ""
 		for word := range strings.FieldsFuncSeq(one, isSeparator) {
+			hasScheme := strings.HasPrefix(word, "docker://") || strings.HasPrefix(word, "oci://")
 			word = strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(word, "docker://"), "oci://"), ".:")
-			isImage := isComplete(word) || taggedImage.MatchString(word) && versionedImage.MatchString(word)
+			isImage := !strings.Contains(word, "://") && (isComplete(word) || taggedImage.MatchString(word) && versionedImage.MatchString(word))
 			switch {
 			case word == "":
 				continue
-			case !isImage, isCredential(before) && !strings.Contains(before, "/"):
-			case holdsImages:
+			case !isImage && !s.resemblesImage(word, hasScheme), isCredential(before) && !strings.Contains(before, "/"):
+			case isImage && holdsImages:
 				s.take(line, word)
 			default:
-				s.suspect(line, word, "it looks like an image, but nothing here says that it is one; if it is, add it to the command line")
+				s.suspect(line, word, mayBeImage)
 			}
 			before = word
 		}
 		line++
 	}
+}
+
+var (
+	// shortImage matches a name whose tag is a version, as in node:22-alpine, and commonPort the ports that look like one.
+	shortImage = regexp.MustCompile(`^[a-z]` + repositoryForm + `:(?:latest|v?(?:\d{1,2}|\d{1,4}(?:\.\d+)+)(?:-[a-z][\w.-]*)?)$`)
+	commonPort = regexp.MustCompile(`:(?:0|21|22|25|53|80)$`)
+	// containerID matches what follows docker:// in the status of a container.
+	containerID = regexp.MustCompile(`^(?:sha256:)?[0-9a-f]{64}$`)
+)
+
+// resemblesImage reports whether a word may be an image or a chart although it lacks a registry or a tag.
+func (s *imageSearch) resemblesImage(word string, hasScheme bool) bool {
+	if hasScheme {
+		return !containerID.MatchString(word)
+	}
+	return !s.inKubernetes && shortImage.MatchString(word) && !commonPort.MatchString(word)
 }
 
 // secretKind matches a Secret in text that has not been parsed.

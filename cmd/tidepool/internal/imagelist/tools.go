@@ -74,7 +74,7 @@ func isSkopeoSync(root *yaml.Node) bool {
 	for key, n := range Children(root) {
 		host, _, _ := strings.Cut(key.Value, "/")
 		for below := range Children(n) {
-			if cli.RegistryHost.MatchString(host) && strings.HasPrefix(below.Value, "images") {
+			if strings.HasPrefix(below.Value, "images") && cli.RegistryHost.MatchString(host) {
 				return true
 			}
 		}
@@ -111,6 +111,9 @@ func Children(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 	}
 }
 
+// absent is the value of every missing key. It is never changed.
+var absent yaml.Node
+
 // Child returns the value of a key; an empty node if there is none.
 func Child(n *yaml.Node, key string) *yaml.Node {
 	for k, value := range Children(n) {
@@ -118,5 +121,5 @@ func Child(n *yaml.Node, key string) *yaml.Node {
 			return value
 		}
 	}
-	return &yaml.Node{}
+	return &absent
 }
