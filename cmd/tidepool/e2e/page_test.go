@@ -165,7 +165,15 @@ func usesEverything(t *testing.T, ctx context.Context, withRules bool) {
 func showsEveryView(s *uiSite, b tab) {
 	s.request("GET", "/v2/library/typo/manifests/1", "", nil)
 	before := s.registry.Count()
-	b.goTo("#/", "Outage readiness", "Hit rate", "Time to first byte", "Money saved", "98 of 100 left", "Disk")
+	b.goTo("#/", "Outage readiness", "Hit rate", "Time to first byte", "in the currency of uplink.price", "2 of 100 pulls used", "Disk",
+		"Largest repositories")
+	b.until(`document.querySelector("progress[aria-label^='Pulls used']").position === 0.02`) // it fills up, as the disk's does
+	const wantTicks = "2 6 6K 8.0 GiB 1.0 MiB 2.0 MiB 60 ms"
+	if got := b.eval(`import("/page/chart.js").then(({axisTop, scales: {count, bytes, seconds}}) =>
+		[[0, count], [5, count], [4969, count], [7 * 2 ** 30, bytes], [1000 * 1000, bytes], [2 ** 20, bytes], [0.052, seconds]]
+			.map(([highest, scale]) => scale.tick(axisTop(highest, scale))).join(" ").replaceAll("\u00a0", " "))`); got != wantTicks {
+		b.t.Errorf("the axes end at %q, want %q", got, wantTicks)
+	}
 	b.press("30 days")
 	b.sees("a[aria-current]", "30 days")
 	b.until(`document.title === "Healthy · Overview · tidepool"`) // in spite of the typo
@@ -262,7 +270,13 @@ func carriesOutActions(s *uiSite, b tab) {
 	b.sees(".copyable", moved)
 	s.serves(app, "1", moved)
 	b.confirm("Recall", "<b>GHSA-1</b>", "is recalled")
-	b.sees("main", "get an earlier image")
+	b.sees("main", "get an earlier image", "Clients do not get "+moved[:19])
+	b.sees(".facts > div", "Clients get", old)
+	b.isSound("withheld")
+	b.goTo("#/image/docker.io/library/app@"+moved, "An error: pulls fail")
+	b.goTo("#/images?sort=size")
+	b.sees("tr", "docker.io/library/app", "1 recalled", "KiB")
+	b.isSound("largest")
 	s.serves(app, "1", old)
 	b.goTo("#/recalled", "<b>GHSA-1</b>", "tidepool recall")
 	b.isSound("recalled")
@@ -289,6 +303,8 @@ func carriesOutActions(s *uiSite, b tab) {
 	b.sees("#toast", "was reloaded")
 	b.goTo("#/quarantined", "docker.io/library/new:1")
 	b.isSound("quarantined")
+	b.press("docker.io/library/new:1")
+	b.sees("main", "is in quarantine, so pulls fail")
 	b.confirm("Admit", "tested", "is admitted")
 	s.serves("library/new", "1", waiting)
 
@@ -357,6 +373,10 @@ func demoServes(t *testing.T, ctx context.Context) {
 	b.goTo("#/", "would survive an outage", "is in quarantine", "is recalled")
 	b.goTo("#/image/docker.io/library/nginx:1.27", "SBOM", "Scan report", "Roll back", "org.opencontainers.image.title")
 	b.isSound("demo-image")
+	b.goTo("#/image/docker.io/library/node:22-alpine", "Newer image quarantined", "Clients do not get")
+	b.until(`["suggested", "danger"].map(kind => [...document.querySelectorAll(".heading button." + kind)].map(b => b.textContent))
+		.join(" ") === "Admit Recall,Purge"`)
+	b.isSound("demo-quarantined")
 	if code := demo.stop(t); code != 0 || len(glob(t, filepath.Join(dir, "tidepool-demo-*"))) > 0 {
 		t.Errorf("the demo has exited with %d, want 0 and no files left", code)
 	}

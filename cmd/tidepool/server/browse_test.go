@@ -23,6 +23,7 @@ type listPage struct {
 	Repositories []struct {
 		Repository string
 		Tags       int
+		Size       int64 `json:"size_bytes"`
 	}
 	Tags []struct {
 		StoredImage
@@ -134,6 +135,43 @@ func TestListsMatchAModel(t *testing.T) {
 		w := inBubble(t, o)
 		checkLists(t, w, fillForLists(t, o, []*pool{w}, random, 2*time.Minute), random, 25, "name", "-name", "last_pull")
 	})
+}
+
+// TestRepositoriesBySize checks that sizes cover whatever is on the disks, and count a layer once however many tags have it.
+func TestRepositoriesBySize(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, n := range []int{1, 3} {
+		o := origintest.New()
+		members := membersOf(t, o, n, "in_use: {complete: never}\n")
+		const unit = 100_000
+		pull := func(name, tag string, seed uint64, units int64) {
+			img := o.PutImage(name, cmp.Or(tag, "unused"), origintest.Spec{Seed: seed, Layers: []origintest.Layer{{Size: units * unit, Form: origintest.Raw}}})
+			members[0].get("/v2/"+name+"/manifests/"+cmp.Or(tag, img.Top.Digest.String())).is(t, http.StatusOK)
+			members[0].get("/v2/"+name+"/blobs/"+img.Variants[0].Layers[0].Digest.String()).is(t, http.StatusOK)
+		}
+		pull("a/shared", "1", 1, 2)
+		pull("a/shared", "2", 1, 2)
+		pull("b/by-digest", "", 2, 20)
+		pull("c/two", "1", 3, 4)
+		pull("c/two", "2", 4, 4)
+		want := []string{"docker.io/b/by-digest (0)", "docker.io/c/two (2)", "docker.io/a/shared (2)"}
+		for _, w := range members {
+			awaitCopies(t, "sizes that add up to what the disks hold", func() bool {
+				var listed, held int64
+				for _, r := range docOf[listPage](t, w, "/api/v1/repositories?sort=size").Repositories {
+					listed += r.Size
+				}
+				for _, m := range members {
+					held += m.store.Stats().DiskBytes
+				}
+				return listed >= 30*unit && listed <= held && held-listed < unit
+			})
+			if got := listed(t, w, "repositories", url.Values{"sort": {"size"}}); !slices.Equal(got, want) {
+				t.Errorf("with %d members, the largest repositories are %q, want %q", n, got, want)
+			}
+		}
+	}
 }
 
 // TestBrowsingInCluster checks that every member shows the same lists, details and traffic, wherever their parts are.
@@ -282,6 +320,9 @@ func TestReadersBrowseOnlyWhatTheyMayPull(t *testing.T) {
 				if got := listed(t, w.pool, kind, nil, as(who)...); len(got) != want {
 					t.Errorf("%s sees the %s %q, want %d", who, kind, got, want)
 				}
+			}
+			if got := listed(t, w.pool, "repositories", url.Values{"sort": {"size"}}, as(who)...); len(got) != want {
+				t.Errorf("%s sees the largest repositories %q, want %d", who, got, want)
 			}
 		}
 		for _, route := range []string{"image", "attachment"} {

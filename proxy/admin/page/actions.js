@@ -16,6 +16,7 @@ import {toast} from "./widgets.js";
  * @property {string} [consequence] if set, the action must be confirmed
  * @property {boolean} [needsReason]
  * @property {boolean} [isDestructive]
+ * @property {boolean} [isSuggested] the image is waiting for it
  * @property {boolean} [removes] the image has no view afterwards
  * @property {string} [method]
  */
@@ -69,7 +70,8 @@ async function run(action) {
 /** @param {Action} action */
 function button(action) {
   const label = `${action.title} ${short(action.subject)}`.trim();
-  return h("button", {type: "button", "aria-label": label, onclick: () => run(action)}, action.title);
+  const kind = action.isDestructive ? "danger" : action.isSuggested ? "suggested" : "";
+  return h(`button.${kind}`, {type: "button", "aria-label": label, onclick: () => run(action)}, action.title);
 }
 
 /** @param {string} image */
@@ -95,7 +97,7 @@ export const remove = image => button({title: "Delete", subject: image, path: "d
 
 /** @param {string} image with a digest */
 export const admit = image => button({title: "Admit", subject: image, path: "admit", body: because => ({image, because}),
-  done: `${image} is admitted.`,
+  done: `${image} is admitted.`, isSuggested: true,
   consequence: "This ends the quarantine of this digest. Clients get it immediately.", needsReason: true});
 
 /** @param {string} image with a digest */

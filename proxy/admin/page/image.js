@@ -5,7 +5,7 @@ import {update, use} from "./api.js";
 import {clientsUrl, useStatus} from "./documents.js";
 import {h} from "./dom.js";
 import {count, plural, relative, sentence, shellWord, short, size, sum} from "./format.js";
-import {scanText, stateBadge} from "./images.js";
+import {scanText, stateBadge, tagBadge} from "./images.js";
 import {href, hrefWith, withQuery} from "./route.js";
 import {badge, card, copyable, digest, empty, facts, heading, incomplete, loaded, table, time} from "./widgets.js";
 
@@ -17,23 +17,26 @@ const isPushed = i => i.pins.includes("push");
 /** @param {Api.Image} i */
 function actions(i) {
   const name = nameOf(i), exact = `${i.repository}@${i.digest}`, isHeld = i.pins.includes("held tag");
+  const isRecalled = i.serving.state === "recalled";
   return [
     i.serving.state === "quarantined" && admit(exact),
     isHeld && release(name),
     i.tag && !isPushed(i) && !isHeld && refresh(name),
     !isPushed(i) && (i.pins.includes("operator") ? unpin(name) : pin(name)),
-    i.serving.state === "recalled" ? undoRecall(exact) : recall(exact),
-    isPushed(i) ? remove(name) : purge(name),
+    isRecalled && undoRecall(exact),
+    h("div.controls.apart", {}, !isRecalled && recall(exact), isPushed(i) ? remove(name) : purge(name)),
   ];
 }
 
 /** @param {Api.Image} i */
 function summary(i) {
   const name = nameOf(i).replace(/^([^/:]*):/, "$1."); // a path cannot contain a registry's port
+  const served = i.serving.digest;
   return h("section.card", {}, facts([
     ["Pull", copyable(`docker pull ${shellWord(`${clientsUrl().replace(/^\w+:\/\//, "")}/${name}`)}`, "the pull command")],
-    ["Digest", copyable(i.digest, "the digest")],
-  ]));
+    ["Clients get", served ? copyable(served, "the digest") : badge("An error: pulls fail", "warning")],
+  ]), served !== i.digest && h("p.note.warning", {}, "Clients do not get ", digest(i.digest), ", which this page describes. ",
+    served && h("a", {href: href("image", `${i.repository}@${served}`)}, "Show the image that they get")));
 }
 
 /**
@@ -41,12 +44,10 @@ function summary(i) {
  * @param {boolean} isAdmin
  */
 function serving(i, isAdmin) {
-  const {digest: served, reason, checked, until} = i.serving;
+  const {reason, checked, until} = i.serving;
   const scan = isAdmin ? useStatus().data?.waiting?.find(x => x.image === nameOf(i) && x.newest === i.digest)?.scan : undefined;
   const why = withQuery(clientsUrl() + "/why", {image: nameOf(i)});
   return card("What clients get", h("a", {href: why}, "Test a pull"), h("p", {}, short(reason)), facts([
-    ["Digest", !served ? badge("None: pulls fail", "warning")
-      : served === i.digest ? digest(served) : h("a", {href: href("image", `${i.repository}@${served}`)}, digest(served))],
     ["Last checked", checked && time(checked)],
     ["Released", until && relative(until)],
     ["Scan", scanText(scan)],
@@ -174,6 +175,12 @@ export function image({name, params}, isAdmin) {
   /** @type {import("./api.js").Resource<Api.Image>} */
   const resource = use(withQuery("/api/v1/image", {image: name}), 15);
   const i = resource.data;
+  const isMissing = resource.error?.status === 404;
+  const waiting = isAdmin && isMissing && useStatus().data?.waiting?.find(x => x.image === name && !x.served && !x.dry_run);
+  if (waiting) {
+    return [heading([name, stateBadge("quarantined")], "", admit(`${name.replace(/:[^:/]*$/, "")}@${waiting.newest}`)),
+      empty("Its only version is in quarantine, so pulls fail", `It is released ${waiting.from ? relative(waiting.from) : "when admitted"}.`)];
+  }
   if (!i) {
     return [heading(short(name)), resource.error?.status !== 404 ? loaded(resource, () => "") : empty(sentence(short(resource.error.message)),
       "It may have been evicted, or never pulled. ", h("a", {href: href("images")}, "Browse the stored images"))];
@@ -181,7 +188,7 @@ export function image({name, params}, isAdmin) {
   const chosen = i.platforms.find(p => p.digest === params.get("platform")) ?? i.platforms.find(p => !p.missing);
   const badges = [isPushed(i) ? badge("Pushed", "info") : i.pins.includes("held tag") ? badge("Held", "warning")
     : i.pins.length > 0 && badge("Pinned", "good"),
-    stateBadge(i.serving.state)];
+    tagBadge({state: i.serving.state, fails: !i.serving.digest || i.serving.digest === i.digest})];
   return [
     h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images"),
       h("a", {href: href("tags", i.repository)}, i.repository)),

@@ -27,7 +27,7 @@ export function stateBadge(state) {
  * A tag's row has the digest that clients get, so its state may be that of a newer image.
  * @param {{state?: Api.ImageState, fails?: boolean}} tag
  */
-function tagBadge({state, fails}) {
+export function tagBadge({state, fails}) {
   return !state || fails || state === "deleted_upstream" ? stateBadge(state) : badge(`Newer image ${state}`, "warning");
 }
 
@@ -82,16 +82,40 @@ function pagedList(kind, {name, params}, orders, show) {
     }));
 }
 
+/** @param {string} image with a tag or a digest */
+const repositoryOf = image => image.replace(/(@.*|:[^:/]*)$/, "");
+
+/** @param {string} repository Returns a link for each list of images that need attention, if the repository has some in it. */
+function attentionBadges(repository) {
+  const status = useStatus().data;
+  /** @type {[string, string, {image: string}[] | undefined][]} */
+  const lists = [["quarantined", "quarantined", status?.waiting], ["recalled", "recalled", useRecalls().data?.images],
+    ["deleted", "deleted upstream", status?.vanished?.images]];
+  return lists.map(([view, state, images = []]) => {
+    const n = images.filter(x => repositoryOf(x.image) === repository).length;
+    return n > 0 && h("a", {href: href(view)}, badge(`${count(n)} ${state}`, "warning"));
+  });
+}
+
+/**
+ * @param {Api.Repository} r
+ * @param {import("./route.js").Params} params of the list of its tags
+ */
+export const repositoryLink = (r, params = {}) => r.tags > 0 ? h("a", {href: href("tags", r.repository, params)}, r.repository)
+  : h("span", {}, r.repository);
+
 /**
  * @param {Route} route
  * @param {boolean} isAdmin
  */
 export function repositories(route, isAdmin) {
   const kept = {search: route.params.get("search") ?? "", filter: route.params.get("filter") ?? ""};
-  return [listsHeading(route, isAdmin), pagedList("repositories", route, {...tagOrders, tags: "Most tags"}, page =>
-    table(["Repository|name", (kept.search || kept.filter ? "Matching tags" : "Tags") + "|number", "Last pull|number"],
-      (page.repositories ?? []).map(r =>
-      [[h("a", {href: href("tags", r.repository, kept)}, r.repository), originBadge(r)], count(r.tags), time(r.last_pull)])))];
+  const columns = ["Repository|name", (kept.search || kept.filter ? "Matching tags" : "Tags") + "|number", "On disk|number", "Last pull|number"];
+  /** @param {Api.Repository} r */
+  const row = r => [[repositoryLink(r, kept), originBadge(r), r.tags === 0 && badge("No tags"), isAdmin && attentionBadges(r.repository)],
+    count(r.tags), size(r.size_bytes), time(r.last_pull)];
+  return [listsHeading(route, isAdmin),
+    pagedList("repositories", route, {...tagOrders, tags: "Most tags", size: "Largest"}, page => table(columns, (page.repositories ?? []).map(row)))];
 }
 
 /** @param {Api.Tag} tag */

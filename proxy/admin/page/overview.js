@@ -1,10 +1,11 @@
 // The Overview: problems, outage readiness, traffic, savings, rate limits and storage.
 
 import {use} from "./api.js";
-import {barChart, quantile} from "./chart.js";
+import {barChart, quantile, scales} from "./chart.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
 import {count, dateTime, duration, percent, plural, relative, size, sum} from "./format.js";
+import {repositoryLink} from "./images.js";
 import {textOf, useProblems} from "./problems.js";
 import {href, hrefWith} from "./route.js";
 import {rateLimits} from "./upstreams.js";
@@ -60,7 +61,7 @@ function trafficMetric(steps) {
   const sent = sum(steps, s => s.sent);
   return metric("Traffic", size(sent), `${size(sum(steps, s => s.cached))} from the cache`,
     barChart("Bytes sent to clients", [{name: "Cache", color: "accent"}, {name: "Upstream", color: "neutral"}],
-      steps.map(s => ({label: s.label, values: [s.cached, Math.max(0, s.sent - s.cached)]})), size));
+      steps.map(s => ({label: s.label, values: [s.cached, Math.max(0, s.sent - s.cached)]})), scales.bytes));
 }
 
 /** @param {Api.Day[]} days */
@@ -69,7 +70,7 @@ const dailyTraffic = days => trafficMetric(days.map(d => ({label: dayFormat.form
 /** @param {Api.Day[]} days */
 function dailyPulls(days) {
   return barChart("Pulls saved per day", [{name: "Pulls saved", color: "accent"}],
-    days.map(d => ({label: dayFormat.format(new Date(d.day)), values: [d.saved.pulls]})), count);
+    days.map(d => ({label: dayFormat.format(new Date(d.day)), values: [d.saved.pulls]})), scales.count);
 }
 
 /**
@@ -86,14 +87,15 @@ function metrics({points, step_s: step, latency_bounds_s: bounds, silent}, days)
   const served = total("hits") + total("misses"), latency = bounds.map((_, i) => sum(points, p => p.latency[i]));
   return [incomplete(silent), h("div.grid.four", {},
     metric("Hit rate", percent(total("hits"), served), `of ${plural(served, "request")}`,
-      barChart("Requests", [{name: "Hits", color: "accent"}, {name: "Misses", color: "neutral"}], bars(p => [p.hits, p.misses]), count)),
+      barChart("Requests", [{name: "Hits", color: "accent"}, {name: "Misses", color: "neutral"}], bars(p => [p.hits, p.misses]), scales.count)),
     days ? dailyTraffic(days) : trafficMetric(points.map(p => ({label: label(p), sent: p.sent_bytes, cached: p.cached_bytes}))),
     metric("Errors", count(total("errors")), `${percent(total("errors"), total("requests"))} of requests`,
       barChart("Failed requests", [{name: "Errors", color: "warning"}, {name: "Rejected", color: "neutral"}], bars(p => [p.errors, p.rejected]),
-        count)),
+        scales.count)),
     metric("Time to first byte", served ? duration(quantile(latency, bounds, 0.5)) : "–",
       served ? `median; 95% within ${duration(quantile(latency, bounds, 0.95))}` : "median",
-      barChart("Time to first byte", [{name: "95th percentile", color: "pale"}], bars(p => [quantile(p.latency, bounds, 0.95)]), duration)))];
+      barChart("Time to first byte", [{name: "95th percentile", color: "pale"}], bars(p => [quantile(p.latency, bounds, 0.95)]),
+        scales.seconds)))];
 }
 
 /**
@@ -114,7 +116,8 @@ function savings(days, report) {
     ["Sent between members", report?.between_members_bytes &&
       value(size(report.between_members_bytes), `${size(report.between_zones_bytes ?? 0)} between zones`) || ""],
     ["Waiting time saved", report && report.saved_seconds >= 1 && value(duration(report.saved_seconds), "estimated")],
-    ["Money saved", report?.price && value((report.price * (bytes + byDeltas) / 1e9).toFixed(2), `at ${report.price} per GB`) || ""],
+    ["Money saved", report?.price && value((report.price * (bytes + byDeltas) / 1e9).toFixed(2),
+      `in the currency of uplink.price, at ${report.price} per GB`) || ""],
   ]), dailyPulls(days)];
 }
 
@@ -133,6 +136,12 @@ function storage({disk, memory, cluster}) {
       : gauge("Disk", disk.used_bytes, disk.budget_bytes),
     gauge("Memory" + here, memory.used_bytes, memory.budget_bytes),
   ];
+}
+
+/** @param {Api.Page} page */
+function largest({repositories = []}) {
+  return repositories.length > 0 && [table(["Largest repositories|name", "On disk|number"], repositories.map(r => [repositoryLink(r), size(r.size_bytes)])),
+    h("a", {href: href("images", "", {sort: "size"})}, "All repositories by size")];
 }
 
 function readerOverview() {
@@ -160,7 +169,8 @@ export function overview({params}, isAdmin) {
       segments("Period", Object.entries(periods).map(([name, title]) => [title, hrefWith({period: name}), name === period]))),
     loaded(traffic, data => metrics(data, period === "month" ? days.data?.days : undefined)),
     h("div.grid.two", {},
-      card("Savings", "30 days", loaded(days, data => savings(data.days, report))),
-      h("div.stack", {}, card("Rate limits", "", loaded(status, data => rateLimits(data.upstreams))), card("Storage", "", loaded(status, storage)))),
+      h("div.stack", {}, card("Savings", "30 days", loaded(days, data => savings(data.days, report))),
+        card("Rate limits", "", loaded(status, data => rateLimits(data.upstreams)))),
+      card("Storage", "", loaded(status, storage), loaded(use("/api/v1/repositories?sort=size&limit=7", 60), largest))),
   ];
 }

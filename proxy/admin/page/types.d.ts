@@ -76,7 +76,7 @@ declare namespace Api {
   }
 
   interface Page { total?: number; more: boolean; silent?: string[]; repositories?: Repository[]; tags?: Tag[] }
-  interface Repository { repository: string; tags: number; pinned: boolean; pushed: boolean; last_pull?: string }
+  interface Repository { repository: string; tags: number; size_bytes: number; pinned: boolean; pushed: boolean; last_pull?: string }
   interface Tag {
     image: string; digest: string; whole: boolean; platforms?: string[]; size_bytes: number; pinned: boolean; pushed: boolean; last_pull?: string;
     state?: ImageState;

@@ -23,8 +23,8 @@ function limit(upstream, {account, limit: most, remaining, blocked_until: blocke
     : upstream.pulls_denied ? `Pulls are being denied: ${upstream.pulls_denied.reason}.`
     : usedUp && isFuture(usedUp) ? `At the current rate, it runs out ${relative(usedUp)}.` : "";
   return (isKnown || forecast) && h("div.gauge", {}, h("span", {}, name),
-    isKnown && h("span.muted", {}, `${count(remaining)} of ${count(most)} left`),
-    bar(remaining ?? 0, most ?? 1, `Pulls left at ${name}`, forecast ? "warning" : ""),
+    isKnown && h("span.muted", {}, `${count(Math.max(0, most - remaining))} of ${count(most)} pulls used`),
+    bar((most ?? 1) - (remaining ?? 0), most ?? 1, `Pulls used at ${name}`, forecast ? "warning" : ""),
     h("span.muted.wide", {}, forecast || (remaining === 0 ? "Used up." : "Enough at the current rate.")));
 }
 

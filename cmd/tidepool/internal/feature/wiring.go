@@ -20,6 +20,7 @@ type StoreWiring interface {
 	PushRecalled(context.Context, cache.Push) (cache.Pushed, error)
 	ReplaceList(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int)
 	ListDigests(list string, digests []content.Digest, isComplete bool)
+	RepositorySizes() map[string]int64
 	CheckPeers(peers any) error
 	CheckWarmStore(store any) error
 }

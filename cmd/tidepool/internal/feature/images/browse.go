@@ -38,6 +38,7 @@ type repository struct {
 	Pinned bool      `json:"pinned"`
 	Pushed bool      `json:"pushed"`
 	Pulled time.Time `json:"last_pull,omitzero"`
+	Size   int64     `json:"size_bytes"` // of all its content, on the disks of all members
 }
 
 // tagList is the document GET /api/v1/tags.
@@ -47,19 +48,34 @@ type tagList struct {
 }
 
 func (s *service) repositories(r *http.Request) (repositoryList, error) {
-	rows, p, err := s.page(r, true)
-	doc := repositoryList{p, []repository{}}
-	for _, x := range rows {
-		doc.Repositories = append(doc.Repositories, repository{x.Repository, x.Stored, x.Pinned, x.Pushed, x.Pulled})
+	q, offset, err := parseListQuery(r.URL.Query(), true)
+	if err != nil {
+		return repositoryList{}, err
 	}
-	return doc, err
+	if q.Sort == bySize {
+		return s.largestRepositories(r.Context(), q, offset), nil
+	}
+	doc, _ := s.repositoriesBy(r.Context(), q, offset)
+	return doc, nil
+}
+
+// repositoriesBy returns a page of the repositories that have tags, and the sizes of all repositories.
+func (s *service) repositoriesBy(ctx context.Context, q listQuery, offset int) (doc repositoryList, sizes map[string]int64) {
+	rows, p := s.page(ctx, q, offset)
+	sizes, p.Silent = s.repositorySizes(ctx, p.Silent)
+	doc = repositoryList{p, []repository{}}
+	for _, x := range rows {
+		doc.Repositories = append(doc.Repositories, repository{x.Repository, x.Stored, x.Pinned, x.Pushed, x.Pulled, sizes[x.Repository]})
+	}
+	return doc, sizes
 }
 
 func (s *service) tags(r *http.Request) (tagList, error) {
-	rows, p, err := s.page(r, false)
+	q, offset, err := parseListQuery(r.URL.Query(), false)
 	if err != nil {
 		return tagList{}, err
 	}
+	rows, p := s.page(r.Context(), q, offset)
 	v := s.newViewer(p.Silent)
 	doc := tagList{p, []StoredImage{}}
 	for _, i := range v.survey(r.Context(), rows) {
@@ -69,18 +85,13 @@ func (s *service) tags(r *http.Request) (tagList, error) {
 	return doc, nil
 }
 
-// page returns the rows that a request selects, from all members and the bucket.
-func (s *service) page(r *http.Request, byRepository bool) (rows []*row, p paging, err error) {
-	q, offset, err := parseListQuery(r.URL.Query())
-	if err != nil {
-		return nil, p, err
-	}
-	q.ByRepository, p.Schema = byRepository, feature.Schema
-	ctx := r.Context()
+// page returns the rows that a query selects, from all members and the bucket.
+func (s *service) page(ctx context.Context, q listQuery, offset int) (rows []*row, p paging) {
+	p.Schema = feature.Schema
 	if s.Cluster == nil && s.Bucket == nil {
 		a := s.ask(ctx, s.local, q)
 		p.Total, p.More = &a.Total, a.Total > q.Limit
-		return a.Rows[min(offset, len(a.Rows)):], p, nil
+		return a.Rows[min(offset, len(a.Rows)):], p
 	}
 	for wider := q; ; wider.Limit *= 2 { // other members do not know which rows the client may see
 		rows, p.More, p.Silent = s.gather(ctx, wider, p.Silent)
@@ -93,11 +104,11 @@ func (s *service) page(r *http.Request, byRepository bool) (rows []*row, p pagin
 		q.Only = append(q.Only, x.name())
 	}
 	if q.Only == nil {
-		return nil, p, nil
+		return nil, p
 	}
 	// One member stores a tag and another one has served it, and each of these rows may have been cut off.
 	rows, _, p.Silent = s.gather(ctx, q, p.Silent)
-	return slices.DeleteFunc(rows, func(x *row) bool { return x.Stored == 0 }), p, nil
+	return slices.DeleteFunc(rows, func(x *row) bool { return x.Stored == 0 }), p
 }
 
 // ask runs a query on an index. After an error the total is negative.

@@ -18,6 +18,7 @@ type service struct {
 	pullers *recentPullers
 
 	local, inBucket *tagIndex
+	sizes           sizeCache
 }
 
 var (
@@ -86,6 +87,7 @@ func (s *service) serveBrowsing(r *feature.Routes, find feature.Find) {
 	r.Describe(browseDescription)
 	r.Operators = s.forgetAfterChanges(r.Operators)
 	r.Members.Handle("POST "+memberListPath, shared.Answer(s.answerList))
+	r.Members.Handle("POST "+memberSizesPath, shared.Answer(s.ownSizes))
 	r.Members.Handle("POST "+memberPeekPath, shared.Answer(s.answerPeek))
 	r.Members.Handle("POST "+memberUsePath, shared.Answer(s.answerUse))
 	r.ObserveUse(s.recordPuller)

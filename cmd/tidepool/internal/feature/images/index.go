@@ -178,6 +178,7 @@ func (s *service) forgetAfterChanges(next http.Handler) http.Handler {
 		if r.Method == http.MethodPost {
 			s.local.current.Store(nil)
 			s.inBucket.current.Store(nil)
+			s.sizes.forget()
 		}
 	})
 }

@@ -88,12 +88,14 @@ components:
     listSort:
       name: sort
       in: query
-      description: last_pull puts the latest pull first, and tags the repository with the most tags.
-      schema: {type: string, enum: [name, -name, last_pull, tags], default: name}
+      description: >-
+        last_pull puts the latest pull first, and tags the repository with the most tags. size is only for repositories: it puts the largest
+        first, and includes those without tags.
+      schema: {type: string, enum: [name, -name, last_pull, tags, size], default: name}
     listOffset: {name: offset, in: query, schema: {type: integer, minimum: 0, maximum: 10000000, default: 0}}
     listLimit: {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}}
   schemas:
-    ListTotal: {type: integer, description: The number of rows on all pages. Absent in a cluster and with a bucket.}
+    ListTotal: {type: integer, description: The number of rows on all pages. Usually absent in a cluster and with a bucket.}
     TextMap: {type: object, additionalProperties: {type: string}}
     RepositoryPage:
       type: object
@@ -109,10 +111,13 @@ components:
           items:
             type: object
             additionalProperties: false
-            required: [repository, tags, pinned, pushed]
+            required: [repository, tags, pinned, pushed, size_bytes]
             properties:
               repository: {type: string}
               tags: {type: integer}
+              size_bytes:
+                type: integer
+                description: All its content on the disks of all members, whatever the search. A layer counts in each repository that has it.
               pinned: {type: boolean}
               pushed: {type: boolean}
               last_pull: {type: string, format: date-time}

@@ -49,11 +49,11 @@ var filters = map[string]func(*row) bool{
 const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
 // parseListQuery reads the parameters of a request. The Limit of the query includes the rows before the offset.
-func parseListQuery(v url.Values) (q listQuery, offset int, err error) {
+func parseListQuery(v url.Values, byRepository bool) (q listQuery, offset int, err error) {
 	q = listQuery{Repository: v.Get("repository"), Search: strings.ToLower(warm.Clean(v.Get("search"))), Filter: v.Get("filter"),
-		Sort: cmp.Or(v.Get("sort"), "name")}
-	if orders[q.Sort] == nil {
-		return q, 0, fmt.Errorf("sort is %.40q: write name, -name, last_pull or tags", q.Sort)
+		Sort: cmp.Or(v.Get("sort"), "name"), ByRepository: byRepository}
+	if orders[q.Sort] == nil && !(byRepository && q.Sort == bySize) {
+		return q, 0, fmt.Errorf("sort is %.40q: write name, -name, last_pull or tags, or size for repositories", q.Sort)
 	}
 	if filters[q.Filter] == nil {
 		return q, 0, fmt.Errorf("filter is %.40q: write cached, pushed or pinned", q.Filter)
