@@ -102,7 +102,7 @@ func (l *List) addFindings(all []finding) {
 		case strings.HasSuffix(text, ":"):
 			l.reject(f.line, "%q has no tag here: use the output of helm template", strings.TrimSuffix(text, ":"))
 		default:
-			if variableDefault.MatchString(f.text) {
+			if strings.Contains(f.text, "$") && variableDefault.MatchString(f.text) {
 				l.notes = append(l.notes, l.at(f.line, "%s is read as %s; for other values, use the output of docker compose config", f.text, text))
 			}
 			isOnlyFinished := f.hasFinished && (!l.seen[image] || l.finished[image])

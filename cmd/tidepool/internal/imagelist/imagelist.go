@@ -142,6 +142,10 @@ func (l *List) reject(n int, format string, args ...any) {
 }
 
 func (l *List) add(n int, text string) {
+	if l.seen[text] { // as for most pods
+		delete(l.finished, text)
+		return
+	}
 	image := warm.Clean(text)
 	item, err := warm.Parse(image)
 	if err == nil && !imageName.MatchString(item.Name) {

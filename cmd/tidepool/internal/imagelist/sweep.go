@@ -19,7 +19,7 @@ var (
 
 // repeatsImages reports whether tools use a key to repeat an image by another name, or to keep an earlier one.
 func repeatsImages(key string) bool {
-	is := func(known string) bool { return strings.EqualFold(key, known) }
+	is := func(known string) bool { return len(key) == len(known) && strings.EqualFold(key, known) }
 	return slices.ContainsFunc([]string{"imageID", "repoDigests", "repoTags", "managedFields"}, is) ||
 		strings.HasSuffix(key, "/last-applied-configuration")
 }
@@ -33,7 +33,7 @@ func isCredential(name string) bool {
 // key or variable whose value n is.
 func (s *imageSearch) sweep(n *yaml.Node, name string) {
 	switch {
-	case repeatsImages(name):
+	case n.Kind == yaml.ScalarNode && !strings.Contains(n.Value, ":"), repeatsImages(name):
 	case n.Kind == yaml.ScalarNode && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0:
 		s.sweepText(n.Line+1, name, n.Value)
 	case n.Kind == yaml.ScalarNode:
