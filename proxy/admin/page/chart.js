@@ -30,7 +30,7 @@ export const scales = {
  */
 export function axisTop(highest, scale) {
   const unit = scale.unit(highest / 2), half = Math.max(1, highest / 2 / unit), power = 10 ** Math.floor(Math.log10(half));
-  return 2 * unit * power * ([1, 2, 3, 4, 5].find(n => n * power >= half) ?? 10);
+  return 2 * unit * power * ([1, 2, 3, 4, 5, 6, 8].find(n => n * power >= half) ?? 10);
 }
 
 /**
