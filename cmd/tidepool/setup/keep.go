@@ -48,6 +48,9 @@ func Check(root, name string) (problems []string, err error) {
 		}
 	}
 	if to.Address == "" && len(problems) == 0 {
+		if why := c.whyUnread(); why != "" { // the server's script leaves no record
+			return []string{why}, nil
+		}
 		return nil, fmt.Errorf("%w for %s", ErrNotInstalled, name)
 	}
 	to.AnyUpstream = slices.Contains(files, c.forAll())

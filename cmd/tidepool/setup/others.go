@@ -120,7 +120,7 @@ func (c client) tablesOfOthers(to deploy.Server) (all []obstacle) {
 		return nil
 	}
 	if !slices.Contains(files, ours) {
-		return []obstacle{{why: c.whyUnread(ours, files)}}
+		return []obstacle{{why: c.whyUnread()}}
 	}
 	led := tablesIn([]string{ours})
 	for _, t := range tablesIn(files) {

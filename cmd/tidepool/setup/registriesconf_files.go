@@ -114,8 +114,16 @@ func dropInsOf(dir string) []string {
 	return files
 }
 
-// whyUnread explains why ours is not among the files that the client reads.
-func (c client) whyUnread(ours string, files []string) string {
+// whyUnread explains why podman or CRI-O does not read tidepool's drop-in. It is empty if it does, or if there is none.
+func (c client) whyUnread() string {
+	ours := c.find(registriesDir + "/tidepool.conf")
+	if ours == "" || c.name != "podman" && c.name != "crio" {
+		return ""
+	}
+	files := c.registriesConfs()
+	if slices.Contains(files, ours) {
+		return ""
+	}
 	if i := slices.IndexFunc(files, func(file string) bool { return filepath.Base(file) == filepath.Base(ours) }); i >= 0 {
 		return fmt.Sprintf("%s reads %s instead: rename or remove that file", c.name, files[i])
 	}
