@@ -199,8 +199,11 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 		Error  string
 	}
 	err := json.Unmarshal(body, &head)
+	isExplained := head.Schema == server.Schema && head.Error != ""
 	switch {
-	case status != http.StatusOK && head.Schema == server.Schema && head.Error != "":
+	case status == http.StatusUnauthorized && isExplained && t.Token == "":
+		return nil, fmt.Errorf("%s%s: %s; this command takes a token with --token-file", t.URL, path, Reason([]byte(head.Error)))
+	case status != http.StatusOK && isExplained:
 		return nil, fmt.Errorf("%s%s: %s", t.URL, path, Reason([]byte(head.Error)))
 	case status != http.StatusOK:
 		return nil, t.notTidepoolError(path, "the response is "+StatusText(status))

@@ -88,6 +88,9 @@ login -u NAME --password-stdin HOST.
 				Secret string `json:"secret"`
 			}{1, t.Name, secret})
 		}
+		if cmd.Flags().Changed("tokens") {
+			fmt.Fprintf(cmd.ErrOrStderr(), "a server accepts this token only if its access.tokens is %s\n", path)
+		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "secret of the token %s (it will not be shown again):\n", t.Name)
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
 		return err

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"crypto/ed25519"
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -10,8 +11,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/backup"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -45,6 +48,9 @@ The command also verifies receipts from tidepool import.`,
 		for _, err := range readAll(cmd, b, args[0]) {
 			r.Damaged = append(r.Damaged, err.Error())
 		}
+		if n := missingFromBackup(*b.List); n > 0 {
+			cli.Warn(cmd, []string{"this backup is incomplete: it lacks " + cli.Count(n, "pushed manifest") + " that the server had"})
+		}
 		if *asJSON {
 			err = cli.PrintJSON(cmd.OutOrStdout(), r)
 		} else {
@@ -56,6 +62,24 @@ The command also verifies receipts from tidepool import.`,
 		return err
 	}
 	return cmd
+}
+
+// missingFromBackup counts the manifests that a backup's catalog lists, but that its export could not read.
+func missingFromBackup(l bundle.List) (n int) {
+	var catalog backup.Catalog
+	if json.Unmarshal(l.Backup, &catalog) != nil {
+		return 0 // it is not a backup
+	}
+	has := map[content.Digest]bool{}
+	for _, o := range l.Contents {
+		has[o.Digest] = true
+	}
+	for _, m := range catalog.Manifests {
+		if !has[m.Digest] {
+			n++
+		}
+	}
+	return n
 }
 
 // verifyKeys adds the flag --verify-key, and returns a function that reads the keys.
