@@ -50,7 +50,7 @@ func TestPinsAndRollbacksSurviveADaemonSetRollout(t *testing.T) {
 	r.step("12 pinned images and the rollback start in an outage")
 }
 
-// awaitRepairRound waits until all members have compared their pins, which they first do a minute after they start.
+// awaitRepairRound waits until all members have been up for longer than the minute between their checks of the pins.
 func (r *release) awaitRepairRound() {
 	for _, pod := range r.memberPods() {
 		r.await("a round of repairs at "+pod, func() error {
