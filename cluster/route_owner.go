@@ -52,13 +52,56 @@ func (r *Router) fetchAsOwner(ctx context.Context, v *View, q peerRequest, owner
 			return a, nil
 		}
 	}
-	a, err := r.askRegistry(ctx, q)
-	if content.IsUnreachable(err) && !ownerFailed && !q.ref.Mutable() && q.corruptRetries == 0 && !content.SpareOf(ctx) {
-		if held, e := r.askDuringOutage(ctx, r.previousOwners(v, q.ref, false), q); e == nil {
+	isContent := !q.ref.Mutable() && q.corruptRetries == 0
+	if ownerFailed || !isContent || content.SpareOf(ctx) {
+		return r.askRegistry(ctx, q)
+	}
+	return r.askRegistryOrHolders(ctx, r.previousOwners(v, q.ref, false), q)
+}
+
+// slowRegistry is how long an owner waits for the registry alone. A single server waits as long before it relies on an earlier permission.
+const slowRegistry = 2 * time.Second
+
+// askRegistryOrHolders asks the registry, and falls back to other members if it is down. A silent registry fails only after minutes, so
+// they are also asked as soon as it is slow.
+func (r *Router) askRegistryOrHolders(ctx context.Context, holders []Member, q peerRequest) (content.Answer, error) {
+	registryCtx, abandon := context.WithCancel(ctx) // after a response, its body needs this context
+	var held content.Answer
+	var isHeld bool
+	asked := make(chan struct{})
+	timer := time.AfterFunc(slowRegistry, func() {
+		defer close(asked)
+		var err error
+		held, err = r.askDuringOutage(ctx, holders, q)
+		if isHeld = err == nil; isHeld {
+			abandon()
+		}
+	})
+	a, err := r.askRegistry(registryCtx, q)
+	if !timer.Stop() {
+		<-asked
+	}
+	if a.Body == nil || err != nil {
+		abandon()
+	}
+	switch {
+	case isHeld && content.IsAbsent(err): // the registry's own word came just in time
+		closeBody(held)
+	case isHeld:
+		closeBody(a)
+		return held, nil
+	case content.IsUnreachable(err):
+		if held, e := r.askDuringOutage(ctx, holders, q); e == nil {
 			return held, nil
 		}
 	}
 	return a, err
+}
+
+func closeBody(a content.Answer) {
+	if a.Body != nil {
+		_ = a.Body.Close() // nothing was read from it
+	}
 }
 
 // askDuringOutage asks members for what they would serve to their own clients while the registry is down. That is more than they hand

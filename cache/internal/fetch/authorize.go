@@ -22,10 +22,18 @@ type object struct {
 
 func stored(size int64) object { return object{permission.Stored, size} }
 
+// stepTimeout is how long a silent registry delays stored content that an outage would not withhold. The upstream's own limit is minutes.
+const stepTimeout = 15 * time.Second
+
 // authorize carries out the step that permission.Decide requires, and returns nil if req may have the content.
 func (f *Fetcher) authorize(ctx context.Context, req Request, obj object) error {
 	var err error
-	switch f.permissions.Check(req, obj.where).Step {
+	decision := f.permissions.Check(req, obj.where)
+	var timeout time.Duration
+	if decision.IfDown {
+		timeout = stepTimeout
+	}
+	switch decision.Step {
 	case permission.Serve:
 		return nil
 	case permission.AskBriefly:
@@ -35,12 +43,15 @@ func (f *Fetcher) authorize(ctx context.Context, req Request, obj object) error 
 	case permission.AskForCaller:
 		err = f.askForCaller(ctx, req)
 	case permission.Prove:
-		err = f.prove(ctx, req, obj.size)
+		err = f.prove(ctx, req, obj.size, timeout)
 	case permission.Ask:
-		err = f.confirm(ctx, req, obj, 0)
+		err = f.confirm(ctx, req, obj, timeout)
 	}
-	if content.IsUnreachable(err) && f.permissions.CheckIfDown(req, obj.where).IfDown {
+	if IsDownOrSlow(err) && f.permissions.CheckIfDown(req, obj.where).IfDown {
 		return nil
+	}
+	if errors.Is(err, merge.ErrSlow) { // it was denied in the meantime
+		return fmt.Errorf("%s: no response within %v: %w", req.Ref, stepTimeout, content.ErrUnavailable)
 	}
 	return err
 }
