@@ -1,4 +1,4 @@
-// Command ring measures what a cluster's ring and gossip cost, for bench/MEASUREMENTS.md:
+// Command ring measures what a cluster's ring and gossip cost, for docs/benchmarks.md:
 //
 //	go run ./bench/ring [-members 10,100,1000]
 //	go run ./bench/ring -gossip [-members 10,100]
