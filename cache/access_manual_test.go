@@ -155,7 +155,7 @@ type promise struct {
 
 var promises = map[string]promise{
 	"Served": {servedFor: Forever},
-	"Served for `access_for` plus [`access_if_down`](private-images.md#while-the-registry-is-down)": {servedFor: siteAccessFor + siteIfDown},
+	"Served for `access_for` plus [`access_if_down`](registries.md#while-the-registry-is-down)": {servedFor: siteAccessFor + siteIfDown},
 	"Served for 7 days from the first denial":                                                       {servedFor: siteEventBegins + 7*day},
 	"Served for 7 days from the first denial, or without limit in offline mode":                     {servedFor: siteEventBegins + 7*day},
 	"Served for 24 hours plus `access_if_down` after the last confirmation":                         {servedFor: day + siteIfDown},
@@ -166,15 +166,15 @@ var promises = map[string]promise{
 	"Not served":                    {},
 }
 
-// manualTable returns the rows of the table in docs/outage.md, as a label and three cells each.
+// manualTable returns the rows of the table in docs/reference-behavior.md, as a label and three cells each.
 func manualTable(t *testing.T) (rows [][]string) {
-	text, err := os.ReadFile("../docs/outage.md")
+	text, err := os.ReadFile("../docs/reference-behavior.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, table, ok := strings.Cut(string(text), "| The upstream | Public content | Private content, shared credentials | `access: caller` |\n")
 	if !ok {
-		t.Fatal("docs/outage.md has no table with the columns that this test knows")
+		t.Fatal("docs/reference-behavior.md has no table with the columns that this test knows")
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, line := range strings.Split(table, "\n")[1:] {

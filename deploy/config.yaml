@@ -156,10 +156,10 @@ upstreams:
 # Accept any certificate. Blobs are still verified by their digests; tags cannot be.
 #    insecure_skip_verify: false
 
-# An upstream that authorizes each client by its own credentials (docs/private-images.md).
+# An upstream that authorizes each client by its own credentials (docs/registries.md).
 # - access_for: how long a permission is cached
 # - access_if_down: how much longer it lasts during an outage (default 0s). With shared credentials, this extends the 24 hours for which
-# private content is served while the registry denies everything (docs/outage.md)
+# private content is served while the registry denies everything (docs/reference-behavior.md)
 # - callers: credentials for clients that send none, by certificate name or service account (NAMESPACE:NAME); the first match applies
 #  private.corp:
 #    access: caller
@@ -182,7 +182,7 @@ upstreams:
 #    inside: ["internal/**"]
 #    inside_of: [registry.corp]
 
-# A hosted registry, which clients push to (docs/push.md).
+# A hosted registry, which clients push to (docs/hosting.md).
 #  apps.corp:
 #    type: hosted
 
@@ -200,7 +200,7 @@ uplink:
 #  berlin: [10.1.0.0/16, "2001:db8:1::/48"]
 #  ci: 10.1.7.0/26
 
-# Images to prefetch (docs/warm-pin-purge.md).
+# Images to prefetch (docs/cache.md).
 # - images: each with a tag, a version range (app:~1.4, "app:>=1.2 <2", app:^2-alpine) or a pattern (app:v1.*)
 # - newest: how many of the matching tags to fetch; 0 means all
 # - every or cron: the schedule; without either, once at each start
@@ -217,7 +217,7 @@ warm:
 #    platforms: [linux/amd64, linux/arm64]
 #    referrers: always
 
-# Retention and garbage collection for pushed images (docs/retention.md).
+# Retention and garbage collection for pushed images (docs/hosting.md).
 # - untagged: how long unreferenced blobs and deleted images are kept
 # - replaced: how long an image stays available by digest after its tag is pushed again. If only untagged is set, that value applies
 # - gaps: accept an index or image with missing parts. Under an upstream's name, an index may always lack platforms
@@ -284,7 +284,7 @@ traces:
 #  token_file: /run/secrets/collector
 #  share: 10%
 
-# Clustering (docs/cluster.md) and replication (docs/replication.md).
+# Clustering and replication (docs/cluster.md).
 # - bind: the gossip address, for UDP and TCP; off disables clustering
 # - advertise: the address at which other members reach this one, if it differs
 # - secret_file: one secret per line, of at least 16 bytes (openssl rand -hex 32); anyone who has one can join
@@ -325,7 +325,7 @@ aliases:
 #  - {from: "k8s.gcr.io/**", to: "registry.k8s.io/**"}
 #  - {from: "docker.io/bitnami/**", to: "docker.io/bitnamilegacy/**", when: missing}
 
-# Tag TTLs (docs/tags.md). The first rule that matches registry/repository:tag applies; ** crosses slashes and * does not. BuildKit's cache
+# Tag TTLs (docs/cache.md). The first rule that matches registry/repository:tag applies; ** crosses slashes and * does not. BuildKit's cache
 # tags are revalidated on every request unless a rule other than "**" matches them.
 # - fresh: the TTL, 5m by default; with "never", the tag is revalidated on every request
 # - grace: how much longer the tag is served while it is revalidated in the background
@@ -343,7 +343,7 @@ tags:
 missing: 30s
 
 # Tags pulled within this period are checked daily. If one is deleted upstream, tidepool status reports it and its image is kept for this
-# long (docs/tags.md). 0s disables this.
+# long (docs/cache.md). 0s disables this.
 keep_vanished: 30d
 
 # Fetch the missing layers of images in use, so that they survive a registry outage (docs/outage.md).

@@ -35,18 +35,19 @@ func manual(t *testing.T) map[string]string {
 	return pages
 }
 
-// TestManualSettings compares the manual's table of flags, keys and variables with the program's.
+// TestManualSettings checks that the configuration reference has each flag and environment variable in the row of its key.
 func TestManualSettings(t *testing.T) {
-	var rows strings.Builder
+	page := manual(t)[repoRoot+"docs/reference-config.md"]
 	for _, s := range config.Settings {
 		flag := "--" + s.Flag
 		if s.Kind != "" {
 			flag += " " + s.Kind
 		}
-		fmt.Fprintf(&rows, "| `%s` | `%s` | `%s` |\n", flag, s.Key, s.Variable())
-	}
-	if !strings.Contains(manual(t)[repoRoot+"docs/configuration.md"], rows.String()) {
-		t.Errorf("docs/configuration.md does not have these rows:\n%s", &rows)
+		_, row, _ := strings.Cut(page, "\n| `"+s.Key+"` |")
+		row, _, _ = strings.Cut(row, "\n")
+		if want := fmt.Sprintf("| `%s`, `%s` |", flag, s.Variable()); !strings.Contains(row, want) {
+			t.Errorf("docs/reference-config.md should have %q in the row of %s", want, s.Key)
+		}
 	}
 }
 

@@ -198,7 +198,7 @@ func configReference(t *testing.T) string {
 	m, root := &markdown{}, reflect.ValueOf(defaults(t))
 	m.heading(1, "Configuration reference")
 	m.text(`This page lists every key of the configuration file, with its environment variable and flag if it has them. Flags override
-environment variables, which override the file. [Configuration](configuration.md) explains how to write and reload the file, and
+environment variables, which override the file. [Configuration](operations.md#configuration) explains how to write and reload the file, and
 [deploy/config.yaml](../deploy/config.yaml) has an example of each key.
 
 In a key, NAME is a name that you choose, and [] marks the entries of a list. An empty default means that the key is unset, or that its

@@ -50,7 +50,7 @@ func TestManualShowsWhatStatusPrints(t *testing.T) {
 	}
 	words := func(text string) string { return strings.Join(strings.Fields(strings.TrimSuffix(text, "…\n")), " ") }
 	table := regexp.MustCompile("(?m)\n\n```\n([^`]*^[A-Z]+[A-Z ]*  [A-Z ]+\n[^`]*)```")
-	for _, page := range []string{"monitoring.md", "outage.md", "rate-limits.md", "tags.md"} {
+	for _, page := range []string{"monitoring.md", "outage.md", "rate-limits.md", "cache.md"} {
 		text, err := os.ReadFile("../../../../../docs/" + page)
 		sample := table.FindSubmatch(text)
 		if sample == nil {

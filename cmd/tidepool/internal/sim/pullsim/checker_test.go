@@ -1,5 +1,5 @@
 // Package pullsim checks that a pull that would work without tidepool works with it. Whenever the request of a runtime or a builder fails
-// or waits, the checker asks the registry whether it would have served it. docs/pull-failures.md lists the deliberate exceptions.
+// or waits, the checker asks the registry whether it would have served it. docs/reference-behavior.md lists the deliberate exceptions.
 package pullsim
 
 import (

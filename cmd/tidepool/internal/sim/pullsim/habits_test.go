@@ -21,15 +21,17 @@ import (
 
 // A single server meets every habit. Clusters and chains add only their own timeouts, so they meet the slow ones unless the run is long.
 func TestHabitsThatRealClientsCopeWith(t *testing.T) {
-	manual, err := os.ReadFile("../../../../../docs/pull-failures.md")
+	manual, err := os.ReadFile("../../../../../docs/reference-behavior.md")
 	must(t, err)
+	_, exceptions, _ := strings.Cut(string(manual), "\n### Pulls that fail on purpose\n")
+	exceptions, _, _ = strings.Cut(exceptions, "\n#")
 	for _, h := range habits.All {
 		clients, isRecorded := h.PulledBy()
 		if !isRecorded {
 			t.Errorf("%s has no verdicts: record them with TestRealClients in package habits", h.Name)
 		}
-		if h.Exception != "" && !strings.Contains(string(manual), "| "+h.Exception+" |") {
-			t.Errorf("%s: docs/pull-failures.md should list the exception %q", h.Name, h.Exception)
+		if h.Exception != "" && !strings.Contains(exceptions, "| "+h.Exception+" |") {
+			t.Errorf("%s: docs/reference-behavior.md should list the exception %q", h.Name, h.Exception)
 		}
 		for _, topology := range topologies {
 			if topology != "single" && !testenv.Long && (!h.IsSlow || testing.Short()) {
