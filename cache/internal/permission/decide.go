@@ -6,7 +6,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
-// This file has all rules for access to stored content. It does no I/O and reads no clock. The table in docs/outage.md describes the
+// This file has all rules for access to stored content. It does no I/O and reads no clock. The table in docs/reference-behavior.md describes the
 // same rules for operators, and is run as a test.
 
 // Facts is what is known about one request for a digest.

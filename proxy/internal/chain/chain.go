@@ -1,4 +1,4 @@
-// Package chain defines the headers that a site and its central cache exchange. docs/chain-protocol.md describes the protocol.
+// Package chain defines the headers that a site and its central cache exchange. docs/reference-behavior.md describes the protocol.
 package chain
 
 const (
