@@ -156,9 +156,9 @@ type promise struct {
 var promises = map[string]promise{
 	"Served": {servedFor: Forever},
 	"Served for `access_for` plus [`access_if_down`](registries.md#while-the-registry-is-down)": {servedFor: siteAccessFor + siteIfDown},
-	"Served for 7 days from the first denial":                                                       {servedFor: siteEventBegins + 7*day},
-	"Served for 7 days from the first denial, or without limit in offline mode":                     {servedFor: siteEventBegins + 7*day},
-	"Served for 24 hours plus `access_if_down` after the last confirmation":                         {servedFor: day + siteIfDown},
+	"Served for 7 days from the first denial":                                                   {servedFor: siteEventBegins + 7*day},
+	"Served for 7 days from the first denial, or without limit in offline mode":                 {servedFor: siteEventBegins + 7*day},
+	"Served for 24 hours plus `access_if_down` after the last confirmation":                     {servedFor: day + siteIfDown},
 	"Denied":                        {err: ErrDenied},
 	"Denied, also in later outages": {err: ErrDenied},
 	"404, also in later outages":    {err: ErrNotFound},
