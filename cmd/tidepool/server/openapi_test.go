@@ -164,7 +164,8 @@ func TestAnswersAsDescribed(t *testing.T) {
 		d.check(t, "GET", "/api/v1/report?days=0", "")
 		d.check(t, "GET", "/api/v1/about", "")
 		for _, path := range []string{"session", "setup/clients?url=http://a:1", "setup/clients?url=", "traffic", "traffic?period=year", "slow", "recent",
-			"repositories", "repositories?sort=size", "tags", "tags?limit=0", "image?image=app", "image?image=none", "attachment?image=app",
+			"repositories", "repositories?sort=size", "repositories?limit=0",
+			"tags", "tags?limit=0", "image?image=app", "image?image=none", "attachment?image=app",
 			"attachment?image=none"} {
 			d.check(t, "GET", "/api/v1/"+path, "")
 		}

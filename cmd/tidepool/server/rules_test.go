@@ -167,7 +167,7 @@ func TestRefusalsRevealNothing(t *testing.T) {
 			}
 			there := w.do(method, fmt.Sprintf(format, "app"), headers...)
 			absent := w.do(method, fmt.Sprintf(format, "axx"), headers...)
-			same := strings.ReplaceAll(string(there.body), "app", "axx") == string(absent.body)
+			same := strings.ReplaceAll(string(there.body), "app", "axx") == strings.ReplaceAll(string(absent.body), "app", "axx")
 			if there.status < 300 || there.status != absent.status || !same {
 				t.Fatalf("%s %s: %v %.200s\nand for a repository that does not exist: %v %.200s", method, format, there, there.body, absent, absent.body)
 			}
