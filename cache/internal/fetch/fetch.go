@@ -62,6 +62,7 @@ type Fetcher struct {
 	log           *zap.Logger
 	reportCorrupt func(ref Ref, member string)
 
+	turns        *turns
 	manifests    *Merger
 	heads        merge.Group[mergeKey, store.Found]
 	samples      merge.Group[mergeKey, struct{}]
@@ -77,6 +78,7 @@ type Fetcher struct {
 func New(o Options) *Fetcher {
 	f := &Fetcher{
 		policy: o.Policy, store: o.Store, permissions: o.Permissions, source: o.Source, log: o.Log, reportCorrupt: o.ReportCorrupt,
+		turns:      newTurns(),
 		manifests:  NewMerger(),
 		missing:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
 		denied:     bounded.NewLRU[content.RequestKey, denial](bounded.DefaultSize),

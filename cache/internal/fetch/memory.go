@@ -17,6 +17,11 @@ func (f *Fetcher) call(ctx context.Context, req Request, want content.Want, call
 	if req.Ref.Kind == content.KindBlob {
 		return call.do(ctx, req.Ref, want)
 	}
+	endTurn, err := f.turns.take(ctx, req.Ref.Registry)
+	if err != nil {
+		return content.Answer{}, err
+	}
+	defer endTurn()
 	ctx, memory := f.store.Disk.Documents.StartFetch(ctx)
 	defer memory.Release()
 	a, err := call.do(ctx, req.Ref, want)
