@@ -38,7 +38,8 @@ func TestBootScriptCoversDockerHubAndNamesTheNode(t *testing.T) {
 func listNodes(t *testing.T, admin string) {
 	host, err := os.Hostname()
 	must(t, err)
-	nodes := fmt.Sprintf(`{"nodes": [{"name": %q, "created": %[2]q}, {"name": "idle", "created": %[2]q}]}`, strings.ToLower(host), "2020-01-01T00:00:00Z")
+	const created = "2020-01-01T00:00:00Z"
+	nodes := fmt.Sprintf(`{"nodes": [{"name": %q, "created": %[2]q}, {"name": "idle", "created": %[2]q}]}`, strings.ToLower(host), created)
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+admin+"/api/v1/lists/prod/nodes", strings.NewReader(nodes))
 	must(t, err)
 	req.Header.Set("Content-Type", "application/json")
