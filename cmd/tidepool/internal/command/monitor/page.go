@@ -71,7 +71,9 @@ func (p page) needsAttention() bool {
 func (p page) add(other page) { *p.rows = append(*p.rows, *other.rows...) }
 
 // optionalColumns are left out on a narrow terminal, in this order.
-var optionalColumns = []string{"DOWNLOADS", "RECEIVED", "REQUESTS", "WEIGHT", "BUSY", "ZONE", "DISK BUDGET", "VERSION", "USER AGENT", "PULLED BY", "SINCE"}
+var optionalColumns = []string{
+	"DOWNLOADS", "RECEIVED", "REQUESTS", "WEIGHT", "BUSY", "ZONE", "DISK BUDGET", "VERSION", "USER AGENT", "PULLED BY", "SINCE",
+}
 
 func (p page) write(out io.Writer, colour bool) error {
 	table := cli.NewTable(out).Optional(optionalColumns...)
