@@ -37,8 +37,8 @@ func (r collector) Collect(out chan<- prometheus.Metric) {
 	to.gauge("config_refused", "1 while a changed configuration is rejected and the previous one stays in effect.",
 		boolToFloat(r.Refused != nil && r.Refused()))
 	lost := 0
-	if r.Lost != nil {
-		lost = r.Lost()
+	if r.LostImages != nil {
+		lost = r.LostImages()
 	}
 	to.gauge("lost_images", "Pinned and pushed images that are incomplete and cannot be fetched again.", float64(lost))
 	to.gauge("bucket_down", "1 while the bucket is unavailable.", boolToFloat(r.BucketDown != nil && r.BucketDown()))

@@ -37,8 +37,8 @@ type Sources struct {
 	// InUse returns how many of the images in use that this member looks after would survive an outage; nil: that is not known yet.
 	// Optional.
 	InUse func() *cache.InUseReport
-	// Lost returns the number of pinned and pushed images that are incomplete and cannot be fetched again. Optional.
-	Lost func() int
+	// LostImages returns the number of pinned and pushed images that are incomplete and cannot be fetched again. Optional.
+	LostImages func() int
 	// HeldBack returns how many moved tags this member holds back to save pulls. Optional.
 	HeldBack func() int
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.

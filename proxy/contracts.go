@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // Store, PushStore and Members are released and cannot gain methods, so the Handler looks for further ones at run time, and has a
@@ -25,11 +24,15 @@ type (
 	}
 )
 
-// wiredStore is a Store with methods that are not part of its API, and budgetedStore is one of them.
-type (
-	wiredStore    interface{ Wiring() any }
-	budgetedStore interface{ DocumentBudget() *inflight.Budget }
-)
+// wiredStore is a Store with methods that are not part of its API.
+type wiredStore interface{ Wiring() any }
+
+// documentBudget is the part of that wiring which limits the memory for documents in flight. Package cache describes the methods.
+type documentBudget interface {
+	HoldDocument(data []byte, abort func()) (moved func(n int64), release func())
+	BuildDocument() (grow func(ctx context.Context, size int64) error, release func())
+	ReceiveDocument(ctx context.Context) (_ context.Context, release func())
+}
 
 // clientUploader is a PushStore that limits the open uploads of each client.
 type clientUploader interface {
@@ -64,4 +67,8 @@ var _ interface {
 // internal to the cache. If the method is missing, the program panics when it starts.
 var isStoreInDoubt = (*cache.Cache)(nil).Wiring().(interface{ IsStoreInDoubt(error) bool }).IsStoreInDoubt
 
-var _ = (*cache.Cache)(nil).Wiring().(budgetedStore)
+// freeDocumentSize is the size up to which a document is not charged to the budget.
+var freeDocumentSize = (*cache.Cache)(nil).Wiring().(interface{ FreeDocumentSize() int }).FreeDocumentSize()
+
+// A mismatch panics when the program starts, instead of leaving it without a budget.
+var _ = (*cache.Cache)(nil).Wiring().(documentBudget)

@@ -12,29 +12,51 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // A large manifest or list stays in memory until its client has read it. It is therefore charged to the Store's budget for documents in
 // flight. If that is used up, the connections of clients that have stopped reading are closed.
 
-// documentBudget returns the Store's budget, or nil if it has none.
-func (h *Handler) documentBudget() *inflight.Budget {
+// documentBudget returns the Store's budget, or one without a limit if it has none.
+func (h *Handler) documentBudget() documentBudget {
 	if h == nil {
-		return nil
+		return unlimitedBudget{}
 	}
 	if store, ok := h.Store.(wiredStore); ok {
-		if wiring, ok := store.Wiring().(budgetedStore); ok {
-			return wiring.DocumentBudget()
+		if budget, ok := store.Wiring().(documentBudget); ok {
+			return budget
 		}
 	}
-	return nil
+	return unlimitedBudget{}
+}
+
+// unlimitedBudget is the budget of other programs' stores.
+type unlimitedBudget struct{}
+
+func (unlimitedBudget) HoldDocument([]byte, func()) (func(int64), func()) {
+	return func(int64) {}, func() {}
+}
+
+func (unlimitedBudget) BuildDocument() (func(context.Context, int64) error, func()) {
+	return func(context.Context, int64) error { return nil }, func() {}
+}
+
+func (unlimitedBudget) ReceiveDocument(ctx context.Context) (context.Context, func()) {
+	return context.WithCancel(ctx)
+}
+
+// reservation is the memory for building the body of a response.
+type reservation struct {
+	grow    func(ctx context.Context, size int64) error
+	release func()
 }
 
 // heldBody is the body of a response that is charged to the budget.
 type heldBody struct {
-	hold *inflight.Hold
+	moved   func(n int64)
+	release func()
 
 	mu      sync.Mutex
 	resp    *response // nil once the body is released; its connection may then serve another request
@@ -43,11 +65,11 @@ type heldBody struct {
 
 // holdBody charges the body that is about to be sent, until the request ends. It replaces what was reserved for building that body.
 func (resp *response) holdBody(body []byte) {
-	if len(body) <= inflight.Free {
+	if len(body) <= freeDocumentSize {
 		return
 	}
 	held := &heldBody{resp: resp}
-	held.hold = resp.handler.documentBudget().Hold(body, held.abort)
+	held.moved, held.release = resp.handler.documentBudget().HoldDocument(body, held.abort)
 	resp.releaseMemory()
 	resp.held = held
 }
@@ -89,25 +111,27 @@ func (b *heldBody) write(w io.Writer, p []byte) (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		b.hold.Moved(int64(m))
+		b.moved(int64(m))
 	}
 	return n, nil
 }
 
-var errClientStalled = fmt.Errorf("the client had stopped reading: %w", inflight.ErrExhausted)
+var errClientStalled = fmt.Errorf("the client had stopped reading: %w", backpressure.ErrExhausted)
 
 // releaseMemory gives back everything that the request has charged.
 func (resp *response) releaseMemory() {
-	resp.reserved.Release()
-	resp.reserved = nil
-	if resp.received != nil {
-		resp.received.Close()
+	if resp.reserved != nil {
+		resp.reserved.release()
+		resp.reserved = nil
+	}
+	if resp.releaseReceived != nil {
+		resp.releaseReceived()
 	}
 	if held := resp.held; held != nil {
 		held.mu.Lock()
 		held.resp = nil
 		held.mu.Unlock()
-		held.hold.Release()
+		held.release()
 		resp.held = nil
 	}
 }
@@ -128,14 +152,19 @@ func (h *Handler) readList(ctx context.Context, resp *response, q listQuery, use
 		return cache.Found{}, err
 	}
 	defer b.Close()
-	budget, list := h.documentBudget(), b.Bytes()
-	defer budget.Hold(list, nil).Release()
-	if size := min(int64(len(list)), q.maxResult); size > inflight.Free {
+	list := b.Bytes()
+	if len(list) <= freeDocumentSize {
+		return b.Found, use(list)
+	}
+	budget := h.documentBudget()
+	_, release := budget.HoldDocument(list, nil)
+	defer release()
+	if size := min(int64(len(list)), q.maxResult); size > int64(freeDocumentSize) {
 		if resp.reserved == nil {
-			resp.reserved = budget.NewLease(nil)
-			resp.reserved.Charge(1) // it is under way, so it is served before requests that would load further lists
+			resp.reserved = new(reservation)
+			resp.reserved.grow, resp.reserved.release = budget.BuildDocument()
 		}
-		if err := resp.reserved.Grow(ctx, size*inflight.Overhead); err != nil {
+		if err := resp.reserved.grow(ctx, size); err != nil {
 			return cache.Found{}, fmt.Errorf("%s: %w", q.ref, err)
 		}
 	}
@@ -147,18 +176,18 @@ func (h *Handler) readList(ctx context.Context, resp *response, q listQuery, use
 func (resp *response) readDocument(limit int64) ([]byte, error) {
 	body := newBody(resp)
 	defer body.done()
-	ctx, received := resp.handler.documentBudget().StartFetch(resp.r.Context())
-	resp.received = received
+	ctx, release := resp.handler.documentBudget().ReceiveDocument(resp.r.Context())
+	resp.releaseReceived = release
 	interrupted := make(chan struct{})
 	cancelInterrupt := context.AfterFunc(ctx, func() {
 		defer close(interrupted)
 		body.stop()
 	})
-	data, err := io.ReadAll(received.Reader(ctx, io.LimitReader(body, limit), true))
+	data, err := io.ReadAll(backpressure.Reader(ctx, io.LimitReader(body, limit), true))
 	if !cancelInterrupt() {
 		<-interrupted // body.stop must not run after the request has ended
 	}
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, inflight.ErrExhausted) {
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, backpressure.ErrExhausted) {
 		return nil, cause
 	}
 	return data, err

@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -267,7 +267,7 @@ func (a *response) created(location string, d content.Digest) error {
 func readManifest(a *response) ([]byte, error) {
 	data, err := a.readDocument(content.MaxManifest + 1)
 	switch {
-	case errors.Is(err, inflight.ErrExhausted):
+	case errors.Is(err, backpressure.ErrExhausted):
 		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("the manifest is truncated: %w", err)

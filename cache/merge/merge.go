@@ -12,10 +12,10 @@ import (
 )
 
 // Group merges equal requests that run at the same time into one call. The call belongs to the group and not to the
-// first request. It continues if that one is canceled. It ends with Close, or after Limit. The zero value is
+// first request. It continues if that one is canceled. It ends with Close, or after CallTimeout. The zero value is
 // ready to use.
 type Group[K comparable, V any] struct {
-	Limit time.Duration // for one call; 0: two minutes
+	CallTimeout time.Duration // how long one call may take; 0: two minutes. It must not change after the first call.
 
 	mu      sync.Mutex
 	calls   map[K]*call[V]
@@ -79,7 +79,7 @@ func (g *Group[K, V]) Start(ctx context.Context, key K, fn func(context.Context)
 
 // start starts a call. g.mu must be held.
 func (g *Group[K, V]) start(ctx context.Context, key K, fn func(context.Context) (V, error)) *call[V] {
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(g.Limit, maxCallTime))
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(g.CallTimeout, maxCallTime))
 	a := &call[V]{began: time.Now(), stop: stop, done: make(chan struct{})}
 	if g.calls == nil {
 		g.calls = map[K]*call[V]{}

@@ -12,10 +12,11 @@ type Renewals[K comparable, V any] struct {
 	Fresh time.Duration // a value is renewed after this time at the latest; 0: after four fifths of its life
 	Pause time.Duration // after a call there is no other for so long
 	Retry time.Duration // the same after a call that failed
-	Limit time.Duration // for one call; 0: two minutes
+
+	CallTimeout time.Duration // as in Group
 
 	calls Group[K, V]
-	once  sync.Once  // passes Limit to calls
+	once  sync.Once  // passes CallTimeout to calls
 	mu    sync.Mutex // guards kept
 	kept  map[K]renewal[V]
 }
@@ -37,7 +38,7 @@ const maxRenewals = 4096
 // Get returns the value for key. A value that is only soft is used while it is renewed. One that does not serve the
 // request is renewed at once, but not before the pause is over. fresh: the value was got for this request.
 func (r *Renewals[K, V]) Get(ctx context.Context, key K, serves func(V) bool, renew Renew[V]) (value V, fresh bool, err error) {
-	r.once.Do(func() { r.calls.Limit = r.Limit })
+	r.once.Do(func() { r.calls.CallTimeout = r.CallTimeout })
 	last, now := r.look(key), time.Now()
 	valid := now.Before(last.over)
 	enough := valid && serves(last.value)

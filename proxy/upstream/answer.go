@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // checkResponse returns nil if r is the content that q requested, and else the error. 401 and 403 of the endpoint itself are
@@ -72,7 +71,7 @@ func (c *registryClient) refusal(r *response) error {
 		told += ": " + text
 	}
 	f := &upstreamError{
-		status: r.StatusCode, code: code, text: told, answer: told, step: netdiag.Response, scope: c.scopeOf(r), marked: markedScope(r) != "",
+		status: r.StatusCode, code: code, text: told, answer: told, step: stepResponse, scope: c.scopeOf(r), marked: markedScope(r) != "",
 	}
 	if !r.foreign {
 		f.cause, f.offline, f.page = tidepoolReason(r), isOffline(r), strings.HasPrefix(mediaType(r.Header), "text/")

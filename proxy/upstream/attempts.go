@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // askFunc fetches something from one endpoint, by any number of requests.
@@ -83,7 +82,7 @@ func (e *endpoint) hasHiccuped(ctx context.Context, ref content.Ref, err error) 
 	request := content.RequestOf(ctx, ref)
 	isNeededByClient := request.Evidence != nil && !request.Spare && !isBackground(ctx)
 	fault := faultOf(err)
-	hasHungUp := fault.step == netdiag.Response && fault.status == 0 && !(fault.silent || fault.slow)
+	hasHungUp := fault.step == stepResponse && fault.status == 0 && !(fault.silent || fault.slow)
 	isPassing := hasHungUp || slices.Contains(passingStatuses, fault.status) && !fault.marked
 	return ref.Kind == content.KindManifest && isNeededByClient && isPassing && e.gate.failsInARow() <= 1
 }

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // body is an answer's body. A read fails if no byte arrives for a while; pauses between reads do not count. It returns
@@ -105,7 +103,7 @@ func (b *body) end(extra int, err error) error {
 }
 
 func (b *body) broken(cause error, text string) error {
-	f := brokenAt(b.r.host, netdiag.Body, "%s", text)
+	f := brokenAt(b.r.host, stepBody, "%s", text)
 	f.cause = cause
 	return f
 }

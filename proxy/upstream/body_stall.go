@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // A body that stalls is requested again, which cures a dead connection. It does not cure a server that pauses, for example to scan the file.
@@ -53,7 +52,7 @@ func (b *body) stallLimit() time.Duration {
 // stalled records a stall, and returns its error.
 func (b *body) stalled() error {
 	g := &b.r.at.gate
-	f := tooSlow(b.r.host, netdiag.Body, "it sent nothing for %v", b.stallLimit())
+	f := tooSlow(b.r.host, stepBody, "it sent nothing for %v", b.stallLimit())
 	if b.stallLimit() > g.client.deadlines.stall {
 		f.kind = content.ErrTimedOut
 	}

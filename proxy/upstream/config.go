@@ -103,7 +103,7 @@ type Options struct {
 	// never a limit.
 	Uplink func(now time.Time) int64
 
-	// Proxy returns the proxy for a request. nil: HTTPS_PROXY, HTTP_PROXY and NO_PROXY are used.
+	// Proxy returns the proxy for a request. nil: ProxyFromEnvironment, which uses HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
 	Proxy func(*http.Request) (*url.URL, error)
 
 	// Dial replaces the network in tests. It is given host names, or with Resolver set, addresses that were checked.

@@ -8,8 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // nextAddressAfter is how long a connection attempt runs alone before the host's next address is tried as well (RFC 8305).
@@ -44,7 +42,7 @@ func (g *dialPolicy) connect(ctx context.Context, network, addr string) (net.Con
 func (g *dialPolicy) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	p := visitOf(ctx)
 	slow := time.AfterFunc(g.deadlines.connect, func() {
-		if p.moveOn(tooSlow(host, netdiag.DNS, "no address within %v", g.deadlines.connect)) {
+		if p.moveOn(tooSlow(host, stepDNS, "no address within %v", g.deadlines.connect)) {
 			p.gate.suspect(p)
 		}
 	})

@@ -9,25 +9,24 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // failure returns the error for a request without a response. reached is the last step that the request has begun.
-func (h *hop) failure(r *response, reached netdiag.Step, err error) error {
+func (h *hop) failure(r *response, reached requestStep, err error) error {
 	defer r.cancel(context.Canceled)
 	if r.ctx.Err() != nil {
 		return context.Cause(r.ctx)
 	}
 	// net/http has no type for this timeout.
 	if h.client.deadlines.isPatient && strings.Contains(err.Error(), "timeout awaiting response headers") {
-		return h.client.pastLimit(r.host, netdiag.Response, "nothing arrived")
+		return h.client.pastLimit(r.host, stepResponse, "nothing arrived")
 	}
 	f := brokenAt(r.host, failedStep(reached, err), "%s", r.clean(h.describe(err)))
 	f.cause = err
 	if timeout, ok := errors.AsType[net.Error](err); ok {
 		f.silent = !r.foreign && timeout.Timeout()
 	}
-	_, isMisconfigured := errors.AsType[*netdiag.ProxyURLError](err)
+	_, isMisconfigured := errors.AsType[*proxyURLError](err)
 	if errors.Is(err, errInside) || isMisconfigured {
 		f.kind = content.ErrBarred
 	}
@@ -36,19 +35,20 @@ func (h *hop) failure(r *response, reached netdiag.Step, err error) error {
 }
 
 // failedStep returns the step that err belongs to.
-func failedStep(reached netdiag.Step, err error) netdiag.Step {
+func failedStep(reached requestStep, err error) requestStep {
 	op, isOp := errors.AsType[*net.OpError](err)
 	_, isRefusedByProxy := errors.AsType[*ProxyError](err)
+	_, isProxyMalformed := errors.AsType[*proxyURLError](err)
 	_, isLookup := errors.AsType[*net.DNSError](err)
-	switch step := netdiag.StepOf(err); {
-	case isRefusedByProxy, isOp && (op.Op == "proxyconnect" || strings.HasPrefix(op.Op, "socks")):
-		return netdiag.Proxy
+	switch step := faultOf(err).step; {
+	case isRefusedByProxy, isProxyMalformed, isOp && (op.Op == "proxyconnect" || strings.HasPrefix(op.Op, "socks")):
+		return stepProxy
 	case step != "":
 		return step
 	case isLookup:
-		return netdiag.DNS
+		return stepDNS
 	case isTLSAlert(err): // TLS 1.3 rejects a client's certificate only after the handshake
-		return netdiag.TLS
+		return stepTLS
 	}
 	return reached
 }

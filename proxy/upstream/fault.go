@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // upstreamError is why an endpoint gave no content: one of the errors of package cache, a text, and whether the
@@ -30,7 +29,7 @@ type upstreamError struct {
 	status   int    // of the answer that said no; 0 where there was none
 	code     string // the specification's, of that answer
 	text     string
-	step     netdiag.Step // that failed; empty: unknown, or none did
+	step     requestStep // that failed; empty: unknown, or none did
 
 	scope       chain.Scope // of that answer
 	marked      bool        // another tidepool has stated the scope
@@ -41,8 +40,8 @@ type upstreamError struct {
 
 func (f *upstreamError) Error() string { return f.text }
 
-// FailedStep implements netdiag.Failure.
-func (f *upstreamError) FailedStep() netdiag.Step { return f.step }
+// FailedStep is for tidepool doctor, which declares the method in an interface of its own.
+func (f *upstreamError) FailedStep() string { return string(f.step) }
 
 func (f *upstreamError) Unwrap() []error {
 	all := []error{f.kind}
@@ -61,7 +60,7 @@ func broken(format string, args ...any) *upstreamError {
 }
 
 // brokenAt is broken for one step of a request to a host.
-func brokenAt(host string, step netdiag.Step, format string, args ...any) *upstreamError {
+func brokenAt(host string, step requestStep, format string, args ...any) *upstreamError {
 	f := broken("%s: %s error: %s", host, step, fmt.Sprintf(format, args...))
 	f.step = step
 	return f

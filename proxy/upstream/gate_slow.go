@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // This file tells a slow endpoint from a dead one. One overdue object proves nothing, so two other signs open the circuit:
@@ -81,7 +80,7 @@ func (g *gate) ping() (isDown bool, err error) {
 	select {
 	case <-f.done:
 	case <-time.After(overdueAfter):
-		err = brokenAt(h.host(), netdiag.Response, "nothing arrived within %v, even for /v2/ on a new connection", overdueAfter)
+		err = brokenAt(h.host(), stepResponse, "nothing arrived within %v, even for /v2/ on a new connection", overdueAfter)
 		return g.responses.Load() == responses, err // if everything is slow, another request has been answered by now
 	}
 	r, err := f.result()

@@ -11,10 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/retry"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // statManifest gets a manifest's digest by HEAD, which no registry counts as a pull. If that does not give it, a GET
@@ -217,14 +216,14 @@ type document struct {
 // in the connection's buffers, which no budget covers.
 func (c *registryClient) document(ctx context.Context, e *endpoint, q query, limit int64) (*document, error) {
 	doc, err := c.fetchDocument(ctx, e, q, limit, false)
-	if !errors.Is(err, inflight.ErrMustWait) {
+	if !errors.Is(err, backpressure.ErrMustWait) {
 		return doc, err
 	}
 	size, invalid := strconv.ParseInt(doc.header.Get("Content-Length"), 10, 64)
 	if invalid != nil {
 		size = content.MaxManifest
 	}
-	if err := inflight.FetchOf(ctx).Reserve(ctx, min(size, limit)); err != nil {
+	if err := backpressure.Reserve(ctx, min(size, limit)); err != nil {
 		return nil, err
 	}
 	return c.fetchDocument(ctx, e, q, limit, true)
@@ -241,7 +240,7 @@ func (c *registryClient) fetchDocument(ctx context.Context, e *endpoint, q query
 			broke = false
 			return 0, err
 		}
-		b, err := c.readThrough(r, limit, func(body io.Reader) io.Reader { return inflight.FetchOf(ctx).Reader(ctx, body, waitsForMemory) })
+		b, err := c.readThrough(r, limit, func(body io.Reader) io.Reader { return backpressure.Reader(ctx, body, waitsForMemory) })
 		doc = &document{r.Header, b}
 		q.hasStalled = c.waitsAfterStall(ctx, err)
 		broke = faultOf(err).cause != nil || q.hasStalled
@@ -259,7 +258,7 @@ func (c *registryClient) fetchDocument(ctx context.Context, e *endpoint, q query
 // waitsAfterStall reports whether a document that has failed with err is to be requested again with more patience.
 func (c *registryClient) waitsAfterStall(ctx context.Context, err error) bool {
 	fault := faultOf(err)
-	hasStalled := fault.slow && fault.step == netdiag.Body && ctx.Err() == nil
+	hasStalled := fault.slow && fault.step == stepBody && ctx.Err() == nil
 	return hasStalled && c.deadlines.longStall > c.deadlines.stall && !visitOf(ctx).moveOn(fault)
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // A slow registry is not a dead one: Nexus, for example, sends a layer's header only after it has fetched the whole layer. So a fetch that
@@ -52,14 +51,14 @@ func newDeadlines(explicit Timeouts, limit time.Duration) deadlines {
 }
 
 // tooSlow returns the error for a step that has taken too long. It concerns one object, and does not show that the endpoint is down.
-func tooSlow(host string, step netdiag.Step, format string, args ...any) *upstreamError {
+func tooSlow(host string, step requestStep, format string, args ...any) *upstreamError {
 	f := brokenAt(host, step, format, args...)
 	f.slow = true
 	return f
 }
 
 // pastLimit is tooSlow for a step that was given the upstream's whole limit, so that nobody tries again.
-func (c *registryClient) pastLimit(host string, step netdiag.Step, what string) *upstreamError {
+func (c *registryClient) pastLimit(host string, step requestStep, what string) *upstreamError {
 	f := tooSlow(host, step, "%s within %v (timeout under upstreams.%s)", what, c.deadlines.header, c.name)
 	f.kind = content.ErrTimedOut
 	return f

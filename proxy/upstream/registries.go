@@ -20,7 +20,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // Registries is the content.Source for all upstream registries.
@@ -53,7 +52,7 @@ func New(configs []Config, o Options) (*Registries, error) {
 	r.shared.signalSpending()
 	r.shared.uplink.rate = r.shared.Uplink
 	r.shared.logins.Pause, r.shared.logins.Retry = makePause, makePause
-	r.shared.tokens.Limit = longestCall
+	r.shared.tokens.CallTimeout = longestCall
 	r.other, _ = simplelru.NewLRU(maxOther, r.retire) // these fail only for a size below 1
 	r.savedLimits, _ = simplelru.NewLRU[string, savedEndpoint](maxOther, nil)
 	var faults []error
@@ -81,7 +80,7 @@ func (o Options) withDefaults() Options {
 	o.ID = cmp.Or(o.ID, "tidepool")
 	o.Version = cmp.Or(o.Version, "dev")
 	if o.Proxy == nil {
-		o.Proxy = netdiag.ProxyFromEnvironment
+		o.Proxy = ProxyFromEnvironment
 	}
 	if o.Uplink == nil {
 		o.Uplink = func(time.Time) int64 { return 0 }

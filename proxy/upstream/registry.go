@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // registryClient is the client for one registry: its endpoints, credentials and transports.
@@ -50,7 +49,7 @@ type shared struct {
 // withDocumentTimeout limits the time for a small document.
 func (c *registryClient) withDocumentTimeout(ctx context.Context, e *endpoint) (context.Context, context.CancelFunc) {
 	t := c.deadlines.document
-	return context.WithTimeoutCause(ctx, t, tooSlow(e.origin.String(), netdiag.Body, "it did not finish its response within %v", t))
+	return context.WithTimeoutCause(ctx, t, tooSlow(e.origin.String(), stepBody, "it did not finish its response within %v", t))
 }
 
 // resolve returns the digest and size of ref.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // slot is one download's place among those that Config.Fetches allows. A download gives it up while its response is overdue.
@@ -37,7 +37,7 @@ func (s *slot) acquire(ctx context.Context, begins bool) error {
 	}
 	c := s.client
 	defer c.waited(ctx, forLimit, time.Now())
-	defer inflight.AwaitSlot(ctx)()
+	defer backpressure.AwaitSlot(ctx)()
 	var late <-chan time.Time
 	if begins && content.UrgencyOf(ctx) == content.Interactive {
 		t := time.NewTimer(longestTurn)

@@ -13,8 +13,8 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // A list of tags that is too long to be fetched whole is read page by page (content.Want.Page), in the registry's own order.
@@ -142,7 +142,7 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
 		return page, broken("%s sent an unusable link to the next page of its list", e.origin)
 	}
-	if err := page.read(inflight.FetchOf(ctx).Reader(ctx, body, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
+	if err := page.read(backpressure.Reader(ctx, body, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
 		return page, broken("%s sent an invalid list of tags", e.origin)
 	} else if err != nil {
 		return page, err

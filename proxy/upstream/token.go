@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // tokenKey says what a token is for, and whose it is.
@@ -40,7 +39,7 @@ func (c *registryClient) token(ctx context.Context, e *endpoint, key tokenKey, r
 	}
 	isOther := func(kept Secret) bool { return kept != refused && !isControl(ctx) }
 	if c.deadlines.isPatient {
-		why := tooSlow(originOf(realm).String(), netdiag.Token, "no token within %v", overdueAfter)
+		why := tooSlow(originOf(realm).String(), stepToken, "no token within %v", overdueAfter)
 		defer time.AfterFunc(overdueAfter, func() { noteOverdue(ctx, why) }).Stop()
 	}
 	for {
@@ -65,8 +64,8 @@ func atTokenStep(err error) error {
 	}
 	marked := *f
 	marked.text = "token error: " + f.text
-	if f.step == "" || f.step == netdiag.Response || f.step == netdiag.Body { // the earlier steps have more specific remedies
-		marked.step = netdiag.Token
+	if f.step == "" || f.step == stepResponse || f.step == stepBody { // the earlier steps have more specific remedies
+		marked.step = stepToken
 	}
 	return &marked
 }

@@ -12,14 +12,13 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // fetchToken requests a token from realm (the distribution project's "Token Authentication Specification" and "OAuth2
 // Token Authentication").
 func (c *registryClient) fetchToken(ctx context.Context, e *endpoint, realm *url.URL, key tokenKey) (pass Secret, over time.Time, err error) {
 	t := c.deadlines.document
-	ctx, cancel := context.WithTimeoutCause(ctx, t, tooSlow(originOf(realm).String(), netdiag.Body, "it returned no token within %v", t))
+	ctx, cancel := context.WithTimeoutCause(ctx, t, tooSlow(originOf(realm).String(), stepBody, "it returned no token within %v", t))
 	defer cancel()
 	request := tokenRequest{client: c, e: e, key: key, isPost: key.who.identity != ""}
 	named := originOf(realm)

@@ -19,7 +19,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // asCache returns the context of a cache that has nothing from the registry yet.
@@ -34,37 +33,38 @@ func (noEvidence) Controls(content.Ref) []content.Ref  { return nil }
 
 func TestErrorsNameTheStepThatFailed(t *testing.T) {
 	unresolved := (&dns{}).resolver()
-	for step, breaks := range map[netdiag.Step]func(*origintest.Origin, *upstream.Config, *upstream.Options){
-		netdiag.DNS: func(_ *origintest.Origin, c *upstream.Config, o *upstream.Options) {
+	for step, breaks := range map[string]func(*origintest.Origin, *upstream.Config, *upstream.Options){
+		"DNS": func(_ *origintest.Origin, c *upstream.Config, o *upstream.Options) {
 			c.Endpoints = []string{"https://none.test"}
 			o.Resolver = unresolved
 		},
-		netdiag.Connection: func(_ *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
+		"connection": func(_ *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
 			c.Endpoints = []string{origintest.Dead(t)}
 		},
-		netdiag.TLS: func(o *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
+		"TLS": func(o *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
 			*c = at(origintest.ServeTLS(t, o, origintest.TLS{Version: tls.VersionTLS10}))
 		},
-		netdiag.Proxy: func(_ *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
+		"proxy": func(_ *origintest.Origin, c *upstream.Config, _ *upstream.Options) {
 			c.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: strings.TrimPrefix(origintest.Dead(t), "http://")})
 		},
-		netdiag.Token: func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) {
+		"token": func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) {
 			o.RequireToken(origintest.TokenServer{})
 			o.When(origintest.Token).Status(http.StatusBadGateway)
 		},
-		netdiag.Response: func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) { o.When().Drop() },
-		netdiag.Body:     func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) { o.When().CutAt(10) },
+		"response": func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) { o.When().Drop() },
+		"body":     func(o *origintest.Origin, _ *upstream.Config, _ *upstream.Options) { o.When().CutAt(10) },
 	} {
-		t.Run(string(step), func(t *testing.T) {
+		t.Run(step, func(t *testing.T) {
 			o := origintest.New()
 			o.PutImage(repo, "latest", origintest.Spec{})
 			conf := at(origintest.Serve(t, o))
 			var options upstream.Options
 			breaks(o, &conf, &options)
 			_, _, err := slurp(soon(t), registries(t, options, conf), tagRef("latest"), cache.Whole)
-			wantErr(t, err, cache.ErrUnavailable, string(step)+" error: ")
-			if got := netdiag.StepOf(err); got != step {
-				t.Errorf("%v is at the step %q, want %q", err, got, step)
+			wantErr(t, err, cache.ErrUnavailable, step+" error: ")
+			var failure interface{ FailedStep() string } // tidepool doctor finds its remedies by this method and these words
+			if !errors.As(err, &failure) || failure.FailedStep() != step {
+				t.Errorf("%v does not report the step %q", err, step)
 			}
 		})
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // hop is one HTTP request to one server: an endpoint, its token server, or where either has redirected to.
@@ -78,7 +77,7 @@ func (h *hop) await(ctx context.Context) (*response, error) {
 			}
 		case <-overdue:
 			h.suspectConnections(first)
-			noteOverdue(ctx, tooSlow(h.host(), netdiag.Response, "nothing arrived within %v", overdueAfter))
+			noteOverdue(ctx, tooSlow(h.host(), stepResponse, "nothing arrived within %v", overdueAfter))
 			repeat.abandon()
 			if ctx.Err() == nil {
 				repeat = h.start(ctx, true)
@@ -121,7 +120,7 @@ type flight struct {
 	isOnNewConnection bool
 	connected         chan struct{} // receives a value when the request has a connection
 	isReused          atomic.Bool   // that connection has carried an earlier request
-	step              atomic.Value  // the netdiag.Step that the request has reached
+	step              atomic.Value  // the requestStep that the request has reached
 	cancel            context.CancelCauseFunc
 
 	done    chan struct{} // closed when r or err is set
@@ -147,11 +146,11 @@ func (h *hop) start(ctx context.Context, isOnNewConnection bool) *flight {
 }
 
 func (f *flight) trace() *httptrace.ClientTrace {
-	f.step.Store(netdiag.Connection)
+	f.step.Store(stepConnection)
 	return &httptrace.ClientTrace{
-		TLSHandshakeStart: func() { f.step.CompareAndSwap(netdiag.Connection, netdiag.TLS) },
+		TLSHandshakeStart: func() { f.step.CompareAndSwap(stepConnection, stepTLS) },
 		GotConn: func(info httptrace.GotConnInfo) {
-			f.step.Store(netdiag.Response)
+			f.step.Store(stepResponse)
 			f.isReused.Store(info.Reused)
 			select {
 			case f.connected <- struct{}{}:
@@ -159,7 +158,7 @@ func (f *flight) trace() *httptrace.ClientTrace {
 			}
 		},
 		GetConn: func(string) { // net/http starts over if a reused connection turns out to be closed
-			f.step.Store(netdiag.Connection)
+			f.step.Store(stepConnection)
 			f.isReused.Store(false)
 		},
 	}
@@ -171,7 +170,7 @@ func (f *flight) settles(first *flight) bool {
 	if f.err == nil {
 		return f.r.StatusCode < http.StatusInternalServerError && f.r.StatusCode != http.StatusTooManyRequests
 	}
-	return first.isReused.Load() && faultOf(f.err).blame && f.step.Load() != netdiag.Response
+	return first.isReused.Load() && faultOf(f.err).blame && f.step.Load() != stepResponse
 }
 
 // result waits for the response, and hands it to the caller.
@@ -228,7 +227,7 @@ func (h *hop) transmit(ctx context.Context, f *flight) (*response, error) {
 		err = send(false)
 	}
 	if err != nil {
-		return nil, h.failure(r, f.step.Load().(netdiag.Step), err)
+		return nil, h.failure(r, f.step.Load().(requestStep), err)
 	}
 	if !r.foreign {
 		e.gate.responses.Add(1)

@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/inflight"
+	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 

@@ -21,7 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
+	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )

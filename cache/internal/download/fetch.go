@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
 	"github.com/tidepool-oci/tidepool/cache/retry"
 )
 

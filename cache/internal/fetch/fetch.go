@@ -85,9 +85,9 @@ func New(o Options) *Fetcher {
 		backoff:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
 		prefetched: bounded.NewLRU[Digest, struct{}](bounded.DefaultSize),
 	}
-	f.heads.Limit = longestRequest
-	f.samples.Limit = longestRequest
-	f.callerChecks.Limit = longestRequest
+	f.heads.CallTimeout = longestRequest
+	f.samples.CallTimeout = longestRequest
+	f.callerChecks.CallTimeout = longestRequest
 	f.Downloads = download.New(f, download.Options{Source: f, Disk: o.Store.Disk, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges})
 	return f
 }

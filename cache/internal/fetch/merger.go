@@ -39,7 +39,7 @@ const longestRequest = time.Hour
 
 // NewMerger returns a Merger.
 func NewMerger() *Merger {
-	return &Merger{group: merge.Group[mergeKey, store.Result]{Limit: longestRequest}}
+	return &Merger{group: merge.Group[mergeKey, store.Result]{CallTimeout: longestRequest}}
 }
 
 // Do calls fn for req, or joins a request that already has. If the shared result may apply only to the other requester, it tries again.

@@ -8,17 +8,20 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http/httptrace"
 	"net/url"
 	"os"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
+
+// malformedProxyError is the error of upstream.ProxyFromEnvironment for a malformed URL.
+type malformedProxyError interface {
+	error
+	Explain() (problem, remedy string)
+}
 
 // explain says why a request to a host failed, and what to do.
 func explain(host string, err error, now time.Time) (why, remedy string) {
@@ -30,17 +33,18 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 	var outer *url.Error
 	var refusal *upstream.ProxyError
 	var op *net.OpError
-	var malformed *netdiag.ProxyURLError
-	step := netdiag.StepOf(err)
+	var malformed malformedProxyError
+	step := stepOf(err)
 	switch {
 	case errors.As(err, &malformed):
-		return fmt.Sprintf("for %s, %s is not a valid URL", host, malformed.Variable), netdiag.ProxyURLRemedy
+		why, remedy = malformed.Explain()
+		return fmt.Sprintf("for %s, %s", host, why), remedy
 	case errors.As(err, &refusal):
 		return fmt.Sprintf("for %s, %v", host, refusal), refusal.Remedy()
 	case errors.As(err, &op) && op.Op == "proxyconnect":
-		return fmt.Sprintf("the proxy for %s cannot be reached: %v", host, op.Err), netdiag.Proxy.Remedy()
+		return fmt.Sprintf("the proxy for %s cannot be reached: %v", host, op.Err), remedies[stepProxy]
 	case errors.As(err, &name):
-		return fmt.Sprintf("the name %s cannot be resolved", name.Name), netdiag.DNS.Remedy()
+		return fmt.Sprintf("the name %s cannot be resolved", name.Name), remedies[stepDNS]
 	case errors.As(err, &unknown):
 		return "the certificate of " + host + " is signed by a CA that this host does not trust", "specify the CA certificate with " +
 			"ca_file, or install it on this host"
@@ -62,39 +66,9 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return host + " refuses connections", "check that it is running, that the port is right, and that no firewall rejects the connection"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		return fmt.Sprintf("%s does not respond within %v%s", host, patience, inStep(step)), cmp.Or(step, netdiag.Connection).Remedy()
+		return fmt.Sprintf("%s does not respond within %v%s", host, patience, inStep(step)), remedies[cmp.Or(step, stepConnection)]
 	case errors.As(err, &outer):
 		err = outer.Err
 	}
-	return fmt.Sprintf("%s cannot be reached%s: %v", host, inStep(step), err), cmp.Or(step.Remedy(), "check the network between the two hosts")
-}
-
-func inStep(step netdiag.Step) string {
-	if step == "" {
-		return ""
-	}
-	return fmt.Sprintf(" (%s error)", step)
-}
-
-// stepError is an error with the step that its request had reached.
-type stepError struct {
-	error
-	step netdiag.Step
-}
-
-func (e stepError) FailedStep() netdiag.Step { return e.step }
-
-func (e stepError) Unwrap() error { return e.error }
-
-// traceSteps returns a context for a request, and a function that adds the step to its error.
-func traceSteps(ctx context.Context) (context.Context, func(error) error) {
-	var step atomic.Value
-	step.Store(netdiag.Connection)
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		DNSStart:          func(httptrace.DNSStartInfo) { step.Store(netdiag.DNS) },
-		ConnectStart:      func(_, _ string) { step.CompareAndSwap(netdiag.DNS, netdiag.Connection) },
-		TLSHandshakeStart: func() { step.Store(netdiag.TLS) },
-		GotConn:           func(httptrace.GotConnInfo) { step.Store(netdiag.Response) },
-	})
-	return ctx, func(err error) error { return stepError{err, step.Load().(netdiag.Step)} }
+	return fmt.Sprintf("%s cannot be reached%s: %v", host, inStep(step), err), cmp.Or(remedies[step], "check the network between the two hosts")
 }

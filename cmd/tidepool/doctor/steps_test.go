@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 func TestRemedyFitsTheStepThatFailed(t *testing.T) {
@@ -21,30 +20,30 @@ func TestRemedyFitsTheStepThatFailed(t *testing.T) {
 		go func() { _, _ = io.Copy(io.Discard, server) }()
 		return client, nil
 	}
-	for step, c := range map[netdiag.Step]struct {
+	for step, c := range map[string]struct {
 		endpoint string
 		dial     origintest.DialFunc
 		spoil    func(*origintest.Origin)
 	}{
-		netdiag.DNS: {dial: func(context.Context, string, string) (net.Conn, error) {
+		stepDNS: {dial: func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.DNSError{Name: "hub.test", Err: "i/o timeout", IsTimeout: true}
 		}},
-		netdiag.Connection: {dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		stepConnection: {dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}},
-		netdiag.TLS:      {endpoint: "https://hub.test", dial: mute},
-		netdiag.Response: {dial: mute},
-		netdiag.Token: {spoil: func(o *origintest.Origin) {
+		stepTLS:      {endpoint: "https://hub.test", dial: mute},
+		stepResponse: {dial: mute},
+		stepToken: {spoil: func(o *origintest.Origin) {
 			o.RequireToken(origintest.TokenServer{})
 			o.When(origintest.Token).Hang()
 		}},
-		netdiag.Body: {spoil: func(o *origintest.Origin) {
+		stepBody: {spoil: func(o *origintest.Origin) {
 			o.When(origintest.HEAD).Status(http.StatusMethodNotAllowed)
 			o.When(origintest.Manifest).StallAt(10)
 		}},
 	} {
-		t.Run(string(step), func(t *testing.T) {
+		t.Run(step, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var network origintest.Net
 				registry := origintest.New()
@@ -68,9 +67,9 @@ func TestRemedyFitsTheStepThatFailed(t *testing.T) {
 					conf.Endpoints[0] = c.endpoint
 				}
 				got := Examination{Dial: dial, Now: time.Now}.upstream(t.Context(), conf)
-				isNamed := step == netdiag.DNS || strings.Contains(got.Problem, string(step)+" error")
-				if got.Remedy != step.Remedy() || !isNamed {
-					t.Errorf("got %q with the remedy %q, want a %s error with %q", got.Problem, got.Remedy, step, step.Remedy())
+				isNamed := step == stepDNS || strings.Contains(got.Problem, step+" error")
+				if got.Remedy != remedies[step] || !isNamed {
+					t.Errorf("got %q with the remedy %q, want a %s error with %q", got.Problem, got.Remedy, step, remedies[step])
 				}
 			})
 		})

@@ -17,7 +17,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // maxSkew is the difference of clocks with which tokens and certificates still work.
@@ -126,7 +125,7 @@ func (e Examination) transport(trust *tls.Config) *http.Transport {
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: patience}).DialContext // with a timeout, it gets past addresses that drop packets
 	}
-	return &http.Transport{Proxy: netdiag.ProxyFromEnvironment, OnProxyConnectResponse: upstream.CheckTunnel, TLSClientConfig: trust,
+	return &http.Transport{Proxy: upstream.ProxyFromEnvironment, OnProxyConnectResponse: upstream.CheckTunnel, TLSClientConfig: trust,
 		DialContext: dial, DisableKeepAlives: true}
 }
 
@@ -178,7 +177,7 @@ func (e Examination) login(ctx context.Context, part string, conf upstream.Confi
 
 // remedyFor returns the remedy for an error of the registry client.
 func remedyFor(err error) string {
-	if remedy := netdiag.StepOf(err).Remedy(); remedy != "" && !errors.Is(err, content.ErrBarred) {
+	if remedy := remedies[stepOf(err)]; remedy != "" && !errors.Is(err, content.ErrBarred) {
 		return remedy
 	}
 	return "correct the cause in this message; credential helpers must be on the server's PATH"

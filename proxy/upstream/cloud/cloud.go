@@ -16,7 +16,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/netdiag"
 )
 
 // The clouds' own registries.
@@ -64,7 +63,7 @@ func configure(ctx context.Context, t *http.Transport) {
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	t.Protocols = new(http.Protocols)
 	t.Protocols.SetHTTP1(true) // net/http would offer HTTP/2 to an https:// proxy too, and then not speak it
-	t.Proxy, t.OnProxyConnectResponse = netdiag.ProxyFromEnvironment, upstream.CheckTunnel
+	t.Proxy, t.OnProxyConnectResponse = upstream.ProxyFromEnvironment, upstream.CheckTunnel
 	if proxy, ok := ctx.Value(proxyKey{}).(proxyFunc); ok {
 		t.Proxy = proxy
 	}

@@ -52,7 +52,8 @@ func ruleName(name string) string {
 var importRules = []importRule{
 	{"cache/content", nil, nil,
 		"all packages share it, so that each can be understood with it alone"},
-	{"cache/inflight", []string{"cache/content"}, nil, "it counts memory, and does not know what that holds"},
+	{"cache/internal/inflight", []string{"cache/content"}, nil, "it counts memory, and does not know what that holds"},
+	{"cache/backpressure", []string{"cache/internal/inflight"}, nil, "it is the part of inflight that sources need"},
 	{"cache/merge", []string{"cache/content"}, nil, ""},
 	{"cache/leaktest", nil, []string{"go.uber.org/goleak"}, "it counts goroutines, whatever they are for"},
 	{"cache/tunetest", []string{"cache/internal/testmode"}, []string{"golang.org/x/sys"}, "the tests of any package may import it"},
@@ -65,7 +66,7 @@ var importRules = []importRule{
 		"it turns bytes into text, and knows nothing of what the text says"},
 	{"cache/internal/metadata", []string{"cache/system"}, []string{"github.com/hashicorp/golang-lru/v2", "go.etcd.io/bbolt", "go.uber.org/zap"},
 		"it stores records and knows nothing of their meaning"},
-	{"cache/internal/disk", []string{"cache/inflight", "cache/content", "cache/system", "cache/internal/testmode"},
+	{"cache/internal/disk", []string{"cache/internal/inflight", "cache/content", "cache/system", "cache/internal/testmode"},
 		[]string{"go.uber.org/zap", "golang.org/x/"}, "it stores files, and knows neither permissions nor where content comes from"},
 	{"cache/internal/manifest", []string{"cache/content"}, nil,
 		"it reads bytes, and does not know where they come from or are stored"},
@@ -74,7 +75,7 @@ var importRules = []importRule{
 	{"cache/internal/hosted", []string{"cache/content", "cache/system", "cache/internal/disk", "cache/internal/keyed", "cache/internal/manifest"},
 		[]string{"github.com/google/btree", "go.uber.org/zap", "golang.org/x/"},
 		"it stores what clients push and pin, and knows neither who may do that nor any registry"},
-	{"cache/internal/download", []string{"cache/inflight", "cache/content", "cache/internal/disk", "cache/retry", "cache/system"},
+	{"cache/internal/download", []string{"cache/internal/inflight", "cache/content", "cache/internal/disk", "cache/retry", "cache/system"},
 		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it fetches a blob for those who may read it, and does not know who may"},
 	{"cache/internal/delta/zblock", nil, nil, "it takes zstd files apart and puts them together, and knows nothing of deltas"},
@@ -104,7 +105,7 @@ var importRules = []importRule{
 	{"cache/internal/policy", []string{"cache/content", "cache/internal/disk"}, nil,
 		"it reads the configuration, and knows nothing that is stored"},
 	{"cache/internal/store", []string{
-		"cache/inflight",
+		"cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk", "cache/internal/manifest",
 		"cache/internal/metadata", "cache/internal/policy", "cache/internal/recall", "cache/merge",
 	}, []string{
@@ -119,7 +120,7 @@ var importRules = []importRule{
 	},
 		"it decides from records, and makes no request"},
 	{"cache/internal/fetch", []string{
-		"cache/inflight",
+		"cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/disk", "cache/internal/download", "cache/internal/permission",
 		"cache/internal/policy", "cache/internal/store", "cache/merge",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
@@ -152,7 +153,7 @@ var importRules = []importRule{
 	}, []string{"go.uber.org/zap"},
 		"it deletes, and decides on no pull"},
 	{"cache", []string{
-		"cache/inflight",
+		"cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/cleanup", "cache/internal/delta",
 		"cache/internal/delta/earlier", "cache/internal/delta/receiver", "cache/internal/delta/sender", "cache/internal/disk",
 		"cache/internal/download", "cache/internal/fetch", "cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed",
@@ -164,7 +165,7 @@ var importRules = []importRule{
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache/replay", []string{"cache/content", "cache/internal/inuse", "cache/internal/disk"}, []string{"go.uber.org/zap"},
 		"it shows a benchmark what the disk tier evicts, and nothing else"},
-	{"cache/bucket", []string{"cache/inflight", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest"},
+	{"cache/bucket", []string{"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest"},
 		[]string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
 	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted"}, []string{
@@ -172,7 +173,7 @@ var importRules = []importRule{
 	},
 		"it uses the cache as a client does"},
 	{"proxy", []string{
-		"cache", "cache/content", "cache/retry", "cache/system", "cache/warm", "cache/inflight", "proxy/access", "proxy/internal/chain",
+		"cache", "cache/content", "cache/retry", "cache/system", "cache/warm", "cache/backpressure", "proxy/access", "proxy/internal/chain",
 	}, []string{
 		"go.uber.org/zap", "github.com/hashicorp/golang-lru/v2", "github.com/google/go-containerregistry/pkg/name",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
@@ -181,17 +182,15 @@ var importRules = []importRule{
 	{"proxy/plain", nil, nil, "it serves requests as net/http does, and knows nothing of what they are for"},
 	{"proxy/internal/fair", nil, nil, "it divides a limit among clients, and knows neither what the limit counts nor the time"},
 	{"proxy/internal/chain", nil, nil, "it names the headers that both ends of a chain use"},
-	{"proxy/upstream/netdiag", nil, []string{"golang.org/x/net/http/httpproxy"}, "it names the steps of a request, and makes none"},
 	{"proxy/upstream", []string{
-		"cache/inflight",
+		"cache/backpressure",
 		"cache/content", "cache/retry", "cache/merge", "cache/textfile", "cache/system", "proxy/internal/chain", "proxy/internal/fair",
-		"proxy/upstream/netdiag",
 	}, []string{
 		"go.uber.org/zap", "github.com/golang-jwt/jwt/v5", "github.com/google/go-containerregistry", "github.com/hashicorp/golang-lru/v2",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
 	},
 		"it does not know the client's request, so nothing of that but a content.Ref can leave"},
-	{"proxy/upstream/cloud", []string{"cache/textfile", "proxy/upstream/netdiag", "proxy/upstream"}, []string{
+	{"proxy/upstream/cloud", []string{"cache/textfile", "proxy/upstream"}, []string{
 		"github.com/aws/aws-sdk-go-v2", "github.com/Azure/azure-sdk-for-go/sdk", "cloud.google.com/go/compute/metadata", "golang.org/x/",
 	},
 		"it makes logins and does not use them"},
@@ -241,7 +240,7 @@ var importRules = []importRule{
 		"it knows the clients' files, and of the server only its address"},
 	{"cmd/tidepool/doctor", []string{
 		"cache/content", "cache/system", "cache/textfile", "cmd/tidepool/config", "cmd/tidepool/convert", "cmd/tidepool/server",
-		"cmd/tidepool/setup", "proxy/upstream/netdiag", "proxy/access", "proxy/upstream", anyFeature, "cmd/tidepool/internal/healthz",
+		"cmd/tidepool/setup", "proxy/access", "proxy/upstream", anyFeature, "cmd/tidepool/internal/healthz",
 	}, []string{"github.com/dustin/go-humanize", "github.com/tufanbarisyildirim/gonginx"},
 		"it looks, and changes nothing"},
 	{"cmd/tidepool/convert", []string{"cache/content", "cache/textfile", "cmd/tidepool/config"}, []string{

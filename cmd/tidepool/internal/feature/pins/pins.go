@@ -44,7 +44,7 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	w.OnUnpushed(s.tellDeleted)
 	s.keeper = &keeper{Host: h}
 	h.Pins = s.keeper
-	h.Metrics.Lost = func() int { return len(s.keeper.lost()) }
+	h.Metrics.LostImages = func() int { return len(s.keeper.lost()) }
 	return s, nil
 }
 

@@ -3,8 +3,7 @@
 // Whoever holds more than a small buffer charges it to a Budget, through a Lease. When a budget is used up, further requests wait, and
 // leases whose client or registry has stalled are reclaimed for them. A request fails only if that does not help in time.
 //
-// It is importable only because packages in several directory trees need it. Other programs must not use it: it is exempt from the
-// compatibility promise.
+// Sources reach it through package backpressure, and package proxy through Cache.Wiring.
 package inflight
 
 import (

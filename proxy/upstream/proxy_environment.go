@@ -1,4 +1,4 @@
-package netdiag
+package upstream
 
 import (
 	"net/http"
@@ -9,28 +9,31 @@ import (
 	"golang.org/x/net/http/httpproxy"
 )
 
-// ProxyURLError says that an environment variable's proxy URL is malformed. It omits the value, any part of which may be a password.
-type ProxyURLError struct{ Variable string }
+// proxyURLError says that an environment variable's proxy URL is malformed. It omits the value, any part of which may be a password.
+type proxyURLError struct{ variable string }
 
-// ProxyURLRemedy is the remedy for a ProxyURLError.
-const ProxyURLRemedy = "percent-encode its credentials: %25 for %, %23 for #, %2F for /, %3F for ?"
+func (e *proxyURLError) Error() string {
+	problem, remedy := e.Explain()
+	return problem + ": " + remedy
+}
 
-func (e *ProxyURLError) Error() string { return e.Variable + " is not a valid URL: " + ProxyURLRemedy }
-
-// FailedStep implements Failure.
-func (e *ProxyURLError) FailedStep() Step { return Proxy }
+// Explain returns the two parts of the message, which tidepool doctor shows separately.
+func (e *proxyURLError) Explain() (problem, remedy string) {
+	return e.variable + " is not a valid URL", "percent-encode its credentials: %25 for %, %23 for #, %2F for /, %3F for ?"
+}
 
 var environmentProxy = sync.OnceValue(func() func(*url.URL) (*url.URL, error) { return strictProxy(*httpproxy.FromEnvironment()) })
 
-// ProxyFromEnvironment is http.ProxyFromEnvironment, except that a malformed URL is a *ProxyURLError for the requests that it applies to.
-// net/http would silently connect without the proxy, or take a part of the password for the proxy's address.
+// ProxyFromEnvironment is the default of Options.Proxy. It is like http.ProxyFromEnvironment, except that a URL with unescaped credentials
+// is an error for the requests that it applies to. net/http would silently connect without the proxy, or take a part of the password for
+// the proxy's address.
 func ProxyFromEnvironment(r *http.Request) (*url.URL, error) { return environmentProxy()(r.URL) }
 
 func strictProxy(conf httpproxy.Config) func(*url.URL) (*url.URL, error) {
 	malformed := map[string]error{}
 	for scheme, value := range map[string]*string{"http": &conf.HTTPProxy, "https": &conf.HTTPSProxy} {
 		if hasUnescapedCredentials(*value) {
-			malformed[scheme] = &ProxyURLError{strings.ToUpper(scheme) + "_PROXY"}
+			malformed[scheme] = &proxyURLError{strings.ToUpper(scheme) + "_PROXY"}
 			*value = "http://malformed.invalid" // never contacted: it only lets NO_PROXY decide
 		}
 	}

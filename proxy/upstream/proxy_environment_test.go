@@ -1,4 +1,4 @@
-package netdiag
+package upstream
 
 import (
 	"net/url"
@@ -12,7 +12,7 @@ func TestMalformedProxyIsAnErrorWhereItApplies(t *testing.T) {
 	for _, password := range []string{"hunter%zz", "hunter#2", "hunter/2", "12/hunter", "hunter?2", "a@hunter/2"} {
 		choose := strictProxy(httpproxy.Config{HTTPSProxy: "http://ann:" + password + "@proxy.test:3128", NoProxy: "inside.test"})
 		_, err := choose(&url.URL{Scheme: "https", Host: "registry.test"})
-		if StepOf(err) != Proxy || !strings.Contains(err.Error(), "HTTPS_PROXY") || strings.Contains(err.Error(), "hunter") {
+		if failedStep(stepConnection, err) != stepProxy || !strings.Contains(err.Error(), "HTTPS_PROXY") || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("password %q: got %v, want a proxy error that names the variable and not the password", password, err)
 		}
 		for _, direct := range []*url.URL{{Scheme: "https", Host: "inside.test"}, {Scheme: "http", Host: "registry.test"}} {

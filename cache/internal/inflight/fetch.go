@@ -105,6 +105,9 @@ func (f *Fetch) forgetSince(start int64) {
 // Reserve waits until there is memory for n more bytes. If that fails, it cancels the request's context, so that the failure is not
 // blamed on the registry.
 func (f *Fetch) Reserve(ctx context.Context, n int64) error {
+	if f == nil {
+		return nil
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.reserve(ctx, n)
