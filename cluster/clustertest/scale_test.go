@@ -22,7 +22,7 @@ const (
 )
 
 // TestLargeCluster simulates a caching cluster in virtual time: all members start, all pull one new image, and some are replaced. Each has
-// the product's gossip, ring, router, relay, replication and store. With -v it prints what each phase costs, see docs/benchmarks.md.
+// the product's gossip, ring, router, relay, replication and store. With -v it prints what each phase costs, see bench/DETAILS.md.
 func TestLargeCluster(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(8 << 30))
 	synctest.Test(t, func(t *testing.T) {
