@@ -129,23 +129,30 @@ func TestAirGapManual(t *testing.T) {
 	mustWrite(t, filepath.Join(dir, "online.yaml"), conf)
 
 	mustWrite(t, filepath.Join(dir, "images.txt"), "alpine:3\nghcr.io/org/app:~1.4\n")
-	var steps []string
-	for n, block := range strings.Split(string(text), "```sh\n")[1:] {
-		block, _, _ = strings.Cut(block, "```")
+	const ready = "until tidepool health; do sleep 0.1; done"
+	const pull = "skopeo copy --src-tls-verify=false docker://127.0.0.1:5000/%s dir:got"
+	const online = "export TIDEPOOL_CONFIG=$PWD/online.yaml"
+	_, opening, _ := strings.Cut(string(text), "```sh\n")
+	opening, _, _ = strings.Cut(opening, "\n```")
+	first := strings.Split(opening, "\n")
+	if len(first) != 3 {
+		t.Fatalf("the page should open with an export, a server and an import, but has:\n%s", opening)
+	}
+	// Each site starts with an empty data directory and knows no registry, so it can serve only what it has imported.
+	steps := []string{"set -e", "trap 'kill $(jobs -p) || true' EXIT",
+		online, first[0], "unset TIDEPOOL_CONFIG", first[1], ready, first[2], fmt.Sprintf(pull, "docker.io/library/alpine:3"), "kill $!; wait",
+		online, "tidepool serve &", ready}
+	for n, block := range airGapCommands(t, "A site without the installer", 3) {
 		if n == 1 { // the way to the site
-			steps = append(steps, "kill %1; wait; unset TIDEPOOL_CONFIG; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
+			steps = append(steps, "kill $!; wait; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
 		}
 		steps = append(steps, block)
 		if strings.Contains(block, "tidepool serve") {
-			steps = append(steps, "until tidepool health; do sleep 0.1; done")
-		}
-		if strings.Contains(block, "tidepool import") {
-			break
+			steps = append(steps, ready)
 		}
 	}
-	script := "set -e\ntrap 'kill $(jobs -p) || true' EXIT\nexport TIDEPOOL_CONFIG=$PWD/online.yaml\ntidepool serve & until tidepool health; do sleep 0.1; done\n" + strings.Join(steps, "\n") +
-		"\nskopeo copy --src-tls-verify=false docker://127.0.0.1:5000/docker.io/library/alpine:3 dir:got\n" +
-		"skopeo copy --src-tls-verify=false docker://127.0.0.1:5000/ghcr.io/org/app:1.4.2 dir:got\n"
+	steps = append(steps, fmt.Sprintf(pull, "docker.io/library/alpine:3"), fmt.Sprintf(pull, "ghcr.io/org/app:1.4.2"))
+	script := strings.Join(steps, "\n")
 	for _, place := range []string{"/media/usb", "/etc/tidepool", "/srv/tidepool"} {
 		must(t, os.MkdirAll(dir+place, 0o700))
 		script = strings.ReplaceAll(script, place, dir+place)

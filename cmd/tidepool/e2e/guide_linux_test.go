@@ -9,13 +9,13 @@ import (
 
 func TestGuideCompany(t *testing.T) {
 	testenv.Extended(t)
-	g := newGuide(t, "guide-company.md", "10.1.0.2 tidepool.corp\n", "podman")
+	g := newGuide(t, "rate-limits.md", "10.1.0.2 tidepool.corp\n", "podman")
 	if g == nil {
 		return
 	}
 	g.hub.Account("acme", "dckr_pat_YOUR_TOKEN")
 	g.hub.RateLimit(200, 6*time.Hour, "acme")
-	g.machine("10.1.0.2", "the server")
+	g.machine("10.1.0.2", "the server", prometheusHost)
 	g.machine("10.1.1.5", "each client")
 	g.machine("10.1.2.5", "each client")
 	g.follow()
@@ -25,12 +25,12 @@ func TestGuideCompany(t *testing.T) {
 
 func TestGuideSite(t *testing.T) {
 	testenv.NeedsLong(t)
-	g := newGuide(t, "guide-site.md", "", "podman")
+	g := newGuide(t, "air-gap.md", "", "podman")
 	if g == nil {
 		return
 	}
-	g.machine("10.1.0.2", "the machine outside")
-	g.machine("10.9.0.2", "the server")
+	g.machine("10.1.0.2", "the connected host")
+	g.machine("10.9.0.2", "the server", prometheusHost)
 	g.machine("10.9.0.3", "each client")
 	g.follow()
 	g.shows(`Clients pull from 10.9.0.2:5000`, `alertname="TidepoolDown", alertstate="firing"`)
@@ -39,12 +39,12 @@ func TestGuideSite(t *testing.T) {
 
 func TestGuideDataCentre(t *testing.T) {
 	testenv.NeedsLong(t)
-	g := newGuide(t, "guide-data-centre.md", "10.1.0.11 tp1.corp tidepool.corp\n10.1.0.12 tp2.corp tidepool.corp\n10.1.0.13 tp3.corp tidepool.corp\n",
+	g := newGuide(t, "cluster.md", "10.1.0.11 tp1.corp tidepool.corp\n10.1.0.12 tp2.corp tidepool.corp\n10.1.0.13 tp3.corp tidepool.corp\n",
 		"containerd", "ctr")
 	if g == nil {
 		return
 	}
-	g.machine("10.1.0.2", "the monitoring machine")
+	g.machine("10.1.0.2", "the monitoring host", prometheusHost)
 	g.machine("10.1.0.11", "each server", "one server")
 	g.machine("10.1.0.12", "each server")
 	g.machine("10.1.0.13", "each server")

@@ -33,9 +33,28 @@ type guide struct {
 // Machines in 10.1.0.0/16 reach Docker Hub, whose address must not be a private one.
 const gateway, hubAddress = "10.1.0.1", "203.0.113.1"
 
-// newGuide returns nil if the test has run in a network of its own. hosts are lines for /etc/hosts.
+// prometheusHost is the machine that the steps under "Alerts" in docs/monitoring.md are for.
+const prometheusHost = "the host that runs Prometheus"
+
+// manualSection returns the first section of a page whose second-level heading begins with a text.
+func manualSection(t *testing.T, page, heading string) string {
+	t.Helper()
+	_, section, found := strings.Cut(read(t, "../../../docs/"+page), "\n## "+heading)
+	if !found {
+		t.Fatalf("docs/%s should have a section %q", page, heading)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
+	return section
+}
+
+// tutorial returns a page's tutorial, with the steps for Prometheus in place of the link to them.
+func tutorial(t *testing.T, page string) string {
+	return strings.Replace(manualSection(t, page, "Tutorial"), "(monitoring.md#alerts)", manualSection(t, "monitoring.md", "Alerts"), 1)
+}
+
+// newGuide prepares the tutorial on a page. It returns nil if the test has run in a network of its own. hosts are lines for /etc/hosts.
 func newGuide(t *testing.T, page, hosts string, programs ...string) *guide {
-	g := &guide{t: t, page: read(t, "../../../docs/"+page), hub: origintest.New(), machines: map[string][]int{}}
+	g := &guide{t: t, page: tutorial(t, page), hub: origintest.New(), machines: map[string][]int{}}
 	if !testenv.InNetwork(t, append(programs, "nfpm", "apt", "nsenter", "prometheus", "promtool", "curl", "openssl")...) {
 		return nil
 	}

@@ -16,11 +16,15 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// TestOtherClients takes the settings from docs/other-clients.md, and makes the requests that each program makes with them.
+// TestOtherClients takes the settings from the manual, and makes the requests that each program makes with them.
 func TestOtherClients(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/other-clients.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, name := range []string{"clients.md", "kubernetes-providers.md"} {
+		page, err := os.ReadFile("../../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, page...)
 	}
 	find := func(t *testing.T, text []byte, pattern string) string {
 		t.Helper()

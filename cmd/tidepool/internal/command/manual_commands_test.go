@@ -29,11 +29,17 @@ var notRun = map[string]string{
 	"bash": "the step installation of .ci/run builds a release",
 }
 
-// runElsewhere are the pages whose commands another test runs.
+// runElsewhere are the pages, and the sections of pages, whose commands another test runs.
 var runElsewhere = map[string]string{
-	"docs/guide-company.md": "e2e.TestGuideCompany", "docs/guide-site.md": "e2e.TestGuideSite", "docs/guide-data-centre.md": "e2e.TestGuideDataCentre",
-	"docs/container.md": "e2e.TestContainerPage", "docs/ci.md": "e2e.TestDockerInCI",
-	"docs/other-clients.md": "server.TestOtherClients", "docs/install.md": "deploy/package/try and try-release, in .ci/run",
+	"docs/container.md": "e2e.TestContainerPage",
+	"docs/ci.md":        "e2e.TestDockerInCI",
+	"docs/install.md":   "deploy/package/try and try-release, in .ci/run",
+
+	"docs/rate-limits.md: Tutorial: Avoid Docker Hub rate limits": "e2e.TestGuideCompany",
+	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
+	"docs/cluster.md: Tutorial: Three members":                    "e2e.TestGuideDataCentre",
+	"docs/monitoring.md: Alerts":                                  "the tests of the three tutorials",
+	"docs/clients.md: Other clients":                              "server.TestOtherClients",
 }
 
 // alsoRun are the programs beside tidepool that the test does run.
@@ -66,13 +72,16 @@ func TestManualCommands(t *testing.T) {
 	files := exampleFiles(t)
 	pages := map[string][]example{}
 	for _, e := range examples(t, "sh", "console", "", "yaml", "json") {
+		if runElsewhere[e.page] != "" || runElsewhere[e.page+": "+e.section] != "" {
+			continue
+		}
 		if e.configures() || e.hasCommands() || e.language == "json" {
 			pages[e.page] = append(pages[e.page], e)
 		}
 	}
 	found := 0
 	for page, blocks := range pages {
-		if !slices.ContainsFunc(blocks, example.hasCommands) || runElsewhere[page] != "" {
+		if !slices.ContainsFunc(blocks, example.hasCommands) {
 			continue
 		}
 		t.Run(page, func(t *testing.T) {

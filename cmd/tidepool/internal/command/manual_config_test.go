@@ -28,10 +28,10 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// example is a block of code in the manual.
-type example struct{ page, language, text string }
+// example is a block of code in the manual. Its section is the last second-level heading before it.
+type example struct{ page, section, language, text string }
 
-var fence = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$")
+var headingOrFence = regexp.MustCompile("(?ms)^## ([^\n]*)$|^( *)```(\\w*)\n(.*?)^ *```$")
 
 // examples returns the manual's blocks in some languages, page by page, without the indentation that lists have.
 func examples(t *testing.T, languages ...string) (all []example) {
@@ -39,10 +39,13 @@ func examples(t *testing.T, languages ...string) (all []example) {
 	names := slices.Collect(maps.Keys(pages))
 	slices.Sort(names)
 	for _, page := range names {
-		for _, m := range fence.FindAllStringSubmatch(pages[page], -1) {
-			if slices.Contains(languages, m[2]) {
-				text := strings.TrimPrefix(strings.ReplaceAll("\n"+m[3], "\n"+m[1], "\n"), "\n")
-				all = append(all, example{strings.TrimPrefix(page, repoRoot), m[2], text})
+		section := ""
+		for _, m := range headingOrFence.FindAllStringSubmatch(pages[page], -1) {
+			if m[1] != "" {
+				section = m[1]
+			} else if slices.Contains(languages, m[3]) {
+				text := strings.TrimPrefix(strings.ReplaceAll("\n"+m[4], "\n"+m[2], "\n"), "\n")
+				all = append(all, example{strings.TrimPrefix(page, repoRoot), section, m[3], text})
 			}
 		}
 	}
@@ -56,9 +59,7 @@ var otherYAML = map[string]string{
 	"deploy/chart/tidepool/README.md": "values of the chart, which deploy/charttest renders",
 	"docs/ci.md":                      "files of CI systems",
 	"services:":                       "Docker Compose",
-	"scrape_configs:":                 "Prometheus",
 	"mirrors:":                        "k3s",
-	"apiVersion: v1alpha1":            "Talos",
 	"provision:":                      "Lima",
 
 	"apiVersion: kubelet.config.k8s.io/v1":     "the kubelet's, which deploy/charttest runs",

@@ -59,7 +59,7 @@ func TestManualClientFiles(t *testing.T) {
 	t.Setenv("TIDEPOOL_ADMIN", "off") // or setup would ask a server of this machine for its imports
 	shown := map[string]string{}
 	for _, e := range examples(t, "json", "toml", "yaml") {
-		if e.page == "docs/clients.md" {
+		if e.page == "docs/clients.md" && e.section != "Other clients" {
 			shown[layout.ReplaceAllString(e.text, "")] = e.text
 		}
 	}
