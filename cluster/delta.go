@@ -21,6 +21,9 @@ import (
 //	GET /v1/delta/resolve?…&from=…[&wait=1]  describes a delta; 202 while it is made
 //	GET /v1/delta/open?…&from=…              sends it
 //	GET /v1/delta/earlier?…                  returns a content.Earlier as JSON
+//
+// Old layers are read from other members or the bucket. With a client's own credentials, another member's layer can be used for a day after
+// its last pull. Partitioned members each fetch the new layer for their own clients.
 type Deltas struct {
 	Router  *Router
 	Sender  content.DeltaSource                                // of this member

@@ -14,6 +14,7 @@ import (
 // Members that receive the same blob at the same time send it to each other in blocks. A member passes a block on as soon as
 // it has it, together with the checksum that the owner has made. So a member with faulty memory or a faulty disk is found by
 // the next one, and wrong bytes go no further. The blocks are small because each hop costs the time of one.
+// If the registry itself sent wrong bytes, the checksums match, so no member is blamed.
 //
 // A request has one bit for each block, set for those that are wanted. The response has the blocks as they arrive, in any
 // order: the number, the checksum, the bytes. The number aliveBlock has no bytes. It says that the member is waiting itself.

@@ -11,7 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 
-// This file is the central cache's side of the protocol in docs/reference-behavior.md.
+// This file is the central cache's side of the protocol that package chain describes.
 
 // scopeFor returns what an error response of this instance applies to. An upstream's outage or limit affects only the requested object,
 // because other objects may be cached.

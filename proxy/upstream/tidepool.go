@@ -56,7 +56,7 @@ func tidepoolStatus(r *response) (statuses []string, isTidepool bool) {
 	return statuses, len(statuses) > 0
 }
 
-// markForCentralCache adds what another tidepool needs to know about a request: see docs/reference-behavior.md. The priority cannot wait until
+// markForCentralCache adds what another tidepool needs to know about a request: see package chain. The priority cannot wait until
 // the endpoint is known to be one, because a burst of first requests would spend the central cache's reserve.
 func (e *endpoint) markForCentralCache(ctx context.Context, header http.Header) {
 	known := e.gate.knows()
