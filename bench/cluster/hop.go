@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -23,7 +24,7 @@ const hopRepo = "library/hop"
 
 // hop measures what it costs to be sent on to the owner: until the first byte, and in bytes a second.
 func hop(ctx context.Context, o options, r *report) error {
-	p, err := gather(ctx, o, 3, owning)
+	p, err := startPool(ctx, o, 3, owning)
 	if err != nil {
 		return err
 	}
@@ -35,14 +36,14 @@ func hop(ctx context.Context, o options, r *report) error {
 func (p *pool) owned(ctx context.Context, by, n int, size int64, seed uint64) (all []*origintest.Content, err error) {
 	for end := seed + uint64(100*n); len(all) < n; seed++ { // a third of them, give or take
 		if seed == end {
-			return nil, fmt.Errorf("%s owns %d of %d blobs", p.members[by].name, len(all), 100*n)
+			return nil, fmt.Errorf("%s owns %d of %d blobs", rig.MemberName(by), len(all), 100*n)
 		}
 		c := origintest.Synthetic(seed, size)
 		if p.owner(content.Ref{Registry: "docker.io", Repo: hopRepo, Kind: content.KindBlob, Digest: c.Digest()}) != by {
 			continue
 		}
 		p.origin.PutBlob(hopRepo, c)
-		if _, err := get(ctx, p.client, p.blob(by, c), c.Digest().String()); err != nil {
+		if _, err := p.members[by].Registry.Verify(ctx, hopPath(c), c.Digest()); err != nil {
 			return nil, err
 		}
 		all = append(all, c)
@@ -50,9 +51,7 @@ func (p *pool) owned(ctx context.Context, by, n int, size int64, seed uint64) (a
 	return all, nil
 }
 
-func (p *pool) blob(at int, c *origintest.Content) string {
-	return p.members[at].url + "/v2/" + hopRepo + "/blobs/" + c.Digest().String()
-}
+func hopPath(c *origintest.Content) string { return rig.BlobPath(hopRepo, c.Digest()) }
 
 // firstBytes asks one member for what it owns and for what another does, in turn, each blob once.
 func (p *pool) firstBytes(ctx context.Context, o options, r *report) error {
@@ -79,22 +78,21 @@ func (p *pool) firstBytes(ctx context.Context, o options, r *report) error {
 		if err != nil {
 			return err
 		}
-		local, hop = append(local, a.first), append(hop, b.first)
+		local, hop = append(local, a.FirstByte), append(hop, b.FirstByte)
 	}
-	slices.Sort(local)
-	slices.Sort(hop)
-	added := middle(hop) - middle(local)
-	r.add(atMost(figure{What: "extra time to first byte through a peer", Members: len(p.members), Value: ms(added), Unit: "ms", Digits: 2,
-		Note: fmt.Sprintf("%.2f ms vs. %.2f; 99th percentile %.2f vs. %.2f", ms(middle(hop)), ms(middle(local)),
-			ms(hop[n*99/100]), ms(local[n*99/100]))}, 1.5))
+	added := median(hop) - median(local)
+	r.add(atMost(figure{What: "extra time to first byte through a peer", Members: len(p.members),
+		Value: rig.Milliseconds(added), Unit: "ms", Digits: 2,
+		Note: fmt.Sprintf("%.2f ms vs. %.2f; 99th percentile %.2f vs. %.2f", rig.Milliseconds(median(hop)), rig.Milliseconds(median(local)),
+			rig.Milliseconds(rig.Percentile(hop, 99)), rig.Milliseconds(rig.Percentile(local, 99)))}, 1.5))
 	return nil
 }
 
 // measured asks for what is not looked at but for its length, which was proven when it came, and checks where it was.
-func (p *pool) measured(ctx context.Context, at int, c *origintest.Content, tiers ...string) (answer, error) {
-	a, err := get(ctx, p.client, p.blob(at, c), "")
-	if err == nil && (a.size != c.Size() || !slices.Contains(tiers, a.tier)) {
-		err = fmt.Errorf("%s: %d bytes of %d, from %s", p.blob(at, c), a.size, c.Size(), a.tier)
+func (p *pool) measured(ctx context.Context, at int, c *origintest.Content, tiers ...string) (rig.Response, error) {
+	a, err := p.members[at].Registry.Get(ctx, hopPath(c))
+	if err == nil && (a.Size != c.Size() || !slices.Contains(tiers, tierOf(a))) {
+		err = fmt.Errorf("%s: %d bytes of %d, from %s", hopPath(c), a.Size, c.Size(), tierOf(a))
 	}
 	return a, err
 }
@@ -109,7 +107,7 @@ func (p *pool) throughput(ctx context.Context, o options, r *report) error {
 	if err != nil {
 		return err
 	}
-	if _, err := get(ctx, p.client, p.blob(asked, blobs[n]), blobs[n].Digest().String()); err != nil {
+	if _, err := p.members[asked].Registry.Verify(ctx, hopPath(blobs[n]), blobs[n].Digest()); err != nil {
 		return err // and what comes that way is right
 	}
 	stop, err := p.record(o.profile)
@@ -126,13 +124,11 @@ func (p *pool) throughput(ctx context.Context, o options, r *report) error {
 		if err != nil {
 			return err
 		}
-		direct, hop = append(direct, float64(size)/a.took.Seconds()), append(hop, float64(size)/b.took.Seconds())
+		direct, hop = append(direct, float64(size)/a.Took.Seconds()), append(hop, float64(size)/b.Took.Seconds())
 	}
-	slices.Sort(direct)
-	slices.Sort(hop)
 	r.add(atLeast(figure{What: "throughput of a large blob through a peer / from its owner over TLS", Members: len(p.members),
-		Value: middle(hop) / middle(direct), Digits: 2,
-		Note: fmt.Sprintf("%.0f MB/s vs. %.0f", middle(hop)/1e6, middle(direct)/1e6)}, 0.5))
+		Value: median(hop) / median(direct), Digits: 2,
+		Note: fmt.Sprintf("%.0f MB/s vs. %.0f", median(hop)/1e6, median(direct)/1e6)}, 0.5))
 	return stop()
 }
 
@@ -143,7 +139,7 @@ func (p *pool) record(dir string) (stop func() error, err error) {
 	}
 	var stops []func() error
 	for _, i := range []int{asked, owning} {
-		stop, err := record(filepath.Join(dir, p.members[i].name+".perf"), p.members[i].Cmd.Process.Pid)
+		stop, err := rig.Profile(filepath.Join(dir, rig.MemberName(i)+".perf"), p.members[i].Cmd.Process.Pid)
 		if err != nil {
 			return nil, err
 		}
@@ -152,7 +148,4 @@ func (p *pool) record(dir string) (stop func() error, err error) {
 	return func() error { return errors.Join(stops[0](), stops[1]()) }, nil
 }
 
-// middle is the median of what is in order.
-func middle[T any](sorted []T) T { return sorted[len(sorted)/2] }
-
-func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func median[T float64 | time.Duration](samples []T) T { return rig.Percentile(samples, 50) }

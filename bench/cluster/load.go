@@ -2,15 +2,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
@@ -49,13 +47,13 @@ func load(ctx context.Context, o options, r *report) error {
 
 // played is what came of a trace.
 type played struct {
-	requests int            // that were answered
-	owned    map[string]int // by who owns what was asked for
+	requests int   // that were answered
+	owned    []int // by the member that owns the requested object
 }
 
 // play has ten members asked for a trace, and reads at each how much it has served that no other had.
 func play(ctx context.Context, o options, r *report, name string, trace []ask, within time.Duration) error {
-	p, err := gather(ctx, o, 10)
+	p, err := startPool(ctx, o, 10)
 	if err != nil {
 		return err
 	}
@@ -71,7 +69,7 @@ func play(ctx context.Context, o options, r *report, name string, trace []ask, w
 }
 
 // unevenness is the largest of some counts in times their mean.
-func unevenness(by map[string]int) float64 {
+func unevenness(by []int) float64 {
 	most, sum := 0, 0
 	for _, n := range by {
 		most, sum = max(most, n), sum+n
@@ -79,60 +77,36 @@ func unevenness(by map[string]int) float64 {
 	return float64(most) * float64(len(by)) / float64(max(1, sum))
 }
 
-// ask asks for objects in order until all are answered or the time is over.
-func (p *pool) ask(ctx context.Context, things []thing, within time.Duration) (played, error) {
-	end := time.Now().Add(within)
-	var next atomic.Int64
-	all, errs := make([]played, clients), make([]error, clients)
-	var crowd sync.WaitGroup
-	for i := range clients {
-		crowd.Go(func() {
-			random := rand.New(rand.NewPCG(5, uint64(i)))
-			all[i].owned = map[string]int{}
-			for time.Now().Before(end) && errs[i] == nil {
-				n := int(next.Add(1) - 1)
-				if n >= len(things) {
-					return
-				}
-				errs[i] = p.askOne(ctx, &all[i], random.IntN(len(p.members)), things[n])
-			}
-		})
+// ask requests objects in order, each from a random member, until all are done or the time is up.
+func (p *pool) ask(ctx context.Context, things []thing, within time.Duration) (done played, err error) {
+	var randoms []*rand.Rand
+	for client := range uint64(clients) {
+		randoms = append(randoms, rand.New(rand.NewPCG(5, client)))
 	}
-	crowd.Wait()
-	sum := played{owned: map[string]int{}}
-	for _, m := range p.members {
-		sum.owned[m.name] = 0
-	}
-	for _, one := range all {
-		sum.requests += one.requests
-		for m, n := range one.owned {
-			sum.owned[m] += n
+	done.requests, err = rig.Load(ctx, clients, within, func(client, n int) error {
+		if n >= len(things) {
+			return rig.ErrDone
 		}
-	}
-	return sum, errors.Join(errs...)
-}
-
-func (p *pool) askOne(ctx context.Context, count *played, at int, x thing) error {
-	_, err := get(ctx, p.client, p.members[at].url+x.path, x.content.Digest().String())
-	if err != nil {
+		_, err := p.members[randoms[client].IntN(len(p.members))].Registry.Verify(ctx, things[n].path, things[n].content.Digest())
 		return err
+	})
+	done.owned = make([]int, len(p.members))
+	for _, x := range things[:done.requests] {
+		done.owned[p.owner(x.ref)]++
 	}
-	owner := p.owner(x.ref)
-	count.requests++
-	count.owned[p.members[owner].name]++
-	return nil
+	return done, err
 }
 
 // served returns how many requests each member has answered without another one.
-func (p *pool) served() (map[string]int, error) {
-	by := map[string]int{}
-	for _, m := range p.members {
+func (p *pool) served() ([]int, error) {
+	by := make([]int, len(p.members))
+	for i, m := range p.members {
 		all, err := programtest.Metrics(m.Admin)
 		if err != nil {
 			return nil, err
 		}
 		for _, tier := range []cache.Tier{cache.FromMemory, cache.FromDisk, cache.FromFlight, cache.FromUpstream} {
-			by[m.name] += int(all[`tidepool_cache_opened_total{tier="`+tier.String()+`"}`])
+			by[i] += int(all[`tidepool_cache_opened_total{tier="`+tier.String()+`"}`])
 		}
 	}
 	return by, nil

@@ -1,14 +1,16 @@
-// Command cluster puts one, three, five and ten tidepools before a registry that counts, as processes of their own on
-// one machine, and prints what it saves and costs that they are a cluster: each figure with what it is to reach.
-//
-// Its invariant: no figure is printed for bytes that were not compared with their digest, and what the registry sent is
-// counted by the registry.
+// Command cluster runs one, three, five and ten members as processes on one host, and prints what clustering saves and costs, each figure
+// with its target. All content is verified against its digest, and the registry itself counts what it sends.
 //
 //	go run ./bench/cluster                            # under three minutes
 //	go run ./bench/cluster -short                     # fewer members and pulls, under 40 seconds
 //	go run ./bench/cluster -trace FILE                # with a trace of requests, a path a line, zstd or plain
 //	go run ./bench/cluster -trace FILE -earlier BINARY  # also on full disks, beside an earlier release
 //	go run ./bench/cluster -write bench/CLUSTER.md
+//
+// Two subcommands have flags of their own, which -h lists:
+//
+//	go run ./bench/cluster rollout  # all members pull one new blob over slow links
+//	go run ./bench/cluster ring     # the hash ring and gossip, with up to thousands of members
 package main
 
 import (
@@ -20,6 +22,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/bench/cluster/internal/ring"
+	"github.com/tidepool-oci/tidepool/bench/cluster/internal/rollout"
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -38,8 +43,11 @@ type options struct {
 	profile  string   // a directory for perf's records of the two members of a hop; empty: none
 }
 
-func main() {
-	o, err := parse(os.Args[1:])
+func main() { rig.Subcommands{"": compareSizes, "rollout": rollout.Main, "ring": ring.Main}.Main() }
+
+// compareSizes is the benchmark that runs without a subcommand.
+func compareSizes(args []string) {
+	o, err := parse(args)
 	b := netns.Bench{Name: "cluster", Options: &o.Options, Build: true}
 	if err != nil {
 		b.Misused(err)

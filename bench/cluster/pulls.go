@@ -5,62 +5,40 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"sync"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// named is an image of the corpus.
-type named struct {
-	repo, tag string
-	*origintest.Image
-}
-
 // corpus puts images into a registry. Two and two have their layers in common, as images of one base have.
-func corpus(o *origintest.Origin, n int) (all []named) {
+func corpus(o *origintest.Origin, n int) (all []rig.Image) {
 	const small, middle, large = 20 << 10, 300 << 10, 2 << 20
 	for i := range n {
 		repo := fmt.Sprintf("library/app%d", i)
 		spec := origintest.Spec{Seed: uint64(i / 2), Pad: 1 + i%2, Layers: []origintest.Layer{
 			{Size: large, Form: origintest.Raw}, {Size: middle, Form: origintest.Raw}, {Size: small, Form: origintest.Raw},
 		}}
-		all = append(all, named{repo, "1", o.PutImage(repo, "1", spec)})
+		all = append(all, rig.Named(repo, "1", o.PutImage(repo, "1", spec)))
 	}
 	return all
 }
 
-// pull brings an image from a member, as containerd does: what the tag is, that manifest, then all blobs at once.
-func pull(ctx context.Context, c *http.Client, url string, img named) error {
-	base := url + "/v2/" + img.repo
-	if err := head(ctx, c, base+"/manifests/"+img.tag); err != nil {
-		return err
-	}
-	d := img.Top.Digest.String()
-	if _, err := get(ctx, c, base+"/manifests/"+d, d); err != nil {
-		return err
-	}
-	var all sync.WaitGroup
-	errs := make([]error, len(img.Blobs))
-	for i, b := range img.Blobs {
-		all.Go(func() {
-			d := b.Digest.String()
-			_, errs[i] = get(ctx, c, base+"/blobs/"+d, d)
-		})
-	}
-	all.Wait()
-	return errors.Join(errs...)
+// pull fetches an image from a member, with all its blobs at once.
+func pull(ctx context.Context, from *rig.Server, img rig.Image) error {
+	return from.Registry.PullAsContainerd(ctx, img, len(img.Blobs))
 }
 
 // pullAll has every member be asked for every image, all members at once, each by two clients.
-func (p *pool) pullAll(ctx context.Context, images []named, seed uint64) error {
+func (p *pool) pullAll(ctx context.Context, images []rig.Image, seed uint64) error {
 	var all sync.WaitGroup
 	errs := make([]error, 2*len(p.members))
 	for i := range errs {
 		all.Go(func() {
 			for _, n := range rand.New(rand.NewPCG(seed, uint64(i))).Perm(len(images)) {
-				if errs[i] = pull(ctx, p.client, p.members[i/2].url, images[n]); errs[i] != nil {
+				if errs[i] = pull(ctx, p.members[i/2], images[n]); errs[i] != nil {
 					return
 				}
 			}
@@ -87,7 +65,7 @@ func pulls(ctx context.Context, o options, r *report) error {
 // pullBy has a cluster asked for everything, and returns how many questions its members left unanswered for so long that
 // whoever asked went another way.
 func pullBy(ctx context.Context, o options, r *report, n, images int) (silent float64, err error) {
-	p, err := gather(ctx, o, n)
+	p, err := startPool(ctx, o, n)
 	if err != nil {
 		return 0, err
 	}
@@ -126,7 +104,7 @@ type counted struct {
 	sizes                   map[string]int64 // of what there is, by digest
 }
 
-func count(o *origintest.Origin, images []named) (c counted) {
+func count(o *origintest.Origin, images []rig.Image) (c counted) {
 	c.sizes = map[string]int64{}
 	var total, distinct int64
 	for _, img := range images {
@@ -137,8 +115,8 @@ func count(o *origintest.Origin, images []named) (c counted) {
 				total, distinct, c.mostBlob = total+sent.Total(), distinct+b.Size, max(c.mostBlob, sent.Most())
 			}
 		}
-		c.sizes[img.Top.Digest.String()] = img.Top.Size
-		gets := o.Count(origintest.Manifest, origintest.GET, origintest.Repo(img.repo))
+		c.sizes[content.Sum(img.Manifest).String()] = int64(len(img.Manifest))
+		gets := o.Count(origintest.Manifest, origintest.GET, origintest.Repo(img.Repo))
 		c.mostManifest = max(c.mostManifest, gets)
 	}
 	c.blobs = float64(total) / float64(distinct)

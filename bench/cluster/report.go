@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -78,11 +79,10 @@ func (r *report) deliver(o options) error { return netns.Deliver(r, r.table, o.o
 // table writes r as Markdown.
 func (r *report) table(w io.Writer) {
 	fmt.Fprint(w, "# Cluster benchmark\n\nEach member is a separate process on one host, in front of a registry that counts requests.\n\n")
-	netns.Row(w, "measurement", "members", "measured", "target", "met", "")
-	netns.Row(w, "---", "---", "---", "---", "---", "---")
+	table := rig.NewTable(w, "measurement", "members", "measured", "target", "met", "")
 	for _, f := range r.Figures {
 		goal, reached := f.goal()
-		netns.Row(w, f.What, strconv.Itoa(f.Members), f.number(f.Value), goal, reached, f.Note)
+		table.Row(f.What, strconv.Itoa(f.Members), f.number(f.Value), goal, reached, f.Note)
 	}
 	fmt.Fprint(w, "\n## Environment\n\n")
 	fmt.Fprintf(w, "- %s, %d cores, %s, %s, %s, commit %s\n", r.CPU, runtime.NumCPU(), r.Kernel, runtime.Version(),

@@ -44,7 +44,7 @@ func repeats(ctx context.Context, o options, r *report) error {
 
 // repeatsAcrossZones has one member pull all images, then one member of each zone, and then all members.
 func repeatsAcrossZones(ctx context.Context, o options, r *report, n int) error {
-	p, err := gather(ctx, o, n)
+	p, err := startPool(ctx, o, n)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,10 @@ func repeatsAcrossZones(ctx context.Context, o options, r *report, n int) error 
 	images := corpus(p.origin, 40)
 	var size float64
 	for _, image := range images {
-		size += float64(image.Size())
+		size += float64(len(image.Manifest))
+		for _, blob := range image.Blobs {
+			size += float64(blob.Size)
+		}
 	}
 	var crossed []float64 // after each phase
 	for _, phase := range []struct {
@@ -61,7 +64,7 @@ func repeatsAcrossZones(ctx context.Context, o options, r *report, n int) error 
 	}{{1, 0}, {0, 20 * time.Second}, {zoneCount, 3 * time.Second}, {n, 0}} {
 		for _, m := range p.members[:phase.members] {
 			for _, image := range images {
-				if err := pull(ctx, p.client, m.url, image); err != nil {
+				if err := pull(ctx, m, image); err != nil {
 					return err
 				}
 			}
@@ -85,7 +88,7 @@ func repeatsAcrossZones(ctx context.Context, o options, r *report, n int) error 
 func repeatRate(ctx context.Context, o options, r *report) error {
 	var pools []*pool
 	for _, n := range []int{1, 3} {
-		p, err := gather(ctx, o, n)
+		p, err := startPool(ctx, o, n)
 		if err != nil {
 			return err
 		}
@@ -96,22 +99,22 @@ func repeatRate(ctx context.Context, o options, r *report) error {
 	for seed := range uint64(9) {
 		layer := origintest.Synthetic(seed, 32<<20)
 		for _, p := range pools {
-			if _, err := get(ctx, p.client, p.blob(0, p.origin.PutBlob(hopRepo, layer)), layer.Digest().String()); err != nil {
+			if _, err := p.members[0].Registry.Verify(ctx, hopPath(p.origin.PutBlob(hopRepo, layer)), layer.Digest()); err != nil {
 				return err
 			}
 		}
 		var took [2]time.Duration
 		for i := range 40 {
-			a, err := get(ctx, pools[i%2].client, pools[i%2].blob(0, layer), "")
+			a, err := pools[i%2].members[0].Registry.Get(ctx, hopPath(layer))
 			if err != nil {
 				return err
 			}
-			took[i%2] += a.took
+			took[i%2] += a.Took
 		}
 		ratios = append(ratios, float64(took[0])/float64(took[1]))
 	}
 	slices.Sort(ratios)
-	r.add(atLeast(figure{What: "repeat pulls: rate through one member / a single server", Members: 3, Value: middle(ratios), Digits: 2,
+	r.add(atLeast(figure{What: "repeat pulls: rate through one member / a single server", Members: 3, Value: median(ratios), Digits: 2,
 		Note: fmt.Sprintf("%.2f to %.2f for nine layers", ratios[0], ratios[len(ratios)-1])}, 0.85))
 	return nil
 }
@@ -169,7 +172,7 @@ func compareCosts(r *report, prefix string, n int, now, then costs) {
 // replayOn sends each request to a random member. The first third only warms the cache.
 func replayOn(ctx context.Context, o options, binary string, n int, trace []ask, sizeAt func(float64) int64) (c costs, err error) {
 	o.Binary = binary
-	p, err := gather(ctx, o, n)
+	p, err := startPool(ctx, o, n)
 	if err != nil {
 		return c, err
 	}
@@ -185,16 +188,17 @@ func replayOn(ctx context.Context, o options, binary string, n int, trace []ask,
 			}
 		}
 		at := random.IntN(n)
-		a, err := get(ctx, p.client, p.members[at].url+x.path, x.content.Digest().String())
+		a, err := p.members[at].Registry.Verify(ctx, x.path, x.content.Digest())
 		if err != nil {
 			return c, err
 		}
 		if i < len(trace)/3 {
 			continue
 		}
-		pulled += float64(a.size)
-		if isLocal := a.tier == cache.FromMemory.String() || a.tier == cache.FromDisk.String(); !isLocal && p.owner(x.ref)%zones != at%zones {
-			viaOwner += float64(a.size)
+		pulled += float64(a.Size)
+		isLocal := tierOf(a) == cache.FromMemory.String() || tierOf(a) == cache.FromDisk.String()
+		if !isLocal && p.owner(x.ref)%zones != at%zones {
+			viaOwner += float64(a.Size)
 		}
 	}
 	crossed, err := p.sum(crossZoneMetric)

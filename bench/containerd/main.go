@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -66,11 +67,11 @@ func measure(ctx context.Context, o netns.Options, reps int) error {
 		return err
 	}
 	defer registry.Close()
-	pool := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(o.Dir, "tidepool"), Flags: []string{"--upstream", "docker.io=" + registry.URL}}
+	pool := rig.NewServer(o.Binary, filepath.Join(o.Dir, "tidepool"), "--upstream", "docker.io="+registry.URL)
 	if err := pool.Start(ctx); err != nil {
 		return err
 	}
-	defer func() { _ = pool.Stop() }()
+	defer pool.Kill()
 	far := httptest.NewServer(farFrom(pool.Listen))
 	defer far.Close()
 	if _, err := pull(ctx, o.Dir, "", pool.Listen); err != nil { // now it is stored
@@ -91,14 +92,13 @@ func measure(ctx context.Context, o netns.Options, reps int) error {
 	}
 	fmt.Printf("An image of %.0f MB; %s; %d cores of %s.\n\n",
 		float64(img.Size())/1e6, strings.TrimSpace(string(version)), runtime.NumCPU(), netns.CPU())
-	netns.Row(os.Stdout, "settings", "tidepool on the same machine", "80 ms away, 20 MB/s for a connection")
-	netns.Row(os.Stdout, "---", "---", "---")
+	table := rig.NewTable(os.Stdout, "settings", "tidepool on the same machine", "80 ms away, 20 MB/s for a connection")
 	for i, s := range settings {
 		cell := func(j int) string {
 			took := netns.Median(seconds[i][j])
 			return fmt.Sprintf("%.2f s, %.1f times as fast", took, netns.Median(seconds[0][j])/took)
 		}
-		netns.Row(os.Stdout, s.name, cell(0), cell(1))
+		table.Row(s.name, cell(0), cell(1))
 	}
 	return nil
 }

@@ -4,6 +4,12 @@
 //
 //	go run ./bench/delta -pairs base,node -compressors go,zlib
 //	go run ./bench/delta -visit
+//
+// The subcommand link measures how long an update takes at sites behind a slow link, with and without deltas. With -month, it measures
+// the traffic of one site's updates over four weeks. It needs Linux, root, ip, tc, unshare and nsenter.
+//
+//	bench/delta/link-layers.sh /tmp/layers && go run ./bench/delta link -layers /tmp/layers
+//	go run ./bench/delta link -month /tmp/month
 package main
 
 import (
@@ -18,6 +24,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -40,6 +47,11 @@ func main() {
 		}
 		return
 	}
+	rig.Subcommands{"": sizesMain, "link": linkMain}.Main()
+}
+
+// sizesMain is the benchmark that runs without a subcommand.
+func sizesMain(args []string) {
 	o := options{compressors: []string{"go"}, pairs: pairNames, images: imageNames}
 	o.AddFlags(flag.CommandLine)
 	caches, _ := os.UserCacheDir()
@@ -50,18 +62,12 @@ func main() {
 	flag.StringVar(&o.beside, "beside", "", "`program` to compare with: it takes make DELTA NEW OLD, and apply DELTA - OLD, which prints the digest")
 	flag.IntVar(&o.reps, "reps", 3, "how often each delta is applied; the shortest time counts")
 	flag.BoolVar(&o.visit, "visit", false, "measure three exports of -images with receipts, in place of -pairs")
-	flag.Parse()
+	_ = flag.CommandLine.Parse(args) // it exits on an error
 	b := netns.Bench{Name: "delta", Options: &o.Options, Build: o.visit}
 	if o.reps < 1 || flag.NArg() > 0 {
 		b.Misused(errors.New("it takes flags only, and -reps of 1 or more"))
 	}
-	if !o.Inside { // there is no network inside
-		layers := exec.Command("bench/delta/layers.sh", o.layers)
-		layers.Stdout, layers.Stderr = os.Stderr, os.Stderr
-		if err := layers.Run(); err != nil {
-			b.Misused(fmt.Errorf("making the layers: %w", err))
-		}
-	}
+	makeLayers(b, "bench/delta/layers.sh", o.layers)
 	b.Main(func(ctx context.Context) error {
 		fmt.Printf("%s, %s.\n\n", netns.CPU(), netns.Kernel())
 		if o.visit {
@@ -69,6 +75,19 @@ func main() {
 		}
 		return measurePairs(ctx, o)
 	})
+}
+
+// makeLayers runs a script that downloads packages and builds layers from them. It does so before the benchmark leaves the host's network.
+func makeLayers(b netns.Bench, script, dir string) {
+	if b.Options.Inside {
+		return
+	}
+	cmd := exec.Command(script, dir)
+	cmd.Stdout = os.Stderr
+	cmd.Stderr = os.Stderr
+	if err := cmd.Run(); err != nil {
+		b.Misused(fmt.Errorf("making the layers: %w", err))
+	}
 }
 
 // choose adds a flag for some of the known names.
@@ -81,11 +100,6 @@ func choose(chosen *[]string, name string, known []string) {
 		}
 		return nil
 	})
-}
-
-func heading(cells ...string) {
-	netns.Row(os.Stdout, cells...)
-	netns.Row(os.Stdout, slices.Repeat([]string{"---"}, len(cells))...)
 }
 
 func megabytes(bytes int64) string { return fmt.Sprintf("%.2f MB", float64(bytes)/1e6) }

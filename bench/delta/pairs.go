@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -81,7 +82,8 @@ func measure(ctx context.Context, reps int, methods ...*method) (err error) {
 }
 
 func measurePairs(ctx context.Context, o options) error {
-	heading("pair", "compressor", "new layer", "by", "delta", "to make", "to apply", "tidepool's size and time to apply, relative to this")
+	rig.NewTable(os.Stdout, "pair", "compressor", "new layer", "by", "delta", "to make", "to apply",
+		"tidepool's size and time to apply, relative to this")
 	for _, name := range o.pairs {
 		delta := filepath.Join(o.Dir, "zstd")
 		zstd := []string{"zstd", "-q", "-f", "--long=31", "--patch-from", o.tar(name, oldVersion(name))}

@@ -1,19 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 
-	"github.com/tidepool-oci/tidepool/bench/netns"
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -26,13 +24,13 @@ var imageLayers = map[string][]string{
 }
 
 func measureVisits(ctx context.Context, o options) error {
-	heading("image", "first file", "second, without deltas", "with them", "third, without deltas", "with them")
+	table := rig.NewTable(os.Stdout, "image", "first file", "second, without deltas", "with them", "third, without deltas", "with them")
 	for _, name := range o.images {
 		cells, err := visits(ctx, o, name)
 		if err != nil {
 			return err
 		}
-		netns.Row(os.Stdout, append([]string{name}, cells...)...)
+		table.Row(append([]string{name}, cells...)...)
 	}
 	return nil
 }
@@ -45,13 +43,13 @@ func visits(ctx context.Context, o options, name string) (cells []string, err er
 		return nil, err
 	}
 	defer registry.Close()
-	centre := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(dir, "centre"), Flags: []string{"--upstream", "docker.io=" + registry.URL}}
-	site := &programtest.Server{Binary: o.Binary, Dir: filepath.Join(dir, "site"), Config: "offline: true\naccess: {open: true}\n"}
-	for _, s := range []*programtest.Server{centre, site} {
-		if err := s.Start(ctx); err != nil {
-			return nil, err
-		}
-		defer func() { _ = s.Stop() }()
+	centre := rig.NewServer(o.Binary, filepath.Join(dir, "centre"), "--upstream", "docker.io="+registry.URL)
+	site := rig.NewServer(o.Binary, filepath.Join(dir, "site"))
+	site.Config = "offline: true\naccess: {open: true}\n"
+	servers := rig.Cluster{centre, site}
+	defer servers.Kill()
+	if err := servers.Start(ctx); err != nil {
+		return nil, err
 	}
 	key, file, receipt := filepath.Join(dir, "key"), filepath.Join(dir, "site.tar"), filepath.Join(dir, "receipt.txt")
 	if err := writeKey(key); err != nil {
@@ -90,25 +88,11 @@ func visits(ctx context.Context, o options, name string) (cells []string, err er
 		if err != nil {
 			return nil, err
 		}
-		if err := serves(site, name, img); err != nil {
+		if err := site.Registry.PullAsDocker(ctx, rig.Named("library/"+name, fmt.Sprint(version), img)); err != nil {
 			return nil, err
 		}
 	}
 	return cells, nil
-}
-
-// serves returns an error unless a server sends all blobs of an image, with the right bytes.
-func serves(s *programtest.Server, name string, img *origintest.Image) error {
-	for _, b := range img.Blobs {
-		res, err := http.Get(fmt.Sprintf("http://%s/v2/library/%s/blobs/%s", s.Listen, name, b.Digest))
-		if err != nil {
-			return err
-		}
-		if err := cmp.Or(b.Content.Compare(res.Body, 0, b.Size), res.Body.Close()); err != nil {
-			return fmt.Errorf("%s of %s at the site: %s: %w", b.Digest, name, res.Status, err)
-		}
-	}
-	return nil
 }
 
 // image returns a version of an image, compressed by Go's gzip.
@@ -129,7 +113,7 @@ func (o options) image(name string, version int) (*origintest.Image, error) {
 }
 
 // tidepool runs a command on the machine of a server.
-func tidepool(ctx context.Context, at *programtest.Server, args ...string) error {
+func tidepool(ctx context.Context, at *rig.Server, args ...string) error {
 	cmd := exec.CommandContext(ctx, at.Binary, slices.Concat(args, []string{"--listen", at.Listen, "--admin", at.Admin})...)
 	cmd.Dir, cmd.Env = at.Dir, append(programtest.Environment(at.Dir), "TMPDIR="+at.Dir)
 	if said, err := cmd.CombinedOutput(); err != nil {

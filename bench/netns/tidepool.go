@@ -13,6 +13,8 @@ import (
 )
 
 // Tidepool is a tidepool that a benchmark starts and stops several times, and the client that measures it.
+//
+// Deprecated: The benchmarks no longer use it. Use programtest.Server, which can also be restarted.
 type Tidepool struct {
 	Process
 	Binary      string

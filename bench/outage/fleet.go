@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -22,7 +22,6 @@ import (
 const (
 	workloads, bases = 20, 3
 	week             = 2200 * time.Millisecond // longer than any cache keeps a tag, if it counts whole seconds
-	runtimeAgent     = "containerd/v2.1.4"
 )
 
 var architectures = []string{"amd64", "arm64"}
@@ -40,8 +39,7 @@ type fleet struct {
 // node requests only what it lacks, as containerd does.
 type node struct {
 	architecture string
-	cache        string
-	client       *http.Client
+	client       rig.Client
 	has          map[content.Digest]bool
 }
 
@@ -56,8 +54,10 @@ func newFleet(origin *origintest.Origin, caches []string, seed uint64) *fleet {
 // newNode returns a node with an address of its own.
 func (f *fleet) newNode(i int, architecture string) *node {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(i+1))}}
-	client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext}, Timeout: 30 * time.Second}
-	return &node{architecture, f.caches[i%len(f.caches)], client, map[content.Digest]bool{}}
+	return &node{architecture: architecture, has: map[content.Digest]bool{}, client: rig.Client{
+		URL: "http://" + f.caches[i%len(f.caches)], Transport: http.Transport{DialContext: dialer.DialContext}, Timeout: 30 * time.Second,
+		Header: http.Header{"User-Agent": {"containerd/v2.1.4"}, "Accept": {content.TypeIndex, content.TypeImage}},
+	}}
 }
 
 func repoOf(i int) string { return fmt.Sprintf("team%d/app%d", i%4, i) }
@@ -104,6 +104,7 @@ func (f *fleet) liveMonth(ctx context.Context) error {
 		}
 	}
 	poller := f.newNode(8, "")
+	poller.client.Header.Set("User-Agent", "renovate/41")
 	for w := range 5 {
 		for i := range workloads {
 			if w > 0 && f.random.IntN(5) >= 2 {
@@ -122,7 +123,7 @@ func (f *fleet) liveMonth(ctx context.Context) error {
 			return err
 		}
 		for i := range workloads {
-			if _, _, err := poller.ask(ctx, "renovate/41", http.MethodHead, repoOf(i)+"/manifests/1"); err != nil {
+			if err := poller.client.Send(ctx, http.MethodHead, rig.ManifestPath(repoOf(i), "1"), http.StatusOK); err != nil {
 				return err
 			}
 		}
@@ -159,11 +160,11 @@ func (f *fleet) slowestPull(ctx context.Context) (slowest time.Duration) {
 }
 
 func (n *node) pull(ctx context.Context, repo string) error {
-	header, _, err := n.ask(ctx, runtimeAgent, http.MethodHead, repo+"/manifests/1")
+	res, err := n.client.Do(ctx, rig.Request{Method: http.MethodHead, Path: rig.ManifestPath(repo, "1")})
 	if err != nil {
 		return err
 	}
-	top, err := content.ParseDigest(header.Get("Docker-Content-Digest"))
+	top, err := content.ParseDigest(res.Header.Get("Docker-Content-Digest"))
 	if err != nil {
 		return err
 	}
@@ -175,7 +176,7 @@ func (n *node) fetch(ctx context.Context, repo, kind string, d content.Digest) e
 	if n.has[d] {
 		return nil
 	}
-	_, body, err := n.ask(ctx, runtimeAgent, http.MethodGet, repo+"/"+kind+"/"+d.String())
+	body, err := n.client.Read(ctx, "/v2/"+repo+"/"+kind+"/"+d.String())
 	if err == nil && !d.Names(body) {
 		err = fmt.Errorf("%s has other content", d)
 	}
@@ -195,22 +196,4 @@ func (n *node) fetch(ctx context.Context, repo, kind string, d content.Digest) e
 	}
 	n.has[d] = err == nil
 	return err
-}
-
-func (n *node) ask(ctx context.Context, agent, method, path string) (http.Header, []byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+n.cache+"/v2/"+path, nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	req.Header = http.Header{"User-Agent": {agent}, "Accept": {content.TypeIndex, content.TypeImage}}
-	res, err := n.client.Do(req)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s %s: %s", method, path, res.Status)
-	}
-	return res.Header, body, err
 }

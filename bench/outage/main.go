@@ -13,13 +13,13 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -54,32 +54,21 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", 1, "selects what happens in the month")
 	only := flag.String("only", "", "run only the caches whose names contain this")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := run(ctx, o, *only)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "outage:", err)
-		os.Exit(1)
-	}
+	rig.RunOnHost("outage", func(ctx context.Context, dir string) error { return run(ctx, o, dir, *only) })
 }
 
-func run(ctx context.Context, o options, only string) error {
-	dir, err := os.MkdirTemp("", "outage")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
+func run(ctx context.Context, o options, dir, only string) error {
 	if o.tidepool == "" {
 		o.tidepool = filepath.Join(dir, "tidepool")
 		if err := programtest.Build(ctx, o.tidepool); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("| images that a new node gets, of %d (and the slowest pull later on) |", workloads)
+	columns := []string{fmt.Sprintf("images that a new node gets, of %d (and the slowest pull later on)", workloads)}
 	for _, x := range incidents {
-		fmt.Printf(" %s |", x.name)
+		columns = append(columns, x.name)
 	}
-	fmt.Printf(" upstream GETs in the month: manifests, blobs |\n|%s\n", strings.Repeat("---|", len(incidents)+2))
+	table := rig.NewTable(os.Stdout, append(columns, "upstream GETs in the month: manifests, blobs")...)
 	for _, c := range contestants {
 		if !strings.Contains(c.name, only) {
 			continue
@@ -95,11 +84,11 @@ func run(ctx context.Context, o options, only string) error {
 		if err := trials.Wait(); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
-		fmt.Printf("| %s |", c.name)
+		cells := []string{c.name}
 		for _, r := range results {
-			fmt.Printf(" %d (%v) |", r.pulled, r.slowest.Round(time.Millisecond))
+			cells = append(cells, fmt.Sprintf("%d (%v)", r.pulled, r.slowest.Round(time.Millisecond)))
 		}
-		fmt.Printf(" %d, %d |\n", results[0].manifests, results[0].blobs)
+		table.Row(append(cells, fmt.Sprintf("%d, %d", results[0].manifests, results[0].blobs))...)
 	}
 	return nil
 }
@@ -124,11 +113,11 @@ func trial(ctx context.Context, o options, parent string, c contestant, x incide
 	registry := origin.Server()
 	go func() { _ = registry.Serve(link) }() // until it is closed
 	defer registry.Close()
-	s := &site{options: o, origin: origin, upstream: socket.Addr().String()}
+	s := &site{options: o, origin: origin, upstream: socket.Addr().String(), stop: func() {}}
 	if s.dir, err = os.MkdirTemp(parent, "site"); err != nil {
 		return r, err
 	}
-	defer s.stop()
+	defer func() { s.stop() }()
 	if err := c.start(ctx, s); err != nil {
 		return r, err
 	}

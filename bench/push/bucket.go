@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
-	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 const (
@@ -30,20 +31,19 @@ type storage struct {
 }
 
 func newStorage(ctx context.Context, o options, roundTrip time.Duration) (*storage, error) {
-	own, err := origintest.FreeAddress()
-	if err != nil {
-		return nil, err
-	}
 	dir := filepath.Join(o.Dir, fmt.Sprint("storage-", roundTrip))
 	if err := os.MkdirAll(filepath.Join(dir, "images"), 0o700); err != nil {
 		return nil, err
 	}
 	s := &storage{log: dir + ".log"}
-	s.Process, err = startServer(ctx, o.Dir, "http://"+own+"/", o.versitygw,
-		"--access", storageKey, "--secret", storageSecret, "--port", own, "--quiet", "--access-log", s.log, "posix", dir)
+	own, p, err := rig.Rival{Dir: o.Dir}.Start(ctx, func(r rig.Rival) (*exec.Cmd, error) {
+		return r.Command(o.versitygw, "", "", "--access", storageKey, "--secret", storageSecret, "--port", r.Listen, "--quiet",
+			"--access-log", s.log, "posix", dir)
+	})
 	if err != nil {
 		return nil, err
 	}
+	s.Process = p
 	s.addr, err = far(ctx, own, roundTrip)
 	return s, err
 }
@@ -110,7 +110,7 @@ func measureInBucket(ctx context.Context, o options, roundTrip time.Duration,
 	var all samples
 	for rep := range o.reps {
 		fmt.Fprintf(os.Stderr, "%s, %v to the bucket, %d of %d\n", pusher.name, roundTrip, rep+1, o.reps)
-		images := []image{newImage(2*rep, o.size), newImage(2*rep+1, o.size)}
+		images := []image{newImage(pusher.repo, 2*rep, o.size), newImage(pusher.repo, 2*rep+1, o.size)}
 		for _, i := range images {
 			if err := all.push(ctx, pusher, i, in); err != nil {
 				return row, fmt.Errorf("%s: push: %w", pusher.name, err)
@@ -152,7 +152,7 @@ func (all *samples) push(ctx context.Context, s *server, i image, in *storage) e
 // some of its own.
 func (all *samples) pull(ctx context.Context, s *server, images []image, in *storage) error {
 	began := time.Now()
-	if err := s.pullImage(ctx, images[0]); err != nil {
+	if err := s.client.PullAsDocker(ctx, images[0].Image); err != nil {
 		return err
 	}
 	all.pulls = append(all.pulls, time.Since(began).Seconds())
@@ -160,7 +160,7 @@ func (all *samples) pull(ctx context.Context, s *server, images []image, in *sto
 	if _, err := in.requests(); err != nil {
 		return err
 	}
-	if err := s.pullImage(ctx, images[1]); err != nil {
+	if err := s.client.PullAsDocker(ctx, images[1].Image); err != nil {
 		return err
 	}
 	n, err := in.requests()
@@ -169,11 +169,10 @@ func (all *samples) pull(ctx context.Context, s *server, images []image, in *sto
 }
 
 func (r bucketReport) table(w io.Writer) {
-	netns.Row(w, "registry", "round trip to the bucket, ms", "push, s", "requests to the bucket", "start of a new server, s", "its first pull, s",
-		"requests to the bucket")
-	netns.Row(w, "---", "---", "---", "---", "---", "---", "---")
+	table := rig.NewTable(w, "registry", "round trip to the bucket, ms", "push, s", "requests to the bucket", "start of a new server, s",
+		"its first pull, s", "requests to the bucket")
 	for _, x := range r.Rows {
-		netns.Row(w, x.Registry, fmt.Sprint(x.RoundTrip), fmt.Sprintf("%.2f", x.Push), fmt.Sprint(x.PushRequests), fmt.Sprintf("%.2f", x.Start),
+		table.Row(x.Registry, fmt.Sprint(x.RoundTrip), fmt.Sprintf("%.2f", x.Push), fmt.Sprint(x.PushRequests), fmt.Sprintf("%.2f", x.Start),
 			fmt.Sprintf("%.2f", x.Pull), fmt.Sprint(x.PullRequests))
 	}
 	fmt.Fprintf(w, "\nAn image has %d layers of %d MiB.\n", layers, r.MiB)

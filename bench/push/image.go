@@ -1,100 +1,83 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 )
 
 const (
 	layers       = 6
-	pushesAtOnce = 5 // blobs of an image, by docker's default
-	pullsAtOnce  = 3
-	imageType    = "application/vnd.oci.image.manifest.v1+json"
+	configSize   = 2000
+	pushesAtOnce = 5 // blobs of an image, as in Docker's default configuration
 )
 
-// image is what a client pushes and pulls: its blobs, the configuration first, and its manifest.
+// image is an image and the content of its blobs, starting with the configuration.
 type image struct {
-	tag      string
-	blobs    []layer
-	manifest []byte
+	rig.Image
+	content []layer
 }
 
-func newImage(number int, size int64) image {
-	type descriptor struct {
-		MediaType string `json:"mediaType"`
-		Digest    string `json:"digest"`
-		Size      int64  `json:"size"`
-	}
-	i := image{tag: fmt.Sprint("v", number)}
-	var all []descriptor
-	for n := range layers + 1 {
+func newImage(repo string, number int, layerSize int64) (img image) {
+	var blobs []rig.Descriptor
+	for n, size := range append([]int64{configSize}, slices.Repeat([]int64{layerSize}, layers)...) {
 		l := newLayer(uint64(1000*number+n), size)
-		kind := "application/vnd.oci.image.layer.v1.tar"
-		if n == 0 {
-			l, kind = newLayer(uint64(1000*number), 2000), "application/vnd.oci.image.config.v1+json"
-		}
-		i.blobs, all = append(i.blobs, l), append(all, descriptor{kind, l.digest, l.size})
+		img.content = append(img.content, l)
+		blobs = append(blobs, rig.Descriptor{Digest: l.digest, Size: size})
 	}
-	i.manifest, _ = json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": imageType, "config": all[0], "layers": all[1:]}) // never fails
-	return i
+	img.Image = rig.NewImage(repo, fmt.Sprint("v", number), blobs, nil)
+	return img
 }
 
-// pushImage pushes an image as docker does: it asks for each blob, sends those that are missing, and then the manifest.
-func (s *server) pushImage(ctx context.Context, i image) (time.Duration, error) {
+// pushImage pushes an image as Docker does: it checks for each blob, uploads it, and then sends the manifest.
+func (s *server) pushImage(ctx context.Context, img image) (time.Duration, error) {
 	began := time.Now()
-	all, inner := errgroup.WithContext(ctx)
-	all.SetLimit(pushesAtOnce)
-	for _, l := range slices.Backward(i.blobs) {
-		all.Go(func() error {
-			if _, err := s.send(inner, http.MethodHead, s.base+"/blobs/"+l.digest, nil, http.StatusNotFound); err != nil {
+	uploads, uploadCtx := errgroup.WithContext(ctx)
+	uploads.SetLimit(pushesAtOnce)
+	for _, l := range slices.Backward(img.content) {
+		uploads.Go(func() error {
+			if err := s.client.Send(uploadCtx, http.MethodHead, rig.BlobPath(s.repo, l.digest), http.StatusNotFound); err != nil {
 				return err
 			}
-			_, err := s.push(inner, l)
+			_, err := s.push(uploadCtx, l)
 			return err
 		})
 	}
-	if err := all.Wait(); err != nil {
+	if err := uploads.Wait(); err != nil {
 		return 0, err
 	}
-	_, err := s.send(ctx, http.MethodPut, s.base+"/manifests/"+i.tag, bytes.NewReader(i.manifest), http.StatusCreated)
+	err := s.client.PutManifest(ctx, img.Image)
 	return time.Since(began), err
 }
 
-// pullImage pulls an image as docker does: the manifest, and then some blobs at a time.
-func (s *server) pullImage(ctx context.Context, i image) error {
-	if err := s.get(ctx, "/manifests/"+i.tag, int64(len(i.manifest))); err != nil {
-		return err
+// push uploads a layer as Docker does: a POST, one PATCH with all the content, and a PUT. It returns how long that took.
+func (s *server) push(ctx context.Context, l layer) (time.Duration, error) {
+	began := time.Now()
+	path := "/v2/" + s.repo + "/blobs/uploads/"
+	for _, step := range []rig.Request{{Method: http.MethodPost}, {Method: http.MethodPatch, Body: l.reader()}} {
+		step.Path = path
+		step.WantStatus = http.StatusAccepted
+		res, err := s.client.Do(ctx, step)
+		if err != nil {
+			return 0, err
+		}
+		location, err := res.Location()
+		if err != nil {
+			return 0, err
+		}
+		if step.Method == http.MethodPatch {
+			query := location.Query()
+			query.Set("digest", l.digest.String())
+			location.RawQuery = query.Encode()
+		}
+		path = location.String()
 	}
-	all, inner := errgroup.WithContext(ctx)
-	all.SetLimit(pullsAtOnce)
-	for _, l := range i.blobs {
-		all.Go(func() error { return s.get(inner, "/blobs/"+l.digest, l.size) })
-	}
-	return all.Wait()
-}
-
-func (s *server) get(ctx context.Context, path string, size int64) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Accept", imageType)
-	res, err := s.client.Do(req)
-	if err != nil {
-		return err
-	}
-	n, err := io.Copy(io.Discard, res.Body)
-	if err = errors.Join(err, res.Body.Close()); err == nil && (res.StatusCode != http.StatusOK || n != size) {
-		err = fmt.Errorf("%s: %s with %d of %d bytes", path, res.Status, n, size)
-	}
-	return err
+	err := s.client.Send(ctx, http.MethodPut, path, http.StatusCreated)
+	return time.Since(began), err
 }

@@ -3,16 +3,17 @@ package main
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"io"
 	"math/rand/v2"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // layer is content that is made while it is read, so that the client costs little. No two blocks are the same.
 type layer struct {
 	block  []byte // all blocks but for their first eight bytes
 	size   int64
-	digest string
+	digest content.Digest
 }
 
 const blockSize = 1 << 20
@@ -26,7 +27,7 @@ func newLayer(seed uint64, size int64) layer {
 	}
 	sum := sha256.New()
 	_, _ = io.Copy(sum, l.reader()) // neither fails
-	l.digest = "sha256:" + hex.EncodeToString(sum.Sum(nil))
+	l.digest = content.SHA256([sha256.Size]byte(sum.Sum(nil)))
 	return l
 }
 

@@ -16,12 +16,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -62,23 +63,15 @@ func main() {
 		err = errors.New("-size and -reps must be at least 1")
 	}
 	if err == nil && o.registry == "" {
-		o.registry, err = installed("registry", "docker-registry")
+		if o.registry, err = rig.Installed("registry", "docker-registry"); err != nil {
+			err = fmt.Errorf("%w: specify distribution's binary with -registry", err)
+		}
 	}
 	b := netns.Bench{Name: "push", Options: &o.Options, Build: true}
 	if err != nil {
 		b.Misused(err)
 	}
 	b.Main(func(ctx context.Context) error { return measure(ctx, o) })
-}
-
-// installed returns the first of some programs that is there.
-func installed(names ...string) (string, error) {
-	for _, name := range names {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", fmt.Errorf("none of %q is in PATH: name the program with -registry", names)
 }
 
 // report is what is printed.
@@ -89,19 +82,17 @@ type report struct {
 }
 
 func run(ctx context.Context, o options) error {
-	var servers []*server
-	defer func() {
-		for _, s := range servers {
-			s.stop()
-		}
-	}()
-	for _, start := range []func(context.Context, options) (*server, error){tidepool, distribution} {
-		s, err := start(ctx, o)
-		if err != nil {
-			return err
-		}
-		servers = append(servers, s)
+	tidepool, err := startTidepool(ctx, o, "tidepool", "")
+	if err != nil {
+		return err
 	}
+	defer tidepool.stop()
+	distribution, err := startDistribution(ctx, o, filepath.Base(o.registry), rig.OnDisk)
+	if err != nil {
+		return err
+	}
+	defer distribution.stop()
+	servers := []*server{tidepool, distribution}
 	r := report{Schema: 1, MiB: o.size >> 20, Seconds: map[string][]float64{}}
 	for rep := range o.reps {
 		l := newLayer(uint64(rep+1), o.size)
@@ -120,11 +111,10 @@ func run(ctx context.Context, o options) error {
 }
 
 func (r report) table(w io.Writer, servers []*server) {
-	netns.Row(w, "registry", fmt.Sprintf("%d MiB layer, s", r.MiB), "range", "MB/s")
-	netns.Row(w, "---", "---", "---", "---")
+	table := rig.NewTable(w, "registry", fmt.Sprintf("%d MiB layer, s", r.MiB), "range", "MB/s")
 	for _, s := range servers {
 		all := slices.Sorted(slices.Values(r.Seconds[s.name]))
-		netns.Row(w, s.name, fmt.Sprintf("%.2f", netns.Median(all)), fmt.Sprintf("%.2f–%.2f", all[0], all[len(all)-1]),
+		table.Row(s.name, fmt.Sprintf("%.2f", netns.Median(all)), fmt.Sprintf("%.2f–%.2f", all[0], all[len(all)-1]),
 			fmt.Sprintf("%.0f", float64(r.MiB<<20)/1e6/netns.Median(all)))
 	}
 	fmt.Fprintf(w, "\n%s is %.2f times as fast as %s.\n", servers[0].name,

@@ -1,0 +1,230 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+const (
+	bridge       = "br0"
+	registryAddr = "10.77.0.1:5000"
+	repository   = "library/app"
+
+	// A host queues a thousand packets, as Linux does. With a shorter queue it would drop its own packets, and the result would only
+	// show how TCP recovers from that.
+	hostQueue = "burst 64kb limit 1514000"
+	// switchQueue is the buffer of a port on a small switch.
+	switchQueue = "burst 64kb limit 256kb"
+)
+
+// fleet is a cluster and its registry, connected by a bridge. Member i runs on host i.
+type fleet struct {
+	options
+	origin   *origintest.Origin
+	registry *http.Server
+	hosts    []*rig.Namespace
+	members  rig.Cluster
+}
+
+func hostAddr(i int) string { return fmt.Sprintf("10.77.1.%d", i+1) }
+
+// start starts the registry and the members. The caller must stop them, even after an error.
+func (f *fleet) start(ctx context.Context) error {
+	f.origin = origintest.New()
+	f.registry = f.origin.Server()
+	if err := rig.Run("ip link add "+bridge+" type bridge", "ip addr add 10.77.0.1/16 dev "+bridge, "ip link set "+bridge+" up"); err != nil {
+		return err
+	}
+	if err := serve(f.registry, registryAddr); err != nil {
+		return err
+	}
+	for i := range f.nodes {
+		host, err := f.addHost(ctx)
+		if err != nil {
+			return err
+		}
+		m := rig.NewServer(f.Binary, filepath.Join(f.Dir, rig.MemberName(i)), "--log-level", "warn", "--disk", "4GiB")
+		if f.old != "" && i%2 == 1 {
+			m.Binary = f.old
+		}
+		m.Config = fmt.Sprintf("upstreams: {docker.io: {endpoints: ['http://%s']}}\n", registryAddr)
+		m.Env = []string{"GOMAXPROCS=1"} // more threads would only wake each other
+		m.Gossip = hostAddr(i) + ":7946"
+		m.MoveTo(host)
+		f.members = append(f.members, m)
+	}
+	if err := f.members.Join(); err != nil {
+		return err
+	}
+	return f.members.Start(ctx)
+}
+
+func serve(server *http.Server, addr string) error {
+	listener, err := net.Listen("tcp", addr)
+	if err == nil {
+		go func() { _ = server.Serve(listener) }() // until it is closed
+	}
+	return err
+}
+
+// addHost creates a namespace with a limited link to the bridge.
+func (f *fleet) addHost(ctx context.Context) (*rig.Namespace, error) {
+	host, err := rig.NewNamespace(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := len(f.hosts)
+	f.hosts = append(f.hosts, host)
+	link, err := host.Connect(fmt.Sprint("v", i), hostAddr(i)+"/16")
+	if err != nil {
+		return nil, err
+	}
+	rate := f.rate
+	if f.slow && i == 1 {
+		rate /= 10
+	}
+	return host, errors.Join(rig.Run("ip link set "+link.Device+" master "+bridge), link.Limit(rate, switchQueue, hostQueue))
+}
+
+func (f *fleet) stop() {
+	f.members.Kill()
+	for _, host := range f.hosts {
+		host.Close()
+	}
+	_ = f.registry.Close() // its clients are gone
+}
+
+// rollout has all members pull a new blob. It then restarts those that it has killed.
+func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) {
+	blob := f.origin.PutBlob(repository, origintest.Synthetic(seed, f.size)).Digest()
+	victims := f.victims(blob)
+	sentBefore, err := f.sentToPeers(ctx)
+	if err != nil {
+		return r, err
+	}
+	registryBefore := registrySent()
+	var killer sync.WaitGroup
+	if len(victims) > 0 {
+		killer.Go(func() {
+			time.Sleep(f.linkTime() / 2)
+			victims.Kill()
+		})
+	}
+	r = f.timeAll(func(i int) (time.Duration, error) {
+		res, err := f.members[i].Registry.Verify(ctx, rig.BlobPath(repository, blob), blob)
+		if slices.Contains(victims, f.members[i]) {
+			return 0, errKilled
+		}
+		return res.Took, err
+	}, f.slow)
+	killer.Wait()
+	r.registry = (registrySent() - registryBefore) / float64(f.size)
+	sentAfter, err := f.sentToPeers(ctx)
+	if err != nil {
+		return r, err
+	}
+	for m, sent := range sentAfter {
+		r.busiest = max(r.busiest, (sent-sentBefore[m])/float64(f.size))
+	}
+	return r, f.members.Start(ctx)
+}
+
+// errKilled excludes a member's pull from the result.
+var errKilled = errors.New("the member was killed")
+
+// timeAll runs a download for each member concurrently, and summarizes how long they took.
+func (f *fleet) timeAll(download func(i int) (time.Duration, error), ignoreSlowest bool) (r result) {
+	var mu sync.Mutex
+	var downloads sync.WaitGroup
+	var times []float64
+	for i := range f.nodes {
+		downloads.Go(func() {
+			took, err := download(i)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				times = append(times, took.Seconds()/f.linkTime().Seconds())
+			} else if !errors.Is(err, errKilled) {
+				r.failed++
+				fmt.Fprintf(os.Stderr, "%s: %v\n", rig.MemberName(i), err)
+			}
+		})
+	}
+	downloads.Wait()
+	slices.Sort(times)
+	r.median = rig.Percentile(times, 50)
+	if ignoreSlowest && len(times) > 1 {
+		times = times[:len(times)-1]
+	}
+	if len(times) > 0 {
+		r.last = slices.Max(times)
+	}
+	return r
+}
+
+// victims returns the members to kill halfway through the rollout of a blob.
+func (f *fleet) victims(blob content.Digest) (victims rig.Cluster) {
+	var ring []cluster.Member
+	for i := range f.members {
+		ring = append(ring, cluster.Member{Name: rig.MemberName(i), Weight: 1, State: cluster.Ready})
+	}
+	owner := cluster.NewRing(ring).Owners(cluster.KeyOf(content.Ref{Registry: "docker.io", Repo: repository, Digest: blob}), 1)[0].Name
+	for i, m := range f.members {
+		isVictim := len(victims) < f.kill
+		if rig.MemberName(i) == owner {
+			isVictim = f.killOwner
+		}
+		if isVictim {
+			victims = append(victims, m)
+		}
+	}
+	return victims
+}
+
+// sentToPeers returns how many bytes each running member has sent to the others.
+func (f *fleet) sentToPeers(ctx context.Context) (map[*rig.Server]float64, error) {
+	const metric = `tidepool_cluster_peer_bytes_total{direction="sent"}`
+	sent := map[*rig.Server]float64{}
+	for _, m := range f.members {
+		if m.Process == nil {
+			continue
+		}
+		metrics, err := m.API.Read(ctx, "/metrics")
+		if err != nil {
+			return nil, err
+		}
+		_, rest, _ := strings.Cut(string(metrics), "\n"+metric+" ")
+		value, _, _ := strings.Cut(rest, "\n")
+		if sent[m], err = strconv.ParseFloat(value, 64); err != nil {
+			return nil, fmt.Errorf("no metric %s: %w", metric, err)
+		}
+	}
+	return sent, nil
+}
+
+// registrySent returns how many bytes the registry has sent, including packet headers. It reads the bridge's counter, because the
+// registry's own would include data that was still queued when a connection closed.
+func registrySent() (n float64) {
+	text, _ := os.ReadFile("/proc/self/net/dev")
+	for line := range strings.Lines(string(text)) {
+		if f := strings.Fields(line); len(f) > 9 && f[0] == bridge+":" {
+			n, _ = strconv.ParseFloat(f[9], 64)
+		}
+	}
+	return n
+}

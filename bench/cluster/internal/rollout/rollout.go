@@ -1,0 +1,149 @@
+// Package rollout has all members of a cluster pull the same new blob at the same time, as when a new version starts on all nodes. Each
+// member runs in its own network namespace, behind a link with a limited rate. All times are relative to the time that one such link
+// needs for the blob, which is the best possible result.
+//
+//	go run ./bench/cluster rollout -nodes 40 -size 20MiB -rate 20Mbit
+//	go run ./bench/cluster rollout -nodes 40 -kill 4                # these members crash halfway
+//	go run ./bench/cluster rollout -nodes 12 -old ./tidepool-old    # every second member runs this binary
+//
+// It needs root, iproute2, unshare and nsenter, and aria2 for the comparison with BitTorrent.
+package rollout
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
+	"github.com/tidepool-oci/tidepool/bench/netns"
+)
+
+type options struct {
+	netns.Options
+	nodes     int
+	size      int64 // bytes
+	rate      int64 // bits per second
+	runs      int
+	kill      int
+	killOwner bool
+	slow      bool
+	old       string
+	torrent   bool
+}
+
+// linkTime is the time that one link needs for the blob.
+func (o options) linkTime() time.Duration {
+	return time.Duration(float64(o.size*8) / float64(o.rate) * float64(time.Second))
+}
+
+// Main runs the benchmark.
+func Main(args []string) {
+	o, err := parse(args)
+	b := netns.Bench{Name: "rollout", Options: &o.Options, Build: true}
+	if err != nil {
+		b.Misused(err)
+	}
+	b.Main(func(ctx context.Context) error { return run(ctx, o) })
+}
+
+func parse(args []string) (o options, err error) {
+	f := flag.NewFlagSet("rollout", flag.ExitOnError)
+	f.IntVar(&o.nodes, "nodes", 12, "members of the cluster")
+	size := f.String("size", "20MiB", "size of the blob")
+	rate := f.String("rate", "20Mbit", "rate of each member's link, in each direction")
+	f.IntVar(&o.runs, "runs", 5, "number of blobs, pulled one after the other; the first one's figures and the medians are printed")
+	f.IntVar(&o.kill, "kill", 0, "members that crash halfway through a run")
+	f.BoolVar(&o.killOwner, "kill-owner", false, "the member that owns the blob crashes halfway through a run")
+	f.BoolVar(&o.slow, "slow", false, "one member has a tenth of the rate")
+	f.StringVar(&o.old, "old", "", "another tidepool binary, for every second member")
+	f.BoolVar(&o.torrent, "torrent", true, "measure BitTorrent too, if aria2 is installed")
+	o.AddFlags(f)
+	_ = f.Parse(args) // it exits on an error
+	bytes, sizeErr := humanize.ParseBytes(*size)
+	bits, rateErr := humanize.ParseBytes(strings.TrimSuffix(*rate, "bit")) // only the SI prefix matters
+	o.size = int64(bytes)
+	o.rate = int64(bits)
+	switch {
+	case sizeErr != nil || rateErr != nil:
+		return o, errors.Join(sizeErr, rateErr)
+	case o.nodes < 2 || o.nodes > 250 || o.kill >= o.nodes:
+		return o, errors.New("-nodes must be 2 to 250, and more than -kill")
+	case min(o.size, o.rate, int64(o.runs)) < 1:
+		return o, errors.New("-size, -rate and -runs must be above 0")
+	case f.NArg() > 0:
+		return o, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	}
+	return o, nil
+}
+
+// result describes one run. Times are relative to the link time, and bytes to the size of the blob.
+type result struct {
+	median, last float64 // when these members finished
+	busiest      float64 // the most that one member sent
+	registry     float64 // what the registry sent
+	failed       int
+}
+
+func run(ctx context.Context, o options) error {
+	if !o.Inside {
+		return errors.New("it changes the network, so it needs a namespace of its own")
+	}
+	f := &fleet{options: o}
+	defer f.stop()
+	if err := f.start(ctx); err != nil {
+		return err
+	}
+	var results []result
+	for i := range o.runs {
+		r, err := f.rollout(ctx, uint64(i+1))
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(os.Stderr, "run %d of %d: median %.2f, last %.2f, busiest sends %.2f, registry %.2f, failed %d\n",
+			i+1, o.runs, r.median, r.last, r.busiest, r.registry, r.failed)
+		results = append(results, r)
+	}
+	fmt.Printf("%d members, %s at %s/s in each direction, %v at least; medians of %d runs\n\n",
+		o.nodes, humanize.IBytes(uint64(o.size)), humanize.SI(float64(o.rate), "bit"), o.linkTime().Round(time.Millisecond), o.runs)
+	table := rig.NewTable(os.Stdout, "", "half of the members have it after", "the last one", "busiest member sends", "registry sends", "failed pulls")
+	addRow(table, "tidepool", results)
+	addRow(table, "tidepool, the first blob after the start", results[:1]) // the median would hide a slow start
+	if !o.torrent {
+		return nil
+	}
+	results, err := f.torrents(ctx)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "BitTorrent is left out:", err)
+		return nil
+	}
+	addRow(table, "BitTorrent (aria2)", results)
+	return nil
+}
+
+// addRow prints the median of each figure, and the total of failed pulls.
+func addRow(table rig.Table, name string, results []result) {
+	var columns [4][]float64
+	failed := 0
+	for _, r := range results {
+		for i, value := range []float64{r.median, r.last, r.busiest, r.registry} {
+			columns[i] = append(columns[i], value)
+		}
+		failed += r.failed
+	}
+	cells := []string{name}
+	for _, column := range columns {
+		cell := "–"
+		if median := rig.Percentile(column, 50); !math.IsNaN(median) {
+			cell = fmt.Sprintf("%.2f", median)
+		}
+		cells = append(cells, cell)
+	}
+	table.Row(append(cells, fmt.Sprint(failed))...)
+}

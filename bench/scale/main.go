@@ -1,0 +1,19 @@
+// Command scale measures how tidepool's speed and memory depend on how much it stores. Each subcommand lists its flags with -h.
+//
+//	go run ./bench/scale aged BINARY…  # after many one-off images have passed through a small disk
+//	go run ./bench/scale million       # with a million cached blobs
+//	go run ./bench/scale hosted        # with 100,000 pushed tags
+//	go run ./bench/scale webui         # the web UI's requests with 100,000 tags
+package main
+
+import (
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/aged"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/hosted"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/million"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/webui"
+)
+
+func main() {
+	rig.Subcommands{"aged": aged.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main}.Main()
+}
