@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 )
@@ -23,7 +24,7 @@ func tidepoolWith(s site, config string) (*exec.Cmd, error) {
 	server := programtest.Server{Binary: s.tidepool, Dir: s.dir, Listen: s.listen, Admin: s.admin, Config: config,
 		Flags: append([]string{"--upstream", "docker.io=" + s.originURL(), "--log-level", "warn"}, s.flags...)}
 	if s.tls {
-		server.Flags = append(server.Flags, "--tls-cert", filepath.Join(s.dir, certFile), "--tls-key", filepath.Join(s.dir, keyFile))
+		server.Flags = append(server.Flags, "--tls-cert", filepath.Join(s.dir, rig.CertFile), "--tls-key", filepath.Join(s.dir, rig.KeyFile))
 	}
 	return server.Command()
 }
@@ -34,7 +35,10 @@ func tidepoolWithRules(_ context.Context, s site) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := expand(string(users), s).in("users")
+	file := filepath.Join(s.dir, "users")
+	if err := os.WriteFile(file, users, 0o600); err != nil {
+		return nil, err
+	}
 	text := "access:\n  htpasswd: " + file + "\n  rules:\n"
 	for i := range 1000 {
 		text += fmt.Sprintf("  - {who: \"user:ann\", may: pull, on: \"docker.io/team-%d/*\"}\n", i)
@@ -55,25 +59,18 @@ func tidepoolThatWaits(_ context.Context, s site) (*exec.Cmd, error) {
 // for each core, and keeps its upstream connections. A fill is shared by the lock; a stale answer is better than none.
 // The sizes are the fastest that were found.
 func nginx(_ context.Context, s site) (*exec.Cmd, error) {
-	bin, err := installed("nginx")
-	if err != nil {
-		return nil, err
-	}
 	me, err := user.Current()
 	if err != nil {
 		return nil, err
 	}
-	text, listen := nginxConf, s.listen
+	config := "user " + me.Username + ";" + nginxConf
 	if s.tls {
-		listen += " ssl"
-		text = strings.Replace(text, "location /", "ssl_certificate "+certFile+"; ssl_certificate_key "+keyFile+";\n\t\tlocation /", 1)
+		config = strings.Replace(config, "listen LISTEN", "ssl_certificate "+rig.CertFile+"; ssl_certificate_key "+rig.KeyFile+"; listen LISTEN ssl", 1)
 	}
-	conf := expand(text, s, "USER", me.Username, "LISTEN", listen)
-	return exec.Command(bin, "-p", s.dir, "-c", conf.in("nginx.conf"), "-e", "log"), conf.err
+	return s.rival().Nginx(config)
 }
 
 const nginxConf = `
-user USER;
 daemon off;
 worker_processes auto;
 worker_rlimit_nofile 16384;
@@ -115,39 +112,16 @@ http {
 
 // dockerRegistry is distribution as a pull-through cache, with its descriptors cached in memory.
 func dockerRegistry(_ context.Context, s site) (*exec.Cmd, error) {
-	bin, err := installed(s.registry)
-	if err != nil {
-		return nil, err
-	}
-	text := registryConf
-	if s.tls {
-		text = strings.Replace(text, "secret: none", "secret: none, tls: {certificate: DIR/"+certFile+", key: DIR/"+keyFile+"}", 1)
-	}
-	conf := expand(text, s)
-	return exec.Command(bin, "serve", conf.in("config.yml")), conf.err
-}
-
-const registryConf = `
-version: 0.1
-log: {level: error, accesslog: {disabled: true}}
-storage:
+	return s.rival().Distribution(s.registry, `
   filesystem: {rootdirectory: DIR/data}
   cache: {blobdescriptor: inmemory}
-  maintenance: {uploadpurging: {enabled: false}}
-http: {addr: LISTEN, secret: none}
-proxy: {remoteurl: SCHEMEORIGIN}
-`
+  maintenance: {uploadpurging: {enabled: false}}`)
+}
 
 // zot as a pull-through cache fetches an image whole when its manifest is requested. It can only pass blobs on at the same
 // time if the registry has TLS.
 func zot(_ context.Context, s site) (*exec.Cmd, error) {
-	bin, err := installed("zot")
-	if err != nil {
-		return nil, err
-	}
-	host, port, _ := strings.Cut(s.listen, ":")
-	conf := expand(zotConf, s, "HOST", host, "PORT", port)
-	return exec.Command(bin, "serve", conf.in("config.json")), conf.err
+	return s.rival().Command("zot", "config.json", withHostAndPort(zotConf, s.listen), "serve", "DIR/config.json")
 }
 
 const zotConf = `{
@@ -161,16 +135,10 @@ const zotConf = `{
 
 // varnish keeps everything in memory and has a thread for each of a thousand slow clients.
 func varnish(_ context.Context, s site) (*exec.Cmd, error) {
-	bin, err := installed("varnishd")
-	if err != nil {
-		return nil, err
-	}
-	host, port, _ := strings.Cut(s.origin, ":")
-	vcl := expand(varnishConf, s, "HOST", host, "PORT", port)
 	const blobs = 20 // how many must fit
-	return exec.Command(bin, "-F", "-j", "none", "-n", filepath.Join(s.dir, "work"), "-a", s.listen, "-T", "none",
-		"-f", vcl.in("default.vcl"), "-s", fmt.Sprintf("malloc,%d", blobs*s.size),
-		"-p", "thread_pool_min=100", "-p", "thread_pool_max=2000", "-p", "thread_pools=2"), vcl.err
+	return s.rival().Command("varnishd", "default.vcl", withHostAndPort(varnishConf, s.origin),
+		"-F", "-j", "none", "-n", "DIR/work", "-a", s.listen, "-T", "none", "-f", "DIR/default.vcl", "-s", fmt.Sprintf("malloc,%d", blobs*s.size),
+		"-p", "thread_pool_min=100", "-p", "thread_pool_max=2000", "-p", "thread_pools=2")
 }
 
 const varnishConf = `
@@ -186,31 +154,12 @@ sub vcl_backend_response {
 }
 `
 
-// configuration is a template filled in for a site, on its way to a file.
-type configuration struct {
-	text, dir string
-	err       error
+func (s site) rival() rig.Rival {
+	return rig.Rival{Dir: s.dir, Listen: s.listen, Origin: s.origin, TLS: s.tls}
 }
 
-// expand replaces LISTEN, ORIGIN, DIR and SCHEME by those of s, and what else pairs name.
-func expand(template string, s site, pairs ...string) *configuration {
-	pairs = append(pairs, "LISTEN", s.listen, "ORIGIN", s.origin, "DIR", s.dir, "SCHEME", s.scheme())
-	return &configuration{text: strings.NewReplacer(pairs...).Replace(template), dir: s.dir}
-}
-
-// in writes c to a file of that name and returns its path; a failure stays in c.err.
-func (c *configuration) in(name string) string {
-	path := filepath.Join(c.dir, name)
-	c.err = os.WriteFile(path, []byte(c.text), 0o600)
-	return path
-}
-
-// installed finds a program, also where only root's PATH has it.
-func installed(name string) (string, error) {
-	for _, n := range []string{name, "/usr/sbin/" + name} {
-		if path, err := exec.LookPath(n); err == nil {
-			return path, nil
-		}
-	}
-	return "", fmt.Errorf("not installed: no %s in PATH", name)
+// withHostAndPort expands HOST and PORT in a configuration.
+func withHostAndPort(config, addr string) string {
+	host, port, _ := strings.Cut(addr, ":")
+	return strings.NewReplacer("HOST", host, "PORT", port).Replace(config)
 }

@@ -2,16 +2,14 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
-	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // These loads compare releases of tidepool, so other servers do not take part.
@@ -90,29 +88,25 @@ func runRepeats(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		return nil, err
 	}
 	defer b.dropAll(images)
-	secret := filepath.Join(b.Dir, "secret")
-	if err := os.WriteFile(secret, []byte("a secret of more than sixteen bytes"), 0o600); err != nil {
+	dir, err := os.MkdirTemp(b.Dir, "cluster-")
+	if err != nil {
 		return nil, err
 	}
-	flags := []string{"--cluster-secret-file", secret}
-	var members []*server
+	defer os.RemoveAll(dir)
+	var c rig.Cluster
 	for i := range size {
-		gossip, err := origintest.FreeAddress()
-		if err != nil {
-			return nil, err
-		}
-		m, err := b.sibling(ctx, s, s.origin, append(flags, "--cluster-name", fmt.Sprint("m", i), "--cluster-bind", gossip)...)
-		if err != nil {
-			return nil, err
-		}
-		defer m.stop()
-		members = append(members, m)
-		flags = append(flags, "--join", gossip)
+		c = append(c, rig.NewServer(s.tidepool, filepath.Join(dir, rig.MemberName(i)), "--upstream", "docker.io="+s.originURL(), "--log-level", "warn"))
 	}
-	for _, m := range members {
-		if err := m.Await(ctx, "all members are ready", func() bool { return len(programtest.ReadyMembers(m.admin)) == size }); err != nil {
-			return nil, err
-		}
+	if err := c.Join(); err != nil {
+		return nil, err
+	}
+	defer c.Kill()
+	if err := c.Start(ctx); err != nil {
+		return nil, err
+	}
+	var members []*server
+	for _, m := range c {
+		members = append(members, &server{site: site{listen: m.Listen}})
 	}
 	before := s.requests.Load()
 	if _, err := timePulls(ctx, images, members...); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
@@ -69,7 +70,7 @@ func command(inside bool) string {
 
 // version is the first line that a program prints of itself; some print it and fail.
 func version(ctx context.Context, program, flag string) string {
-	path, err := installed(program)
+	path, err := rig.Installed(program)
 	if err != nil {
 		return ""
 	}

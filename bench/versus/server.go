@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -98,14 +99,14 @@ func launch(ctx context.Context, c target, s site, parent string) (*server, erro
 		return nil, err
 	}
 	if s.tls {
-		if err := writeCertificate(s.dir); err != nil {
+		if err := rig.WriteCertificate(s.dir); err != nil {
 			return nil, err
 		}
 	}
 	v := &server{target: c, site: s}
 	cmd, err := c.prepare(ctx, s)
 	if err == nil {
-		cmd.Env = append(cmd.Environ(), "TMPDIR="+s.dir, "SSL_CERT_FILE="+filepath.Join(s.dir, certFile))
+		cmd.Env = append(cmd.Environ(), "TMPDIR="+s.dir, "SSL_CERT_FILE="+filepath.Join(s.dir, rig.CertFile))
 		v.Process, err = programtest.Start(cmd, filepath.Join(s.dir, "log"))
 	}
 	if err != nil {

@@ -75,7 +75,8 @@ func (o options) measure(ctx context.Context, api *rig.Client) (err error) {
 	fmt.Printf("%8s %8s  request\n", "first", "median")
 	for _, path := range []string{
 		"images?limit=50", // first, because it waits until all pushed tags are loaded
-		"repositories", "repositories?sort=last_pull", "tags?sort=last_pull", "tags?search=V0999", "tags?search=sha256:ab",
+		"repositories", "repositories?sort=last_pull", "tags?sort=last_pull",
+		fmt.Sprintf("tags?search=V%04d", (o.tags-1)/100), "tags?search=sha256:ab",
 		"tags?repository=" + registry + "/team/app0000", fmt.Sprintf("tags?offset=%d", max(0, o.tags-50)),
 		"image?image=" + registry + "/team/app0000:v000000", "status", "setup/clients?url=http://a",
 	} {
