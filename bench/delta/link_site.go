@@ -42,7 +42,8 @@ type site struct {
 // startSite starts the n-th site, with a value for deltas.fetch. Its link is fast at first.
 func startSite(ctx context.Context, o linkOptions, n int, fetch string) (s *site, err error) {
 	network := fmt.Sprint("10.78.", n)
-	s = &site{Server: rig.NewServer(o.Binary, filepath.Join(o.Dir, fmt.Sprint("site", n)), "--upstream", "docker.io=http://"+network+".1:"+centralPort)}
+	s = &site{Server: rig.NewServer(o.Binary, filepath.Join(o.Dir, fmt.Sprint("site", n)),
+		"--upstream", "docker.io=http://"+network+".1:"+centralPort)}
 	s.Config = "deltas: {fetch: " + fetch + "}\n"
 	if s.host, err = rig.NewNamespace(ctx); err != nil {
 		return nil, err

@@ -65,7 +65,8 @@ func nginx(_ context.Context, s site) (*exec.Cmd, error) {
 	}
 	config := "user " + me.Username + ";" + nginxConf
 	if s.tls {
-		config = strings.Replace(config, "listen LISTEN", "ssl_certificate "+rig.CertFile+"; ssl_certificate_key "+rig.KeyFile+"; listen LISTEN ssl", 1)
+		config = strings.Replace(config, "listen LISTEN",
+			"ssl_certificate "+rig.CertFile+"; ssl_certificate_key "+rig.KeyFile+"; listen LISTEN ssl", 1)
 	}
 	return s.rival().Nginx(config)
 }

@@ -95,7 +95,8 @@ func runRepeats(ctx context.Context, b *bench, s *server) ([]float64, error) {
 	defer os.RemoveAll(dir)
 	var c rig.Cluster
 	for i := range size {
-		c = append(c, rig.NewServer(s.tidepool, filepath.Join(dir, rig.MemberName(i)), "--upstream", "docker.io="+s.originURL(), "--log-level", "warn"))
+		c = append(c, rig.NewServer(s.tidepool, filepath.Join(dir, rig.MemberName(i)),
+			"--upstream", "docker.io="+s.originURL(), "--log-level", "warn"))
 	}
 	if err := c.Join(); err != nil {
 		return nil, err

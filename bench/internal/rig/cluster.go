@@ -28,7 +28,8 @@ func (c Cluster) Join() (err error) {
 		if err := writeFile(s.Dir, "secret", []byte("a secret of more than sixteen bytes\n")); err != nil {
 			return err
 		}
-		s.Flags = append(s.Flags, "--cluster-name", MemberName(i), "--cluster-bind", s.Gossip, "--cluster-secret-file", filepath.Join(s.Dir, "secret"))
+		s.Flags = append(s.Flags, "--cluster-name", MemberName(i), "--cluster-bind", s.Gossip,
+			"--cluster-secret-file", filepath.Join(s.Dir, "secret"))
 		if i > 0 {
 			s.Flags = append(s.Flags, "--join", c[0].Gossip)
 		}

@@ -112,7 +112,8 @@ func run(ctx context.Context, o options) error {
 	}
 	fmt.Printf("%d members, %s at %s/s in each direction, %v at least; medians of %d runs\n\n",
 		o.nodes, humanize.IBytes(uint64(o.size)), humanize.SI(float64(o.rate), "bit"), o.linkTime().Round(time.Millisecond), o.runs)
-	table := rig.NewTable(os.Stdout, "", "half of the members have it after", "the last one", "busiest member sends", "registry sends", "failed pulls")
+	table := rig.NewTable(os.Stdout, "", "half of the members have it after", "the last one", "busiest member sends", "registry sends",
+		"failed pulls")
 	addRow(table, "tidepool", results)
 	addRow(table, "tidepool, the first blob after the start", results[:1]) // the median would hide a slow start
 	if !o.torrent {
