@@ -28,6 +28,7 @@ type bench struct {
 	hot      *blob
 	small    *blob
 	oneOffs  []image
+	hotTags  int                 // how many of churn's tags are published
 	variants map[variant]*server // started on first use
 	manifest string              // the digest; its tag is "latest"
 	servers  []*server

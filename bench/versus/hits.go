@@ -33,19 +33,26 @@ var hits = []hit{
 	{"8 KiB blob", http.MethodGet, func(b *bench) string { return b.small.path() }, smallBlobSize},
 }
 
+var hitMetrics = []metric{
+	{name: "rate", unit: "requests/s", atLeast: map[string]float64{"bare-go": 1}},
+	{name: "server's CPU time", unit: "µs/request", digits: 1},
+}
+
 // hitLoads repeats each hit from many nodes, on a full and aged cache.
 func hitLoads(tls bool) (all []load) {
 	for _, h := range hits {
-		l := load{key: "hits", name: "hot " + h.name, setup: setup{aged: true}, run: h.run, metrics: []metric{
-			{name: "rate", unit: "requests/s", atLeast: map[string]float64{"bare-go": 0.9}},
-			{name: "server's CPU time", unit: "µs/request", digits: 1},
-		}}
+		l := load{key: "hits", name: "hot " + h.name, setup: setup{aged: true}, run: h.run, metrics: hitMetrics}
 		all = append(all, l.overTLS(tls))
 	}
 	return all
 }
 
 func (h hit) run(_ context.Context, b *bench, s *server) ([]float64, error) {
+	return b.repeat(s, h.method, []string{h.path(b)}, h.size)
+}
+
+// repeat has many nodes request paths in turn, and returns the values of hitMetrics. All paths have content of the given size.
+func (b *bench) repeat(s *server, method string, paths []string, size int) ([]float64, error) {
 	var conns []net.Conn
 	for i := range hitClients {
 		c, err := s.dialFrom(nodeAddress(i))
@@ -55,13 +62,16 @@ func (h hit) run(_ context.Context, b *bench, s *server) ([]float64, error) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	request := requestText(h.method, s.listen, h.path(b), s.login)
-	length := fmt.Appendf(nil, "Content-Length: %d\r\n", h.size)
-	body := h.size
-	if h.method == http.MethodHead {
+	var requests [][]byte
+	for _, path := range paths {
+		requests = append(requests, requestText(method, s.listen, path, s.login))
+	}
+	length := fmt.Appendf(nil, "Content-Length: %d\r\n", size)
+	body := size
+	if method == http.MethodHead {
 		body = 0
 	}
-	var responses atomic.Int64
+	var sent atomic.Int64
 	var g errgroup.Group
 	used := cpuTime(s.pid())
 	began := time.Now()
@@ -70,16 +80,15 @@ func (h hit) run(_ context.Context, b *bench, s *server) ([]float64, error) {
 			in := bufio.NewReaderSize(c, 2*smallBlobSize)
 			err := c.SetDeadline(began.Add(b.duration + patience))
 			for err == nil && time.Since(began) < b.duration {
-				if _, err = c.Write(request); err == nil {
+				if _, err = c.Write(requests[sent.Add(1)%int64(len(requests))]); err == nil {
 					err = skipResponse(in, length, body)
 				}
-				responses.Add(1)
 			}
 			return err
 		})
 	}
 	err := g.Wait()
-	n := float64(responses.Load())
+	n := float64(sent.Load())
 	rate := n / time.Since(began).Seconds()
 	return []float64{rate, (cpuTime(s.pid()) - used).Seconds() / n * 1e6}, err
 }

@@ -43,6 +43,7 @@ const (
 )
 
 var loads = slices.Concat([]load{hotBlob(1), hotBlob(4), hotOverTLS}, hitLoads(false), hitLoads(true),
+	[]load{churn, churn.overTLS(true), underWrk, underWrk.overTLS(true)},
 	[]load{storm, cold(1), cold(4), cold(1).overTLS(true), cold(4).overTLS(true), farLayer, farImage, farStorm, stopped},
 	[]load{chain, repeats, fullDisk, idle})
 
