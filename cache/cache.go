@@ -54,7 +54,7 @@ type Cache struct {
 
 	opened       [5]atomic.Uint64                       // responses by Tier
 	clientImages simplelru.LRUCache[clientRepo, Digest] // the manifest that a client last received from a repository
-	pulled       bounded.Cooldowns[Ref]                 // tags whose last pull was recorded a moment ago
+	pulled       bounded.Cooldowns[bounded.Fingerprint] // tags whose last pull was recorded a moment ago
 	moving       atomic.Pointer[Moving]
 	recentImages recentImages
 	protections  protections
@@ -71,7 +71,7 @@ func New(ctx context.Context, src Source, o Options) (*Cache, error) {
 	o = o.withDefaults()
 	c := &Cache{
 		o: o, source: src, log: o.Log, policy: o.policy(),
-		clientImages: bounded.NewLRU[clientRepo, Digest](maxClientImages), pulled: bounded.NewCooldowns[Ref](bounded.DefaultSize),
+		clientImages: bounded.NewLRU[clientRepo, Digest](maxClientImages), pulled: bounded.NewCooldowns[bounded.Fingerprint](bounded.DefaultSize),
 	}
 	var err error
 	c.store, err = store.Open(c.policy, store.Options{Dir: o.Dir, Disk: o.Disk, Memory: o.Memory, FS: o.FS, Log: o.Log, Landed: o.Landed})

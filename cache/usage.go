@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 )
 
 // recordOpen records that content was opened. It runs before the response: a node's digest must be on record before the node has it, or
@@ -58,10 +59,11 @@ const pulledEvery = time.Minute
 
 // MarkPulled records that a client has asked for a tag.
 func (c *Cache) MarkPulled(tag Ref) {
-	if c.pulled.IsActive(tag) {
+	key := bounded.FingerprintOf(tag)
+	if c.pulled.IsActive(key) {
 		return
 	}
-	c.pulled.Begin(tag, pulledEvery)
+	c.pulled.Begin(key, pulledEvery)
 	c.catalog.MarkPulled(tag)
 	if c.policy.InBucket(tag.Registry) {
 		c.o.Bucket.KeepPulled(tag, cacheForBucket{c})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
@@ -26,10 +27,11 @@ type sighted struct {
 }
 
 func (u *Tracker) sight(s sighting) {
-	if u.seen.IsActive(s) {
+	key := bounded.FingerprintOf(s)
+	if u.seen.IsActive(key) {
 		return
 	}
-	u.seen.Begin(s, time.Hour)
+	u.seen.Begin(key, time.Hour)
 	last, _ := u.lastTags.Peek(clientRepo{s.client, s.manifest.Repository()})
 	u.enqueue(sighted{sighting: s, last: last, at: u.now()})
 }

@@ -58,7 +58,7 @@ type Tracker struct {
 	doubtUntil time.Time
 	restarted  time.Time // zero if it has started without records
 
-	seen       bounded.Cooldowns[sighting]            // requests that would tell nothing new
+	seen       bounded.Cooldowns[bounded.Fingerprint] // sightings that would tell nothing new
 	ranged     bounded.Cooldowns[Digest]              // blobs whose hint was set lately
 	fit, unfit bounded.Cooldowns[Ref]                 // images that the registry could, or could not, supply a moment ago
 	wasUnfit   bounded.Cooldowns[Ref]                 // the same for longer, for dry runs
@@ -92,7 +92,7 @@ func Open(h Host, o Options) *Tracker {
 	u := &Tracker{
 		options: o, policy: h.Policy, store: h.Store, pins: h.Pins, permissions: h.Permissions, fetcher: h.Fetcher,
 		catalog: h.Store.Catalog, planner: h.Planner, disk: h.Store.Disk, now: h.Policy.Now, log: h.Log,
-		seen: bounded.NewCooldowns[sighting](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
+		seen: bounded.NewCooldowns[bounded.Fingerprint](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
 		fit: bounded.NewCooldowns[Ref](maxSightings), unfit: bounded.NewCooldowns[Ref](maxSightings),
 		lastTags: bounded.NewLRU[clientRepo, tagUse](maxClients), platforms: bounded.NewLRU[string, string](maxClients),
 		ended: bounded.NewLRU[Ref, time.Time](maxClients), pulls: map[clientRepo]*pull{},

@@ -54,7 +54,7 @@ type Store struct {
 	policy   *policy.Policy
 	log      *zap.Logger
 	landed   func(Ref, content.Desc, disk.Keeping)
-	received simplelru.LRUCache[receivedBlob, time.Time] // when a client last received a complete blob
+	received simplelru.LRUCache[bounded.Fingerprint, time.Time] // when a client last received a complete blob, by receipt
 	rehashes merge.Group[*disk.Entry, struct{}]
 }
 
@@ -70,7 +70,7 @@ func Open(p *policy.Policy, o Options) (*Store, error) {
 	}
 	s := &Store{
 		Memory: memory, Disk: d, Metadata: metadata.Open(d.In("facts.db"), o.Log),
-		policy: p, log: o.Log, landed: o.Landed, received: bounded.NewLRU[receivedBlob, time.Time](maxReceived),
+		policy: p, log: o.Log, landed: o.Landed, received: bounded.NewLRU[bounded.Fingerprint, time.Time](maxReceived),
 	}
 	s.Catalog = catalog.New(s.Metadata, p.Now, s.PeekManifest)
 	return s, nil

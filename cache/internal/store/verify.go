@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -56,21 +57,23 @@ const (
 	maxReceived = 1 << 14
 )
 
-// receivedBlob is a complete blob and the client that received it. An empty client means that the file was verified.
-type receivedBlob struct {
-	client string
-	digest Digest
+// receipt identifies a complete blob and the client that received it. An empty client means that the file was verified.
+func receipt(client string, d Digest) bounded.Fingerprint {
+	return bounded.FingerprintOf(struct {
+		client string
+		digest Digest
+	}{client, d})
 }
 
 // RecordReceived notes that a client has received a complete blob.
 func (s *Store) RecordReceived(client string, d Digest) {
-	s.received.Add(receivedBlob{client, d}, time.Now())
+	s.received.Add(receipt(client, d), time.Now())
 }
 
 // IsRepeated reports whether a client received a blob a short time ago, and its file has not been verified since.
 func (s *Store) IsRepeated(client string, d Digest) bool {
-	sent, ok := s.received.Get(receivedBlob{client, d})
-	verified, _ := s.received.Get(receivedBlob{digest: d})
+	sent, ok := s.received.Get(receipt(client, d))
+	verified, _ := s.received.Get(receipt("", d))
 	return ok && time.Since(sent) < repeatWindow && time.Since(verified) > rehashTTL
 }
 

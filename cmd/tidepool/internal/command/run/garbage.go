@@ -8,15 +8,16 @@ import (
 
 // GOGC says how much garbage there may be when the next collection begins, in percent of what is in use. With little in use, Go's
 // default of 100 collects every few thousand requests and takes a tenth of the CPU time. With much in use, as in an aged
-// cache, 300 would take several times as much memory as its records.
+// cache, 300 would take several times as much memory as its records. In between, the heap may grow to heapGoal.
 const (
 	mostPercent, leastPercent = 300, 100
-	mostGarbage               = 96 << 20
+	heapGoal                  = 144 << 20
 )
 
 // collectAt returns GOGC for the bytes that are in use.
 func collectAt(inUse uint64) int {
-	return int(min(max(mostGarbage*100/max(1, inUse), leastPercent), mostPercent))
+	garbage := heapGoal - min(inUse, heapGoal)
+	return int(min(max(garbage*100/max(1, inUse), leastPercent), mostPercent))
 }
 
 // adaptGCPercent sets GOGC after each collection, unless the environment sets it.

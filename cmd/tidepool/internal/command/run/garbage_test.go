@@ -12,7 +12,7 @@ import (
 
 // TestCollectAt checks that much memory in use does not bring several times as much garbage.
 func TestCollectAt(t *testing.T) {
-	for inUse, want := range map[uint64]int{0: 300, 32 << 20: 300, 48 << 20: 200, 96 << 20: 100, 4 << 30: 100} {
+	for inUse, want := range map[uint64]int{0: 300, 36 << 20: 300, 48 << 20: 200, 72 << 20: 100, 96 << 20: 100, 4 << 30: 100} {
 		if got := collectAt(inUse); got != want {
 			t.Errorf("GOGC is %d with %d bytes in use, want %d", got, inUse, want)
 		}
