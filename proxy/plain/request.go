@@ -68,6 +68,7 @@ func all(s string, class uint8) bool {
 type request struct {
 	http.Request
 	url    url.URL
+	lines  string // of the header
 	values [maxFields]string
 }
 
@@ -78,11 +79,16 @@ func (r *request) parse(b []byte) int {
 	if end < 0 {
 		return 0
 	}
-	line, rest, _ := strings.Cut(string(b[:end+2]), "\r\n")
+	// The first line is a string of its own, so that a record which keeps a name from the path does not keep the credentials too.
+	line, rest, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
+	lines := r.lines
+	if string(rest) != lines { // clients mostly repeat their header
+		lines = string(rest)
+	}
 	header := r.Header
 	clear(header)
-	*r = request{Request: http.Request{Header: header}}
-	if !r.readLine(line) || !r.readHeader(rest) {
+	*r = request{Request: http.Request{Header: header}, lines: lines}
+	if !r.readLine(string(line)) || !r.readHeader(lines) {
 		return 0
 	}
 	return end + 4

@@ -75,6 +75,23 @@ func agrees(t *testing.T, b []byte) {
 	}
 }
 
+// A connection reuses its request, and nothing of one may show in the next: above all, no credentials.
+func TestRequestsOnOneConnectionAreIndependent(t *testing.T) {
+	otherPassword := strings.Replace(requests[2], "YTpi", "YTpj", 1)
+	all := append([]string{otherPassword}, requests...)
+	for _, first := range all {
+		for _, second := range all {
+			var r request
+			r.parse([]byte(first))
+			r.Header.Set("Authorization", "set by a handler")
+			r.parse([]byte(second))
+			if want, _ := parse([]byte(second)); !reflect.DeepEqual(&r.Request, &want.Request) {
+				t.Errorf("%q after %q:\ngot  %+v\nwant %+v", second, first, &r.Request, &want.Request)
+			}
+		}
+	}
+}
+
 // TestParseAgreesWithNetHTTP changes requests at random.
 func TestParseAgreesWithNetHTTP(t *testing.T) {
 	random := rand.New(rand.NewPCG(22, 1))
