@@ -171,4 +171,5 @@ func (h *Handler) finish(resp *response) {
 	if resp.aborted {
 		panic(http.ErrAbortHandler)
 	}
+	resp.recycle()
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -32,7 +33,7 @@ type response struct {
 	hasDeadline bool         // a write deadline was set
 	aborted     bool         // the connection must be cut
 	corked      *limitedConn // has TCP_CORK set; nil: none
-	values      [10]string
+	values      *[10]string  // of header fields; the header may outlive the response
 	nvalues     int
 
 	began    time.Time
@@ -98,8 +99,21 @@ var (
 	}
 )
 
+// responses would otherwise be a third of the garbage that a hit leaves.
+var responses = sync.Pool{New: func() any { return new(response) }}
+
+// recycle ends the life of a simple hit's response. Others are left alone, because routes, pushes and tunnels start work that refers to them.
+func (a *response) recycle() {
+	isSimpleHit := a.err == nil && a.tier == cache.FromMemory.String() && a.parsed.candidates == nil
+	if isSimpleHit {
+		*a = response{} // the request may have a password
+		responses.Put(a)
+	}
+}
+
 func newResponse(w http.ResponseWriter, r *http.Request) *response {
-	a := &response{w: w, r: r, began: time.Now(), id: field(r, "X-Request-Id")}
+	a := responses.Get().(*response)
+	*a = response{w: w, r: r, began: time.Now(), id: field(r, "X-Request-Id")}
 	if !validToken(a.id) {
 		a.id = newID()
 	}
@@ -121,8 +135,11 @@ func newID() string {
 	return string(hex.AppendEncode(id[:0], binary.BigEndian.AppendUint64(nil, rand.Uint64())))
 }
 
-// set sets a header. key must be in canonical form. It does not allocate, because the values are stored in a.
+// set sets a header. key must be in canonical form. The first values share one allocation.
 func (a *response) set(key, value string) {
+	if a.values == nil {
+		a.values = new([10]string)
+	}
 	if a.nvalues == len(a.values) {
 		a.w.Header()[key] = []string{value}
 		return

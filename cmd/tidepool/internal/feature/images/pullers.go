@@ -49,14 +49,24 @@ func (p *recentPullers) add(image pulledImage, client, user string, at time.Time
 		list = new([]puller)
 		p.byImage.Add(pulledImage{strings.Clone(image.registry), strings.Clone(image.repo), image.digest}, list)
 	}
-	latest := puller{client, user, 1, at}
-	if n := slices.IndexFunc(*list, func(x puller) bool { return x.Client == client && x.User == user }); n >= 0 {
-		latest.Requests += (*list)[n].Requests
-		*list = slices.Delete(*list, n, n+1)
-	} else if len(*list) == maxPullers {
-		*list = slices.Delete(*list, 0, 1)
+	var oldest *puller
+	for i := range *list {
+		x := &(*list)[i]
+		if x.Client == client && x.User == user {
+			x.Requests++
+			x.Last = at
+			return
+		}
+		if oldest == nil || x.Last.Before(oldest.Last) {
+			oldest = x
+		}
 	}
-	*list = append(*list, latest) // so the oldest is first
+	latest := puller{client, user, 1, at}
+	if len(*list) < maxPullers {
+		*list = append(*list, latest)
+	} else {
+		*oldest = latest
+	}
 }
 
 func (p *recentPullers) of(image pulledImage) []puller {
