@@ -9,7 +9,7 @@
 //	go run ./bench/versus -write bench/RESULTS.md
 //	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about ten minutes
 //
-// It wants Debian's nginx-light, varnish and docker-registry, and zot's release program; what is missing is left out
+// It wants Debian's nginx-light, varnish, docker-registry and wrk, and zot's release program; what is missing is left out
 // by name. Minimal servers show what can be reached.
 package main
 

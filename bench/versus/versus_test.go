@@ -167,6 +167,21 @@ func TestOnlyCompleteResponsesCountAsHits(t *testing.T) {
 	}
 }
 
+func TestOnlyCompleteResponsesCountUnderWrk(t *testing.T) {
+	for output, want := range map[string]bool{
+		"Requests/sec: 50\n100 2000000 130000 0\n": true,
+		"100 2000000 130000 1\n":                   false,
+		"100 2000000 30000 0\n":                    false,
+		"0 2000000 0 0\n":                          false,
+		"unable to connect\n":                      false,
+	} {
+		requests, took, err := parseWrk([]byte(output))
+		if isRight := err == nil && requests == 100 && took == 2*time.Second; isRight != want {
+			t.Errorf("%q: got %v requests in %v, error %v; want success: %v", output, requests, took, err, want)
+		}
+	}
+}
+
 func TestReport(t *testing.T) {
 	fast := &result{
 		Load: "hot", Metric: "throughput", Unit: "GB/s",
