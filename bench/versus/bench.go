@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
@@ -172,6 +173,10 @@ func (b *bench) runAll(ctx context.Context) (all []*result, err error) {
 			continue
 		}
 		if len(b.rows) == 0 && l.ours {
+			continue
+		}
+		if _, err := rig.Installed(l.needs); l.needs != "" && err != nil {
+			b.leftOut[l.title(b)] = err.Error()
 			continue
 		}
 		results := l.results(b)

@@ -21,6 +21,7 @@ type load struct {
 	name  string // SIZE is replaced by the size of the large blobs
 	fresh bool   // wants a server that has done nothing before but the verified pulls
 	ours  bool   // only tidepools take part
+	needs string // a program without which it is skipped
 	setup
 	most    int // repetitions; 0: as many as are asked for
 	metrics []metric

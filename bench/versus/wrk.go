@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 )
 
 // wrkReport is a script that makes wrk print its totals in one line.
@@ -21,10 +23,10 @@ end
 
 // underWrk requests one manifest with the load generator that most published figures use. All its connections come from one address.
 var underWrk = load{
-	key: "hits-wrk", name: "hot 1 KiB manifest by tag under wrk", setup: setup{aged: true},
+	key: "hits-wrk", name: "hot 1 KiB manifest by tag under wrk", needs: "wrk", setup: setup{aged: true},
 	metrics: []metric{{name: "rate", unit: "requests/s", atLeast: map[string]float64{"nginx": 0.9}}, hitMetrics[1]},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
-		wrk, err := installed("wrk")
+		wrk, err := rig.Installed("wrk")
 		if err != nil {
 			return nil, err
 		}
