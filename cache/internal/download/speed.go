@@ -20,8 +20,8 @@ const (
 	// mostlyWaiting is the share of the time that connections wait for bytes if they are what limits the download, and not
 	// this machine.
 	mostlyWaiting = 0.75
-	// fastConnection is the rate, in bytes per second, above which this process may be the bottleneck even though it waits for bytes.
-	fastConnection = 50e6
+	// fastDownloads is the rate of all downloads together, in bytes per second, above which they may be what keeps the CPUs busy.
+	fastDownloads = 50e6
 	// minPiece is the smallest range that another connection is opened for.
 	minPiece = 4 << 20
 	// pieceTime is how long one connection needs for one range at most. So what clients read first is not far behind.
@@ -34,7 +34,7 @@ type speed struct {
 	since        time.Time
 	bytes        int64         // received since then
 	waited       time.Duration // for bytes, by all connections together
-	cpu          time.Duration // that the process had used by then
+	first        workload      // when the first bytes arrived
 	rate         float64       // bytes per second in the last measurement
 	// before is the rate with fewer connections, and prior is their number. tries counts the measurements since then.
 	before float64
@@ -47,13 +47,22 @@ func (s *speed) restart() {
 	s.since = time.Now()
 	s.bytes = 0
 	s.waited = 0
-	s.cpu = processCPU()
 }
 
-// lacksCPU reports whether the process has used over half of its CPUs during the measurement, so that it could not double its rate. On a
-// busy host, waiting for a CPU looks like waiting for the network, and splitting a request wastes the bytes that are already in flight.
-func (s *speed) lacksCPU(took time.Duration) bool {
-	return processCPU()-s.cpu > took*time.Duration(runtime.GOMAXPROCS(0))/2
+// workload is a reading of the CPU time that the process has used, and of the bytes that all its downloads have received.
+type workload struct {
+	at      time.Time
+	cpu     time.Duration
+	fetched uint64
+}
+
+// lacksCPU reports whether downloads have kept over half of the CPUs busy since this one began, so that they could not double their rate.
+// Waiting for a CPU looks like waiting for the network, and splitting a request wastes the bytes that are already in flight. A single
+// measurement would be too short to tell.
+func (s *speed) lacksCPU(fetched uint64) bool {
+	took := time.Since(s.first.at)
+	isFast := float64(fetched-s.first.fetched)/took.Seconds() > fastDownloads
+	return isFast && processCPU()-s.first.cpu > took*time.Duration(runtime.GOMAXPROCS(0))/2
 }
 
 // update records a measurement and returns whether another connection may be added.
@@ -72,10 +81,13 @@ func (s *speed) update(rate float64) bool {
 	return false
 }
 
-// measure records that n bytes were received, for which their connection has waited. It returns the rate if that was
-// measured and other connections may make the download faster, and otherwise 0.
-func (p *plan) measure(n int64, waited time.Duration) (rate float64) {
+// measure records that n bytes were received, for which their connection has waited. fetched is the total of all downloads. It
+// returns the rate if that was measured and other connections may make the download faster, and otherwise 0.
+func (p *plan) measure(n int64, waited time.Duration, fetched uint64) (rate float64) {
 	s := &p.speed
+	if s.first.at.IsZero() {
+		s.first = workload{time.Now(), processCPU(), fetched}
+	}
 	s.bytes, s.waited = s.bytes+n, s.waited+waited
 	took := time.Since(s.since)
 	if took < measureTime || s.width >= s.limit && s.prior == 0 || p.size < 0 || !p.fetchAll {
@@ -84,9 +96,8 @@ func (p *plan) measure(n int64, waited time.Duration) (rate float64) {
 	rate = float64(s.bytes) / took.Seconds()
 	connections := float64(max(1, p.requests()))
 	waiting := float64(s.waited) / float64(took) / connections
-	isCPUBound := rate/connections > fastConnection && s.lacksCPU(took)
 	s.restart()
-	if isCPUBound {
+	if s.lacksCPU(fetched) {
 		return 0
 	}
 	for _, seg := range p.active {
