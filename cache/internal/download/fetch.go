@@ -430,7 +430,7 @@ func (f *download) advance(r *request, n int64, wrote bool) {
 // measure adds connections if that makes the download faster. Clients that want ranges request several at a time
 // themselves. f.mu must be held.
 func (f *download) measure(r *request, n int64) {
-	rate := f.plan.measure(n, r.waited, f.all.Fetched.Load())
+	rate := f.plan.measure(n, r.waited)
 	r.waited = 0
 	if rate > 0 && f.readers.wantAll() && f.readers.urgency() == content.Interactive &&
 		f.plan.speed.update(rate) && !f.hasEnded() {

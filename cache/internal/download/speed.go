@@ -20,8 +20,8 @@ const (
 	// mostlyWaiting is the share of the time that connections wait for bytes if they are what limits the download, and not
 	// this machine.
 	mostlyWaiting = 0.75
-	// fastDownloads is the rate of all downloads together, in bytes per second, above which they may be what keeps the CPUs busy.
-	fastDownloads = 50e6
+	// fastConnection is the rate, in bytes per second, above which this process may be the bottleneck even though it waits for bytes.
+	fastConnection = 30e6
 	// minPiece is the smallest range that another connection is opened for.
 	minPiece = 4 << 20
 	// pieceTime is how long one connection needs for one range at most. So what clients read first is not far behind.
@@ -49,19 +49,19 @@ func (s *speed) restart() {
 	s.waited = 0
 }
 
-// workload is a reading of the CPU time that the process has used, and of the bytes that all its downloads have received.
+// workload is a reading of the CPU time that the process has used, and of the bytes that a download has received.
 type workload struct {
-	at      time.Time
-	cpu     time.Duration
-	fetched uint64
+	at       time.Time
+	cpu      time.Duration
+	received int64
 }
 
-// lacksCPU reports whether downloads have kept over half of the CPUs busy since this one began, so that they could not double their rate.
+// lacksCPU reports whether a download has been fast while the process used over half of its CPUs, so that it could not double its rate.
 // Waiting for a CPU looks like waiting for the network, and splitting a request wastes the bytes that are already in flight. A single
-// measurement would be too short to tell.
-func (s *speed) lacksCPU(fetched uint64) bool {
+// measurement would be too short to tell, so all the time since the first bytes counts.
+func (s *speed) lacksCPU(received int64) bool {
 	took := time.Since(s.first.at)
-	isFast := float64(fetched-s.first.fetched)/took.Seconds() > fastDownloads
+	isFast := float64(received-s.first.received)/took.Seconds() > fastConnection
 	return isFast && processCPU()-s.first.cpu > took*time.Duration(runtime.GOMAXPROCS(0))/2
 }
 
@@ -81,12 +81,12 @@ func (s *speed) update(rate float64) bool {
 	return false
 }
 
-// measure records that n bytes were received, for which their connection has waited. fetched is the total of all downloads. It
-// returns the rate if that was measured and other connections may make the download faster, and otherwise 0.
-func (p *plan) measure(n int64, waited time.Duration, fetched uint64) (rate float64) {
+// measure records that n bytes were received, for which their connection has waited. It returns the rate if that was
+// measured and other connections may make the download faster, and otherwise 0.
+func (p *plan) measure(n int64, waited time.Duration) (rate float64) {
 	s := &p.speed
 	if s.first.at.IsZero() {
-		s.first = workload{time.Now(), processCPU(), fetched}
+		s.first = workload{time.Now(), processCPU(), p.received.Total()}
 	}
 	s.bytes, s.waited = s.bytes+n, s.waited+waited
 	took := time.Since(s.since)
@@ -97,7 +97,7 @@ func (p *plan) measure(n int64, waited time.Duration, fetched uint64) (rate floa
 	connections := float64(max(1, p.requests()))
 	waiting := float64(s.waited) / float64(took) / connections
 	s.restart()
-	if s.lacksCPU(fetched) {
+	if s.prior == 0 && s.lacksCPU(p.received.Total()) { // after the first split, the gain of each is measured
 		return 0
 	}
 	for _, seg := range p.active {

@@ -7,22 +7,24 @@ import (
 	"time"
 )
 
-func TestOnlyDownloadsThatKeepTheCPUsBusyAreNotSplit(t *testing.T) {
+func TestOnlyFastConnectionsOfABusyProcessAreNotSplit(t *testing.T) {
 	const busy = 24 * time.Hour
 	for _, c := range []struct {
 		name      string
-		own, all  int64 // bytes per second
+		received  int64 // in one second
 		cpu       time.Duration
+		prior     int // connections before the last split
 		wantSplit bool
 	}{
-		{"fast and idle", 150e6, 150e6, 0, true},
-		{"fast and busy", 150e6, 150e6, busy, false},
-		{"one of four that are fast together", 40e6, 160e6, busy, false},
-		{"slow, and busy with other work", 20e6, 20e6, busy, true},
+		{"fast and idle", 150e6, 0, 0, true},
+		{"fast and busy", 150e6, busy, 0, false},
+		{"fast and busy, but split before", 150e6, busy, 1, true},
+		{"slow and busy", 20e6, busy, 0, true},
 	} {
-		began := time.Now().Add(-time.Second)
-		p := plan{size: 1 << 30, fetchAll: true, speed: speed{width: 1, limit: 8, since: began, first: workload{at: began, cpu: processCPU() - c.cpu}}}
-		if isSplit := p.measure(c.own, time.Minute, uint64(c.all)) > 0; isSplit != c.wantSplit {
+		first := workload{at: time.Now().Add(-time.Second), cpu: processCPU() - c.cpu}
+		p := plan{size: 1 << 30, fetchAll: true, speed: speed{width: 1 + c.prior, limit: 8, prior: c.prior, since: first.at, first: first}}
+		p.received.Add(0, c.received)
+		if isSplit := p.measure(1<<20, time.Minute) > 0; isSplit != c.wantSplit { // the last measurement alone looks slow
 			t.Errorf("%s: another connection is added: %v, want %v", c.name, isSplit, c.wantSplit)
 		}
 	}
