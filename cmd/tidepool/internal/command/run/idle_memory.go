@@ -10,10 +10,11 @@ import (
 )
 
 // Go keeps as much memory as the heap may grow to before the next collection, even if it no longer grows. That is several times what an
-// idle server needs, so the rest is returned to the system once a burst of work is over.
+// idle server needs, so the rest is returned to the system once a burst of work is over. At the highest rate that counts as idle, that
+// means one collection per idleInterval.
 const (
 	idleInterval    = 5 * time.Second
-	idleAllocations = 2 << 20  // bytes per idleInterval, or about 300 cached requests per second
+	idleAllocations = 16 << 20 // bytes per idleInterval: background work, or about 2,000 cached requests per second
 	worthReleasing  = 16 << 20 // bytes
 )
 
