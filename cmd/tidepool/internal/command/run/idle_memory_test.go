@@ -11,7 +11,7 @@ func TestMemoryIsReleasedOnceAfterEachBurst(t *testing.T) {
 	}{
 		{1, 30, false}, {100, 30, false}, {100, 30, false}, {1, 30, true}, {1, 30, false}, {0, 30, false},
 		{100, 1000, false}, {0, 1000, false}, {500, 1000, false}, {0, 1000, true},
-		{100, 30, false}, {8, 30, true}, {8, 30, false}, {8, 30, true}, // background work goes on
+		{100, 30, false}, {8, 30, true}, {8, 30, false}, {8, 30, true}, // background work continues
 	} {
 		allocated += step.allocates << 20
 		if got := memory.isDue(allocated, step.live<<20); got != step.want {
