@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -61,20 +62,12 @@ func TestSize(t *testing.T) {
 	}
 }
 
-func TestGoals(t *testing.T) {
-	for _, c := range []struct {
-		f             figure
-		goal, reached string
-	}{
-		{figure{Value: 3}, "", ""},
-		{atMost(figure{Value: 1.004, Digits: 2}, 1), "≤ 1.00", "yes"}, // as it is shown
-		{atMost(figure{Value: 1.006, Digits: 2}, 1), "≤ 1.00", "**no**"},
-		{atLeast(figure{Value: 0.5, Digits: 1, Unit: "ms"}, 0.5), "≥ 0.5 ms", "yes"},
-		{atLeast(figure{Value: 0.4, Digits: 1}, 0.5), "≥ 0.5", "**no**"},
-	} {
-		if goal, reached := c.f.goal(); goal != c.goal || reached != c.reached {
-			t.Errorf("%+v: %q, %q", c.f, goal, reached)
-		}
+// wantAtMost compares a figure as it is printed.
+func wantAtMost(t *testing.T, f figure, limit float64) {
+	t.Helper()
+	scale := math.Pow10(f.Digits)
+	if math.Round(f.Value*scale)/scale > limit {
+		t.Errorf("%s, with %d members: got %s, want at most %v", f.What, f.Members, f.number(), limit)
 	}
 }
 
@@ -86,11 +79,10 @@ func TestMoves(t *testing.T) {
 	if err := moves(t.Context(), options{short: true}, r); err != nil || len(r.Figures) != 6 {
 		t.Fatalf("%d figures, %v", len(r.Figures), err)
 	}
-	for _, f := range r.Figures {
-		if _, reached := f.goal(); reached != "yes" {
-			t.Errorf("%+v", f)
-		}
+	for _, toNewMember := range r.Figures[:5] {
+		wantAtMost(t, toNewMember, 1.1)
 	}
+	wantAtMost(t, r.Figures[5], 0)
 }
 
 // TestPulls has a small cluster of real processes measured.
@@ -107,12 +99,11 @@ func TestPulls(t *testing.T) {
 	if err != nil || len(r.Figures) != 3 {
 		t.Fatalf("%d figures, %v", len(r.Figures), err)
 	}
-	for _, f := range r.Figures {
-		if silent > 0 && f.What != "bytes stored / distinct" {
-			*f.Most = 2 // a member that this machine had stand still was not waited for: then each fetches for itself
-		}
-		if _, reached := f.goal(); reached != "yes" {
-			t.Errorf("%+v, with %v questions unanswered", f, silent)
-		}
+	downloads := 1.0
+	if silent > 0 {
+		downloads = 2 // a member stalled on a busy host, so the other one downloaded for itself
 	}
+	wantAtMost(t, r.Figures[0], downloads)
+	wantAtMost(t, r.Figures[1], downloads)
+	wantAtMost(t, r.Figures[2], 1.05) // several members store each manifest
 }

@@ -81,10 +81,10 @@ func (p *pool) firstBytes(ctx context.Context, o options, r *report) error {
 		local, hop = append(local, a.FirstByte), append(hop, b.FirstByte)
 	}
 	added := median(hop) - median(local)
-	r.add(atMost(figure{What: "extra time to first byte through a peer", Members: len(p.members),
+	r.add(figure{What: "extra time to first byte through a peer", Members: len(p.members),
 		Value: rig.Milliseconds(added), Unit: "ms", Digits: 2,
 		Note: fmt.Sprintf("%.2f ms vs. %.2f; 99th percentile %.2f vs. %.2f", rig.Milliseconds(median(hop)), rig.Milliseconds(median(local)),
-			rig.Milliseconds(rig.Percentile(hop, 99)), rig.Milliseconds(rig.Percentile(local, 99)))}, 1.5))
+			rig.Milliseconds(rig.Percentile(hop, 99)), rig.Milliseconds(rig.Percentile(local, 99)))})
 	return nil
 }
 
@@ -126,9 +126,9 @@ func (p *pool) throughput(ctx context.Context, o options, r *report) error {
 		}
 		direct, hop = append(direct, float64(size)/a.Took.Seconds()), append(hop, float64(size)/b.Took.Seconds())
 	}
-	r.add(atLeast(figure{What: "throughput of a large blob through a peer / from its owner over TLS", Members: len(p.members),
+	r.add(figure{What: "throughput of a large blob through a peer / from its owner over TLS", Members: len(p.members),
 		Value: median(hop) / median(direct), Digits: 2,
-		Note: fmt.Sprintf("%.0f MB/s vs. %.0f", median(hop)/1e6, median(direct)/1e6)}, 0.5))
+		Note: fmt.Sprintf("%.0f MB/s vs. %.0f", median(hop)/1e6, median(direct)/1e6)})
 	return stop()
 }
 

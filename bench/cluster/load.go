@@ -16,8 +16,6 @@ import (
 const (
 	// clients ask at the same time, each any member for each request, as behind a balancer.
 	clients = 32
-	// mostLoad is how much the busiest member may be asked, in times the mean.
-	mostLoad = 1.25
 )
 
 // load plays traces to ten members.
@@ -63,8 +61,8 @@ func play(ctx context.Context, o options, r *report, name string, trace []ask, w
 		return err
 	}
 	by, err := p.served()
-	r.add(atMost(figure{What: "requests served by the busiest member / mean, " + name, Members: len(p.members), Value: unevenness(by), Digits: 2,
-		Note: fmt.Sprintf("%d requests; %.2f if only owners served", done.requests, unevenness(done.owned))}, mostLoad))
+	r.add(figure{What: "requests served by the busiest member / mean, " + name, Members: len(p.members), Value: unevenness(by), Digits: 2,
+		Note: fmt.Sprintf("%d requests; %.2f if only owners served", done.requests, unevenness(done.owned))})
 	return err
 }
 

@@ -1,5 +1,5 @@
-// Command cluster runs one, three, five and ten members as processes on one host, and prints what clustering saves and costs, each figure
-// with its target. All content is verified against its digest, and the registry itself counts what it sends.
+// Command cluster runs one, three, five and ten members as processes on one host, and prints what clustering saves and costs. All content
+// is verified against its digest, and the registry itself counts what it sends.
 //
 //	go run ./bench/cluster                            # under three minutes
 //	go run ./bench/cluster -short                     # fewer members and pulls, under 40 seconds

@@ -30,11 +30,11 @@ func moves(_ context.Context, o options, r *report) error {
 			sum, squares, most, needless = sum+part, squares+part*part, max(most, part), needless+wrong
 		}
 		mean := sum / float64(joins)
-		r.add(atMost(figure{What: "keys moved by a join, relative to 1/(n+1)", Members: n, Value: mean, Digits: 2,
+		r.add(figure{What: "keys moved by a join, relative to 1/(n+1)", Members: n, Value: mean, Digits: 2,
 			Note: fmt.Sprintf("mean of %d joins; standard deviation %.2f, maximum %.2f", joins,
-				math.Sqrt(max(0, squares/float64(joins)-mean*mean)), most)}, 1.1))
+				math.Sqrt(max(0, squares/float64(joins)-mean*mean)), most)})
 	}
-	r.add(atMost(figure{What: "keys moved between existing members", Members: 50, Value: float64(needless), Note: "in all of these joins"}, 0))
+	r.add(figure{What: "keys moved between existing members", Members: 50, Value: float64(needless), Note: "in all of these joins"})
 	return nil
 }
 

@@ -77,10 +77,10 @@ func pullBy(ctx context.Context, o options, r *report, n, images int) (silent fl
 		}
 	}
 	c := count(p.origin, all)
-	r.add(atMost(figure{What: "bytes of blobs fetched / distinct", Members: n, Value: c.blobs, Digits: 2,
-		Note: fmt.Sprintf("at most %d per blob", c.mostBlob)}, 1))
-	r.add(atMost(figure{What: "counted GETs / distinct manifests", Members: n, Value: c.manifests, Digits: 2,
-		Note: fmt.Sprintf("at most %d per manifest, plus %.2f HEADs", c.mostManifest, c.heads)}, 1))
+	r.add(figure{What: "bytes of blobs fetched / distinct", Members: n, Value: c.blobs, Digits: 2,
+		Note: fmt.Sprintf("at most %d per blob", c.mostBlob)})
+	r.add(figure{What: "counted GETs / distinct manifests", Members: n, Value: c.manifests, Digits: 2,
+		Note: fmt.Sprintf("at most %d per manifest, plus %.2f HEADs", c.mostManifest, c.heads)})
 	var distinct float64
 	for _, size := range c.sizes {
 		distinct += float64(size)
@@ -89,13 +89,10 @@ func pullBy(ctx context.Context, o options, r *report, n, images int) (silent fl
 	if err != nil {
 		return 0, err
 	}
-	r.add(atMost(figure{What: "bytes stored / distinct", Members: n, Value: h.kept / distinct, Digits: 2,
-		Note: fmt.Sprintf("plus %.2f in copies", h.hot/distinct)}, mostHeld))
+	r.add(figure{What: "bytes stored / distinct", Members: n, Value: h.kept / distinct, Digits: 2,
+		Note: fmt.Sprintf("plus %.2f in copies", h.hot/distinct)})
 	return h.silent, nil
 }
-
-// mostHeld is how many times what there is the members may hold together: manifests are kept by more than one.
-const mostHeld = 1.05
 
 // counted is what a registry was asked for, in times of what there is.
 type counted struct {

@@ -23,16 +23,14 @@ type report struct {
 	LeftOut []string `json:"left_out,omitempty"`
 }
 
-// figure is one that was measured, with what it is to reach.
+// figure is one measurement.
 type figure struct {
-	What    string   `json:"what"`
-	Members int      `json:"members"`
-	Value   float64  `json:"value"`
-	Unit    string   `json:"unit,omitempty"`
-	Digits  int      `json:"-"`
-	Most    *float64 `json:"most,omitempty"`
-	Least   *float64 `json:"least,omitempty"`
-	Note    string   `json:"note,omitempty"`
+	What    string  `json:"what"`
+	Members int     `json:"members"`
+	Value   float64 `json:"value"`
+	Unit    string  `json:"unit,omitempty"`
+	Digits  int     `json:"-"`
+	Note    string  `json:"note,omitempty"`
 }
 
 func (r *report) add(f figure) { r.Figures = append(r.Figures, f) }
@@ -40,37 +38,8 @@ func (r *report) add(f figure) { r.Figures = append(r.Figures, f) }
 // skip says why something was not measured.
 func (r *report) skip(why string) { r.LeftOut = append(r.LeftOut, why) }
 
-// atMost and atLeast are what figures are to reach.
-func atMost(f figure, most float64) figure {
-	f.Most = &most
-	return f
-}
-
-func atLeast(f figure, least float64) figure {
-	f.Least = &least
-	return f
-}
-
-// goal is what f is to reach, and whether it does, as it is printed.
-func (f figure) goal() (goal, reached string) {
-	shown, _ := strconv.ParseFloat(strconv.FormatFloat(f.Value, 'f', f.Digits, 64), 64)
-	ok := true
-	switch {
-	case f.Most != nil:
-		goal, ok = "≤ "+f.number(*f.Most), shown <= *f.Most
-	case f.Least != nil:
-		goal, ok = "≥ "+f.number(*f.Least), shown >= *f.Least
-	default:
-		return "", ""
-	}
-	if ok {
-		return goal, "yes"
-	}
-	return goal, "**no**"
-}
-
-func (f figure) number(v float64) string {
-	return strings.TrimSpace(strconv.FormatFloat(v, 'f', f.Digits, 64) + " " + f.Unit)
+func (f figure) number() string {
+	return strings.TrimSpace(strconv.FormatFloat(f.Value, 'f', f.Digits, 64) + " " + f.Unit)
 }
 
 // deliver prints r and writes it where it is wanted.
@@ -79,10 +48,9 @@ func (r *report) deliver(o options) error { return netns.Deliver(r, r.table, o.o
 // table writes r as Markdown.
 func (r *report) table(w io.Writer) {
 	fmt.Fprint(w, "# Cluster benchmark\n\nEach member is a separate process on one host, in front of a registry that counts requests.\n\n")
-	table := rig.NewTable(w, "measurement", "members", "measured", "target", "met", "")
+	table := rig.NewTable(w, "measurement", "members", "measured", "")
 	for _, f := range r.Figures {
-		goal, reached := f.goal()
-		table.Row(f.What, strconv.Itoa(f.Members), f.number(f.Value), goal, reached, f.Note)
+		table.Row(f.What, strconv.Itoa(f.Members), f.number(), f.Note)
 	}
 	fmt.Fprint(w, "\n## Environment\n\n")
 	fmt.Fprintf(w, "- %s, %d cores, %s, %s, %s, commit %s\n", r.CPU, runtime.NumCPU(), r.Kernel, runtime.Version(),

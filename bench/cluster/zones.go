@@ -76,8 +76,8 @@ func repeatsAcrossZones(ctx context.Context, o options, r *report, n int) error 
 		}
 		crossed = append(crossed, sum)
 	}
-	r.add(atMost(figure{What: "repeat pulls: bytes between zones / pulled", Members: n, Value: (crossed[3] - crossed[2]) / size / float64(n),
-		Digits: 3}, 0.05))
+	r.add(figure{What: "repeat pulls: bytes between zones / pulled", Members: n, Value: (crossed[3] - crossed[2]) / size / float64(n),
+		Digits: 3})
 	distinct := float64(p.origin.Bytes(origintest.Blob))
 	r.add(figure{What: "second copies: extra bytes between zones / distinct, if only one zone pulls", Members: n,
 		Value: (crossed[1] - crossed[0]) / distinct, Digits: 2, Note: fmt.Sprintf("%.2f in all once every zone has pulled", crossed[3]/distinct)})
@@ -114,8 +114,8 @@ func repeatRate(ctx context.Context, o options, r *report) error {
 		ratios = append(ratios, float64(took[0])/float64(took[1]))
 	}
 	slices.Sort(ratios)
-	r.add(atLeast(figure{What: "repeat pulls: rate through one member / a single server", Members: 3, Value: median(ratios), Digits: 2,
-		Note: fmt.Sprintf("%.2f to %.2f for nine layers", ratios[0], ratios[len(ratios)-1])}, 0.85))
+	r.add(figure{What: "repeat pulls: rate through one member / a single server", Members: 3, Value: median(ratios), Digits: 2,
+		Note: fmt.Sprintf("%.2f to %.2f for nine layers", ratios[0], ratios[len(ratios)-1])})
 	return nil
 }
 
@@ -161,12 +161,12 @@ type costs struct{ registry, zones, busiest float64 }
 
 func compareCosts(r *report, prefix string, n int, now, then costs) {
 	note := func(now, then float64) string { return fmt.Sprintf("%.3f vs. %.3f", now, then) }
-	r.add(atMost(figure{What: prefix + "bytes between zones / previous release", Members: n, Value: now.zones / then.zones, Digits: 2,
-		Note: note(now.zones, then.zones)}, 0.6))
-	r.add(atMost(figure{What: prefix + "increase in upstream traffic", Members: n, Value: 100 * (now.registry - then.registry), Unit: "points",
-		Digits: 1, Note: note(now.registry, then.registry)}, 4))
-	r.add(atMost(figure{What: prefix + "load of the busiest member / previous release", Members: n, Value: now.busiest / then.busiest, Digits: 2,
-		Note: note(now.busiest, then.busiest)}, 1))
+	r.add(figure{What: prefix + "bytes between zones / previous release", Members: n, Value: now.zones / then.zones, Digits: 2,
+		Note: note(now.zones, then.zones)})
+	r.add(figure{What: prefix + "increase in upstream traffic", Members: n, Value: 100 * (now.registry - then.registry), Unit: "points",
+		Digits: 1, Note: note(now.registry, then.registry)})
+	r.add(figure{What: prefix + "load of the busiest member / previous release", Members: n, Value: now.busiest / then.busiest, Digits: 2,
+		Note: note(now.busiest, then.busiest)})
 }
 
 // replayOn sends each request to a random member. The first third only warms the cache.

@@ -16,10 +16,10 @@ var far = line{pace: 20_000_000, away: 80 * time.Millisecond}
 const farReps = 3
 
 var (
-	farLayer = farLoad("a cold layer of 256 MiB", "layer", 0.30, 1, 256<<20)
-	farImage = farLoad("a cold image of 6 layers of 64 MiB, 3 at a time", "image", 0.50, 1,
+	farLayer = farLoad("a cold layer of 256 MiB", "layer", 1, 256<<20)
+	farImage = farLoad("a cold image of 6 layers of 64 MiB, 3 at a time", "image", 1,
 		64<<20, 64<<20, 64<<20, 64<<20, 64<<20, 64<<20)
-	farStorm = farLoad("20 clients, a cold layer of 100 MiB", "far-storm", 0.40, stormClients, 100<<20)
+	farStorm = farLoad("20 clients, a cold layer of 100 MiB", "far-storm", stormClients, 100<<20)
 )
 
 // layersAtOnce is how many layers docker and containerd pull at a time.
@@ -27,13 +27,13 @@ const layersAtOnce = 3
 
 // farLoad pulls layers that nobody has yet from a registry far away, and compares the time with that of one client that
 // pulls them straight from the registry.
-func farLoad(name, key string, atMost float64, clients int, sizes ...int64) load {
+func farLoad(name, key string, clients int, sizes ...int64) load {
 	return load{
 		key: key, name: name + ", registry 80 ms away with 20 MB/s per connection", most: farReps,
 		metrics: []metric{
-			{name: "time / direct pull", unit: "x", digits: 3, atMost: atMost},
-			{name: "bytes from the registry / size", unit: "x", digits: 3, atMost: 1.01},
-			{name: "requests to the registry", atMost: float64(12 * len(sizes))},
+			{name: "time / direct pull", unit: "x", digits: 3},
+			{name: "bytes from the registry / size", unit: "x", digits: 3},
+			{name: "requests to the registry"},
 		},
 		run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 			var all, sent, gets int64

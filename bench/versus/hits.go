@@ -34,7 +34,7 @@ var hits = []hit{
 }
 
 var hitMetrics = []metric{
-	{name: "rate", unit: "requests/s", atLeast: map[string]float64{"bare-go": 1}},
+	{name: "rate", unit: "requests/s"},
 	{name: "server's CPU time", unit: "µs/request", digits: 1},
 }
 

@@ -28,12 +28,10 @@ type load struct {
 	run     func(ctx context.Context, b *bench, s *server) ([]float64, error) // one value a metric
 }
 
-// metric is one figure, and what tidepool is to reach in it.
+// metric is one figure of a load.
 type metric struct {
 	name, unit string
-	digits     int                // after the point
-	atLeast    map[string]float64 // times the contestant of that name
-	atMost     float64            // where not zero
+	digits     int // after the point
 }
 
 const (
@@ -62,8 +60,7 @@ func hotBlob(conns int) load {
 	return load{
 		key: "hot", name: "hot SIZE blob, " + plural(conns, "connection"),
 		metrics: []metric{
-			{name: "throughput", unit: "GB/s", digits: 2,
-				atLeast: map[string]float64{"docker-registry": 1.5, "nginx": 1.2, "bare-sendfile": 0.95, "bare-memory": 0.95}},
+			{name: "throughput", unit: "GB/s", digits: 2},
 			{name: "server's CPU time", unit: "s/GB", digits: 2},
 		},
 		run: func(_ context.Context, b *bench, s *server) ([]float64, error) {
@@ -89,9 +86,9 @@ func hotBlob(conns int) load {
 var storm = load{
 	key: "storm", name: "20 clients, one cold SIZE blob at 200 MB/s",
 	metrics: []metric{
-		{name: "bytes from upstream / size", unit: "x", digits: 3, atMost: 1.01},
-		{name: "slowest first byte after upstream's", unit: "ms", digits: 1, atMost: 5},
-		{name: "total time / one direct pull", unit: "x", digits: 3, atMost: 1.05},
+		{name: "bytes from upstream / size", unit: "x", digits: 3},
+		{name: "slowest first byte after upstream's", unit: "ms", digits: 1},
+		{name: "total time / one direct pull", unit: "x", digits: 3},
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		all, err := b.coldPull(ctx, s, stormClients, line{pace: stormPace})
@@ -109,7 +106,7 @@ func cold(layers int) load {
 	return load{
 		key: "cold", name: plural(layers, "cold SIZE blob"), fresh: true,
 		metrics: []metric{
-			{name: "throughput", unit: "MB/s", atLeast: map[string]float64{"docker-registry": 1, "bare-verified": 0.95}},
+			{name: "throughput", unit: "MB/s"},
 			{name: "server's CPU time until stored", unit: "s/GB", digits: 2},
 			{name: "bytes from upstream / size", unit: "x", digits: 2},
 		},

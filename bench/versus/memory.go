@@ -11,7 +11,7 @@ var stopped = load{
 	key: "stopped", name: "1000 clients of a hot SIZE blob that stop reading", fresh: true,
 	most: 3, // it hardly varies, and each takes seconds
 	metrics: []metric{
-		{name: "user memory each", unit: "KiB", digits: 1, atMost: 16},
+		{name: "user memory each", unit: "KiB", digits: 1},
 		{name: "kernel socket memory each", unit: "KiB"},
 	},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {

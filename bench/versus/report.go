@@ -66,22 +66,21 @@ func (r report) table(w io.Writer) {
 	r.notes(w)
 }
 
-// ratios compares the first contestant with each of the others, in times theirs, and with what it is to reach.
+// ratios compares the first contestant with each of the others.
 func (r report) ratios(w io.Writer) {
 	us, others := contestants[0].name, slices.Clone(r.Contestants)
 	if others[0] != us {
 		return
 	}
 	fmt.Fprintf(w, "\n## %s relative to the others\n\n", us)
-	netns.Row(w, append([]string{"load", ""}, append(others[1:], "target", "met")...)...)
-	netns.Row(w, slices.Repeat([]string{"---"}, len(others)+3)...)
+	netns.Row(w, append([]string{"load", ""}, others[1:]...)...)
+	netns.Row(w, slices.Repeat([]string{"---"}, len(others)+1)...)
 	for _, s := range r.Results {
 		cells := []string{s.Load, s.what()}
 		for _, c := range others[1:] {
 			cells = append(cells, s.ratioCell(us, c))
 		}
-		goal, reached := s.verdict(us)
-		netns.Row(w, append(cells, goal, reached)...)
+		netns.Row(w, cells...)
 	}
 }
 
@@ -154,33 +153,4 @@ func (s *result) ratioCell(a, b string) string {
 		pairs = append(pairs, s.Samples[a][i]/s.Samples[b][i])
 	}
 	return fmt.Sprintf("%.2f (%.2f–%.2f)", r, slices.Min(pairs), slices.Max(pairs))
-}
-
-// verdict says what us was to reach and whether it did: not where us has no figure, and "–" where a rival has none.
-func (s *result) verdict(us string) (goal, reached string) {
-	var goals []string
-	known, met := true, len(s.Samples[us]) > 0 && s.Failed[us] == ""
-	for _, rival := range slices.Sorted(maps.Keys(s.metric.atLeast)) {
-		times := s.metric.atLeast[rival]
-		if len(s.Samples[rival]) == 0 && s.Failed[rival] == "" {
-			continue // it did not take part
-		}
-		goals = append(goals, fmt.Sprintf("≥ %gx %s", times, rival))
-		r, ok := s.ratio(us, rival)
-		known, met = known && ok, met && (r >= times || !ok)
-	}
-	if most := s.metric.atMost; most > 0 {
-		goals = append(goals, "≤ "+s.number(most))
-		met = met && netns.Median(s.Samples[us]) <= most
-	}
-	switch {
-	case len(goals) == 0:
-		return "", ""
-	case !met:
-		return strings.Join(goals, ", "), "**no**"
-	case !known:
-		return strings.Join(goals, ", "), "–"
-	default:
-		return strings.Join(goals, ", "), "yes"
-	}
 }

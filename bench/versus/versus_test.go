@@ -186,11 +186,11 @@ func TestReport(t *testing.T) {
 	fast := &result{
 		Load: "hot", Metric: "throughput", Unit: "GB/s",
 		Samples: map[string][]float64{"tidepool": {3, 2, 4}, "nginx": {2, 2, 1}, "varnish": {6}},
-		metric:  metric{digits: 1, atLeast: map[string]float64{"nginx": 1.2}},
+		metric:  metric{digits: 1},
 	}
 	slow := &result{
 		Load: "stop", Metric: "memory", Failed: map[string]string{"nginx": "fell\nover"},
-		Samples: map[string][]float64{"tidepool": {40}}, metric: metric{atMost: 32},
+		Samples: map[string][]float64{"tidepool": {40}},
 	}
 	r := report{Contestants: []string{"tidepool", "nginx", "varnish"}, Results: []*result{fast, slow},
 		LeftOut: map[string]string{"docker-registry": "not installed"}}
@@ -198,9 +198,9 @@ func TestReport(t *testing.T) {
 	r.table(&page)
 	for _, want := range []string{
 		"| hot | throughput, GB/s | 3.0 ± 1.0 | 2.0 ± 0.5 | 6.0 ± 0.0 |",
-		"| hot | throughput, GB/s | 1.50 (1.00–4.00) | 0.50 (0.50–0.50) | ≥ 1.2x nginx | yes |",
+		"| hot | throughput, GB/s | 1.50 (1.00–4.00) | 0.50 (0.50–0.50) |\n",
 		"| stop | memory | 40 ± 0 | failed | – |",
-		"| stop | memory | – | – | ≤ 32 | **no** |",
+		"| stop | memory | – | – |\n",
 		"- skipped: docker-registry: not installed\n",
 		"- failed: nginx, stop: fell; over\n",
 	} {

@@ -24,7 +24,7 @@ end
 // underWrk requests one manifest with the load generator that most published figures use. All its connections come from one address.
 var underWrk = load{
 	key: "hits-wrk", name: "hot 1 KiB manifest by tag under wrk", needs: "wrk", setup: setup{aged: true},
-	metrics: []metric{{name: "rate", unit: "requests/s", atLeast: map[string]float64{"nginx": 0.9}}, hitMetrics[1]},
+	metrics: []metric{{name: "rate", unit: "requests/s"}, hitMetrics[1]},
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		wrk, err := rig.Installed("wrk")
 		if err != nil {
