@@ -55,7 +55,7 @@ var classes = func() (all [256]uint8) {
 }()
 
 // all reports whether s has only bytes of a class.
-func all(s string, class uint8) bool {
+func all[T string | []byte](s T, class uint8) bool {
 	for i := range len(s) {
 		if classes[s[i]]&class == 0 {
 			return false
@@ -68,7 +68,6 @@ func all(s string, class uint8) bool {
 type request struct {
 	http.Request
 	url    url.URL
-	lines  string // of the header
 	values [maxFields]string
 }
 
@@ -79,19 +78,24 @@ func (r *request) parse(b []byte) int {
 	if end < 0 {
 		return 0
 	}
-	// The first line is a string of its own, so that a record which keeps a name from the path does not keep the credentials too.
-	line, rest, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
-	lines := r.lines
-	if string(rest) != lines { // clients mostly repeat their header
-		lines = string(rest)
-	}
-	header := r.Header
-	clear(header)
-	*r = request{Request: http.Request{Header: header}, lines: lines}
-	if !r.readLine(string(line)) || !r.readHeader(lines) {
+	line, lines, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
+	previousHost := r.Host
+	clear(r.Header)
+	r.Request = http.Request{Header: r.Header}
+	r.url = url.URL{}
+	if !r.readLine(string(line)) || !r.readHeader(lines, previousHost) {
 		return 0
 	}
 	return end + 4
+}
+
+// ownString returns value as a string that shares no memory with the rest of the request, so that a record which keeps a User-Agent does
+// not keep the credentials too. Clients mostly repeat their header, and then the previous request's string saves an allocation.
+func ownString(value []byte, previous string) string {
+	if string(value) == previous {
+		return previous
+	}
+	return string(value)
 }
 
 // readLine parses the first line.
@@ -110,30 +114,30 @@ func (r *request) readLine(line string) bool {
 }
 
 // readHeader parses lines that each have their end.
-func (r *request) readHeader(lines string) bool {
+func (r *request) readHeader(lines []byte, previousHost string) bool {
 	if r.Header == nil {
 		r.Header = make(http.Header, 8) // room for more costs as much as growing
 	}
-	for n := 0; lines != ""; {
-		line, rest, _ := strings.Cut(lines, "\r\n")
+	for n := 0; len(lines) > 0; {
+		line, rest, _ := bytes.Cut(lines, []byte("\r\n"))
 		lines = rest
-		name, value, ok := strings.Cut(line, ":")
-		name = fields[name]
-		value = strings.Trim(value, " ")
+		written, value, ok := bytes.Cut(line, []byte(":"))
+		name := fields[string(written)]
+		value = bytes.Trim(value, " ")
 		if !ok || name == "" || !all(value, inValue) {
 			return false
 		}
 		if name == "Host" {
-			if r.Host != "" || value == "" || !all(value, inHost) {
+			if r.Host != "" || len(value) == 0 || !all(value, inHost) {
 				return false
 			}
-			r.Host = value
+			r.Host = ownString(value, previousHost)
 			continue
 		}
 		if _, twice := r.Header[name]; twice || n == maxFields {
 			return false
 		}
-		r.values[n] = value
+		r.values[n] = ownString(value, r.values[n])
 		r.Header[name] = r.values[n : n+1 : n+1]
 		n++
 	}

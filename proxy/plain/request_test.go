@@ -7,8 +7,11 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
+	"unsafe"
+	"weak"
 )
 
 // requests are plain ones, as registry clients write them.
@@ -90,6 +93,19 @@ func TestRequestsOnOneConnectionAreIndependent(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Records keep parts of a request for days, and a substring would keep everything around it in memory.
+func TestNoPartOfARequestRetainsItsCredentials(t *testing.T) {
+	r, _ := parse([]byte("GET /v2/app/manifests/1?ns=docker.io HTTP/1.1\r\nHost: cache.corp:5000\r\nUser-Agent: containerd/v2.1.4\r\n" +
+		"Authorization: Bearer a-token-of-some-length\r\nTidepool-Node: node-1.cluster.corp\r\n\r\n"))
+	credentials := weak.Make(unsafe.StringData(r.Header.Get("Authorization")))
+	kept := []string{r.URL.Path, r.URL.RawQuery, r.Host, r.UserAgent(), r.Header.Get("Tidepool-Node")}
+	runtime.GC()
+	if credentials.Value() != nil {
+		t.Error("the credentials are still in memory; want them collected with the request")
+	}
+	runtime.KeepAlive(kept)
 }
 
 // TestParseAgreesWithNetHTTP changes requests at random.
