@@ -55,7 +55,7 @@ func dockerRegistry(t testing.TB) (url string) {
 	must(t, err)
 	dir := t.TempDir()
 	conf := filepath.Join(dir, "registry.yml")
-	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %s}}\nhttp: {addr: %s, secret: x}\n",
+	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %q}}\nhttp: {addr: %s, secret: x}\n",
 		filepath.Join(dir, "data"), addr)
 	must(t, os.WriteFile(conf, []byte(text), 0o600))
 	programtest.Run(t, exec.Command("docker-registry", "serve", conf))

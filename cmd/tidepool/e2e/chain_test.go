@@ -24,7 +24,7 @@ func mirrorAt(t *testing.T, addr, url string) *registry {
 	t.Helper()
 	needs(t, "docker-registry")
 	r := &registry{t: t, addr: addr, conf: filepath.Join(t.TempDir(), "mirror.yml")}
-	conf := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %s}}\n"+
+	conf := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %q}}\n"+
 		"http: {addr: %s, secret: x}\nproxy: {remoteurl: %s}\n", t.TempDir(), r.addr, url)
 	must(t, os.WriteFile(r.conf, []byte(conf), 0o600))
 	r.restart()

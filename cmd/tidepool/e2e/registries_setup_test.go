@@ -172,7 +172,7 @@ func (l *registriesTest) behind(auth string) string {
 	l.t.Helper()
 	addr := address(l.t)
 	conf := mustWrite(l.t, filepath.Join(l.t.TempDir(), "registry.yml"), fmt.Sprintf("version: 0.1\nlog: {level: error}\n"+
-		"storage: {filesystem: {rootdirectory: %s}}\nhttp: {addr: %s, secret: x}\nauth: {%s}\n", l.content, addr, auth))
+		"storage: {filesystem: {rootdirectory: %q}}\nhttp: {addr: %s, secret: x}\nauth: {%s}\n", l.content, addr, auth))
 	p := start(l.t, nil, "docker-registry", "serve", conf)
 	p.await(l.t, "docker-registry answers", func() bool { return answers("http://" + addr + "/v2/") })
 	return addr

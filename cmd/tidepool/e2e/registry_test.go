@@ -43,7 +43,7 @@ func guarded(t *testing.T, dir, auth string) *registry {
 	t.Helper()
 	needs(t, "docker-registry")
 	r := &registry{t: t, addr: address(t), conf: filepath.Join(t.TempDir(), "registry.yml")}
-	conf := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %s}}\n"+
+	conf := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: %q}}\n"+
 		"http: {addr: %s, secret: x}\n", dir, r.addr)
 	if auth != "" {
 		conf += "auth: {" + auth + "}\n"
