@@ -128,13 +128,14 @@ func refusal(t *testing.T, url string) (status int, code string) {
 	return res.StatusCode, doc.Errors[0].Code
 }
 
-// TestLoopThroughAStranger closes a circle through a proxy that does not tell where a request has been: nobody waits for
-// ever, and the circle is not run through again and again.
+// TestLoopThroughAStranger closes a loop through a proxy that drops the Via header. That looks like a slow registry, so each request must
+// end at the upstream's timeout, without multiplying.
 func TestLoopThroughAStranger(t *testing.T) {
 	testenv.NeedsLong(t)
 	t.Parallel()
 	addr := address(t)
-	pool := serve(t, "--upstream", "docker.io=http://"+addr)
+	config := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), "upstreams: {docker.io: {timeout: 10s}}\n")
+	pool := serve(t, "--config", config, "--upstream", "docker.io=http://"+addr)
 	between := mirrorAt(t, addr, "http://"+pool.addr) // it asks who is there before it starts
 	between.reached()
 	began := time.Now()
