@@ -36,6 +36,13 @@ func (g *gate) suspended(l credential) error {
 	return nil
 }
 
+// wasRejected reports whether l was rejected the last time. Its next request will probably end in an anonymous retry, which has its own
+// pull rate limit.
+func (g *gate) wasRejected(l credential) bool {
+	m, _ := g.client.marks.Peek(l)
+	return m.refusals > 0 && !l.anonymous()
+}
+
 // accepted reports whether l was accepted the last time.
 func (g *gate) accepted(l credential) bool {
 	m, _ := g.client.marks.Get(l)

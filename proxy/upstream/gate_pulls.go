@@ -96,7 +96,7 @@ func (g *gate) reservePull(ctx context.Context, p *visit) error {
 	others, whose := g.withOthers(account, l, now)
 	p.spender, p.ledger = printable(spenderOf(ctx)), g.pullLedger(account)
 	switch {
-	case g.learned.tidepool, l.exempt.byRepo[p.repo]: // the request may cost nothing
+	case g.learned.tidepool, l.exempt.byRepo[p.repo], g.wasRejected(p.login): // the request may cost this account nothing
 		limit = nil
 	case content.RequesterOf(ctx).Purpose == content.ToInspect && l.isRecent(now):
 		return &upstreamError{kind: content.ErrNotHeld, unasked: true, text: "it is not stored here, and fetching it would cost a pull"}
