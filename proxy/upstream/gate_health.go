@@ -32,6 +32,7 @@ type health struct {
 	trialFrom time.Time        // of an open one: when there may be a trial
 	heard     time.Time        // when content last began to come
 	trial     chan struct{}    // closed when the trial under way is over; nil: there is none
+	canYield  bool             // no client depends on that trial: it is background work, or the cache has an answer
 	hitClient bool             // a client was waiting for one of the failed fetches
 	isSilent  bool             // the last failure was a timeout
 	hanging   []content.Ref    // the first few objects that have been overdue since content last came
@@ -49,11 +50,13 @@ const (
 )
 
 // awaitHealth waits for an open circuit as long as is sensible: not at all if it is not time for a trial or if stored
-// content can be used, else briefly for the result of another trial. It returns the trial that the caller's fetch is.
+// content can be used, else briefly for the result of another trial. A client with nothing else to go on then takes over a trial that
+// nobody depends on, because the endpoint may have been back for hours and merely be slow. It returns the trial that the caller's fetch is.
 func (g *gate) awaitHealth(ctx context.Context) (mine chan struct{}, err error) {
 	if g.owesAttempt(ctx) {
 		return nil, nil
 	}
+	isOptional := isBackground(ctx) || content.SpareOf(ctx)
 	var late <-chan time.Time
 	for {
 		g.mu.Lock()
@@ -62,8 +65,7 @@ func (g *gate) awaitHealth(ctx context.Context) (mine chan struct{}, err error) 
 		isWatched := content.SpareOf(ctx) && !isBackground(ctx) && g.isWatched(time.Now())
 		isTrialDue := !closed && other == nil && !time.Now().Before(h.trialFrom)
 		if isTrialDue && !isWatched {
-			mine = make(chan struct{})
-			h.trial = mine
+			mine = h.beginTrial(isOptional)
 		}
 		g.mu.Unlock()
 		switch {
@@ -79,11 +81,27 @@ func (g *gate) awaitHealth(ctx context.Context) (mine chan struct{}, err error) 
 		select {
 		case <-other:
 		case <-late:
-			return nil, g.outage()
+			if isOptional {
+				return nil, g.outage()
+			}
+			return g.takeOverTrial()
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// takeOverTrial makes a client's fetch the trial, unless another client depends on the one under way.
+func (g *gate) takeOverTrial() (mine chan struct{}, err error) {
+	g.mu.Lock()
+	if h := &g.health; h.trial != nil && h.canYield {
+		mine = h.beginTrial(false)
+	}
+	g.mu.Unlock()
+	if mine == nil {
+		return nil, g.outage()
+	}
+	return mine, nil
 }
 
 func isBackground(ctx context.Context) bool { return content.UrgencyOf(ctx) != content.Interactive }
@@ -261,6 +279,14 @@ func (h *health) count(now time.Time, why string) {
 func (h *health) open(now time.Time) {
 	h.opened++
 	h.trialFrom = now.Add(jittered(doubled(firstPause, longTrial, h.opened)))
+}
+
+// beginTrial replaces any trial under way.
+func (h *health) beginTrial(canYield bool) chan struct{} {
+	h.end(h.trial)
+	h.trial = make(chan struct{})
+	h.canYield = canYield
+	return h.trial
 }
 
 // end ends a trial.

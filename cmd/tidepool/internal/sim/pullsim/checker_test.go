@@ -17,7 +17,7 @@ import (
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95) // the last three found bugs
+	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167) // those from 40 on found bugs
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
