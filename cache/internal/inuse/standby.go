@@ -66,13 +66,23 @@ func (u *Tracker) keepCopies(ctx context.Context) {
 		case <-again:
 		case <-ctx.Done():
 		}
-		if system.Sleep(ctx, quietTime/2) != nil { // a rollout has the links to itself first
+		if u.awaitCalm(ctx) != nil {
 			return
 		}
 		if u.fetchCopies(ctx) {
 			retry = backoff{}
 		} else {
 			retry.fail(quietTime, lastRetry)
+		}
+	}
+}
+
+// awaitCalm lets a rollout have the links to itself first, and waits for members that may be restarting. Counting that wait as a failure
+// would delay the copies by up to an hour.
+func (u *Tracker) awaitCalm(ctx context.Context) error {
+	for {
+		if err := system.Sleep(ctx, quietTime/2); err != nil || u.isSettled() {
+			return err
 		}
 	}
 }

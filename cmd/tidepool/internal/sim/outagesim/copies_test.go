@@ -105,6 +105,27 @@ func TestImagesOutliveMembersInAnOutage(t *testing.T) {
 	}
 }
 
+// Copies are not replaced while a member may be about to return. That wait must not delay them any further.
+func TestSecondCopiesAreReplacedSoonAfterTheLastDeparture(t *testing.T) {
+	onZonedSite(t, "", 3, func(t *testing.T, z *zonedSite) {
+		images := z.publishApps(10, 1)
+		z.Pull(images...)
+		time.Sleep(10 * time.Minute)
+		z.Origin.When().Status(http.StatusServiceUnavailable)
+		z.crash(2)
+		for range 5 { // an autoscaler adds and removes nodes
+			z.add()
+			time.Sleep(30 * time.Second)
+			z.drain(len(z.dirs) - 1)
+			time.Sleep(30 * time.Second)
+		}
+		time.Sleep(3 * time.Minute)
+		if r := z.report(); r.Redundant != len(images) {
+			t.Errorf("%d images have two copies, want all %d", r.Redundant, len(images))
+		}
+	})
+}
+
 func TestOnFullDisksOnlyRegularImagesGetASecondCopy(t *testing.T) {
 	onZonedSite(t, "", 3, func(t *testing.T, z *zonedSite) {
 		z.Pull(z.Publish("team/ci", 100, 4)...)
