@@ -60,6 +60,7 @@ var waits = map[string]string{
 	"cluster.lead":             "between reports to the owner",
 	"download.writeWindow":     "for readers to make room",
 	"inflight.Await":           "for memory, while it watches for transfers that have stalled",
+	"inuse.awaitCalm":          "for members that may be restarting",
 	"node.Close":               "for connections to end",
 	"receiver.awaitFlights":    "for a layer that was just downloaded to be stored",
 	"receiver.find":            "for a delta to be made, while the layer is downloaded",
