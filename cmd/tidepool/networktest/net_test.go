@@ -2,9 +2,14 @@ package networktest
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -67,6 +72,33 @@ func TestConnectionsEnd(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestBothEndsCloseTLSAtOnce(t *testing.T) {
+	public, private, _ := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}}, InsecureSkipVerify: true}
+	synctest.Test(t, func(t *testing.T) {
+		_, client, server := new(Net).connect(Way{"a", "b"}, nil)
+		began := time.Now()
+		var ends sync.WaitGroup
+		for _, c := range []*tls.Conn{tls.Client(client, config), tls.Server(server, config)} {
+			ends.Go(func() {
+				if err := c.Handshake(); err != nil {
+					t.Error(err)
+				}
+				_ = c.Close()
+			})
+		}
+		ends.Wait()
+		if took := time.Since(began); took > 0 {
+			t.Errorf("closing took %v, want neither end to wait for the other", took)
+		}
+	})
 }
 
 func TestAddresses(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,6 +18,7 @@ type stream struct {
 	pipes    []net.Conn // what is closed to end it
 	ended    chan struct{}
 	once     sync.Once
+	alerts   atomic.Int32 // how many of the ends are writing a TLS alert
 }
 
 // connect returns a new stream and its two ends.
@@ -24,7 +26,9 @@ func (n *Net) connect(way Way, l *Listener) (s *stream, client, server net.Conn)
 	s = &stream{Way: way, net: n, listener: l, ended: make(chan struct{})}
 	client, server = net.Pipe()
 	if n.Travel == 0 {
-		s.pipes, server = []net.Conn{server}, serverEnd{server, s}
+		s.pipes = []net.Conn{server}
+		client = unbufferedEnd{client, s}
+		server = serverEnd{unbufferedEnd{server, s}}
 	} else {
 		near := server
 		var far net.Conn
@@ -39,11 +43,29 @@ func (n *Net) connect(way Way, l *Listener) (s *stream, client, server net.Conn)
 	return s, client, server
 }
 
-// serverEnd lets the Net forget a stream that is closed.
-type serverEnd struct {
+// unbufferedEnd is an end of a stream whose writes wait until the other end reads.
+type unbufferedEnd struct {
 	net.Conn
 	stream *stream
 }
+
+// tlsAlertHeader begins a TLS 1.3 record with two bytes of content, such as the close_notify alert.
+var tlsAlertHeader = []byte{23, 3, 3, 0, 19}
+
+// Write ends the stream if both sides close their TLS connection at once. Neither would read the other's alert, and their write
+// deadlines would never pass: net/http holds a lock meanwhile, and a goroutine that waits for a lock stops virtual time.
+func (c unbufferedEnd) Write(p []byte) (int, error) {
+	if bytes.HasPrefix(p, tlsAlertHeader) {
+		defer c.stream.alerts.Add(-1)
+		if c.stream.alerts.Add(1) == 2 {
+			c.stream.end()
+		}
+	}
+	return c.Conn.Write(p)
+}
+
+// serverEnd lets the Net forget a stream that is closed.
+type serverEnd struct{ unbufferedEnd }
 
 func (c serverEnd) Close() error {
 	c.stream.end()
