@@ -7,7 +7,7 @@
 //	go run ./bench/versus                        # everything, in a quarter of an hour
 //	go run ./bench/versus -rows hot,cold -reps 9
 //	go run ./bench/versus -write bench/RESULTS.md
-//	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about ten minutes
+//	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about 15 minutes
 //
 // It wants Debian's nginx-light, varnish, docker-registry and wrk, and zot's release program; what is missing is left out
 // by name. Minimal servers show what can be reached.
