@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // This file downloads layers before clients request them. Clients pull a few layers at a time, in the order of the
@@ -48,6 +49,7 @@ func (c *Cache) prefetchLayers(ctx context.Context, req Request, image Digest) {
 // prefetch downloads a blob in the background, unless it is stored or being downloaded.
 func (c *Cache) prefetch(ctx context.Context, req Request) {
 	req.Client = ""
+	ctx = waiting.WithoutLimit(ctx)
 	c.fetcher.Downloads.GoUnlessStored(req.Ref, func() {
 		requested := ctx
 		ctx, cancel := context.WithCancel(req.WithUrgency(Warming).Context(context.WithoutCancel(ctx)))

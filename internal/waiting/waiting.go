@@ -1,0 +1,127 @@
+// Package waiting decides how long a request waits for work that it shares with other requests, such as a revalidation or a download.
+//
+// A registry that hangs must be no worse than one that is down, and one that is only slow must still work. A request is therefore
+// answered in up to two passes. In the first, work that is older than Limit fails with ErrOverdue, so the request gets whatever it would
+// get in an outage. If that is nothing, the second pass waits for the work, which has continued in the meantime.
+package waiting
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Limit is the age at which shared work is overdue.
+const Limit = 15 * time.Second
+
+// ErrOverdue means that a request has stopped waiting for work that continues. It is also a content.ErrUnavailable, so every fallback for
+// an outage applies.
+var ErrOverdue = fmt.Errorf("%w (no response yet)", content.ErrUnavailable)
+
+// Scope is the state of one request's passes, and the context that they run in. A caller that must not allocate can make it a part of
+// another allocation. It must not be reused, because background work may keep the context.
+type Scope struct {
+	context.Context
+	// Until ends the waiting in both passes, for a client that would otherwise leave. It is optional.
+	Until time.Time
+
+	isSecondPass atomic.Bool
+	hasGivenUp   atomic.Bool // in the current pass
+	hasEnded     atomic.Bool
+}
+
+type scopeKey struct{}
+
+// Value implements context.Context.
+func (s *Scope) Value(key any) any {
+	if _, ok := key.(scopeKey); ok {
+		return s
+	}
+	return s.Context.Value(key)
+}
+
+// scopeOf returns the scope that limits the waits of ctx, or nil.
+func scopeOf(ctx context.Context) *Scope {
+	if s, ok := ctx.Value(scopeKey{}).(*Scope); ok && !s.hasEnded.Load() {
+		return s
+	}
+	return nil
+}
+
+// Answer runs the passes of a request. Within another call of Answer it calls pass only once, because the outer caller may have further
+// fallbacks, and repeats the whole request if it has none.
+func Answer(ctx context.Context, pass func(context.Context) error) error {
+	if scopeOf(ctx) != nil {
+		return pass(ctx)
+	}
+	return new(Scope).Answer(ctx, pass)
+}
+
+// Answer calls pass, and calls it again if it has failed after giving up on overdue work. An error that says that the object is missing
+// or denied is an answer like any other.
+func (s *Scope) Answer(ctx context.Context, pass func(context.Context) error) error {
+	s.Context = ctx
+	defer s.hasEnded.Store(true)
+	err := pass(s)
+	if !s.isUnanswered(err) || s.HasExpired(err) {
+		return err
+	}
+	s.hasGivenUp.Store(false)
+	s.isSecondPass.Store(true)
+	return pass(s)
+}
+
+func (s *Scope) isUnanswered(err error) bool {
+	return err != nil && s.hasGivenUp.Load() && !content.IsAbsent(err)
+}
+
+// HasExpired reports whether err, the result of Answer, is due to Until.
+func (s *Scope) HasExpired(err error) bool {
+	return s.isUnanswered(err) && !s.Until.IsZero() && !time.Now().Before(s.Until)
+}
+
+// Commit makes the current pass the last one, and lifts its limits. Call it when the response has begun, or when an error is the answer.
+func Commit(ctx context.Context) {
+	if s := scopeOf(ctx); s != nil {
+		s.hasGivenUp.Store(false)
+		s.hasEnded.Store(true)
+	}
+}
+
+// WithoutLimit returns the context for work that outlives the request of ctx, and so must not give up on its behalf.
+func WithoutLimit(ctx context.Context) context.Context {
+	if scopeOf(ctx) == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, scopeKey{}, nil)
+}
+
+// Overdue returns a channel that fires when the request of ctx should stop waiting for work that began at the given time, and return the
+// error of GiveUp. The channel is nil if the request waits without a limit.
+//
+// It is only for work that continues without its waiters. Any other work would start over in the second pass.
+func Overdue(ctx context.Context, began time.Time) <-chan time.Time {
+	s := scopeOf(ctx)
+	if s == nil {
+		return nil
+	}
+	at := s.Until
+	if overdue := began.Add(Limit); !s.isSecondPass.Load() && (at.IsZero() || overdue.Before(at)) {
+		at = overdue
+	}
+	if at.IsZero() {
+		return nil
+	}
+	return time.After(time.Until(at))
+}
+
+// GiveUp returns ErrOverdue, and records that a second pass may succeed where this one fails.
+func GiveUp(ctx context.Context) error {
+	if s := scopeOf(ctx); s != nil {
+		s.hasGivenUp.Store(true)
+	}
+	return ErrOverdue
+}
