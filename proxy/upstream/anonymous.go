@@ -8,30 +8,32 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
-// An upstream with credentials gets two kinds of anonymous requests: probes, and retries after it has rejected the credentials.
+// An upstream with credentials gets two kinds of anonymous requests: visibility checks, and retries after it has rejected the credentials.
 
-// isProbe reports whether a request only finds out whether content is public. Its result says nothing about the credentials that all
+// isVisibilityCheck reports whether a request only finds out whether content is public. Its result says nothing about the credentials that all
 // other requests use, so it changes neither the endpoint's health nor its rate.
-func isProbe(ctx context.Context) bool { return content.RequestOf(ctx, content.Ref{}).Anonymous }
+func isVisibilityCheck(ctx context.Context) bool {
+	return content.RequestOf(ctx, content.Ref{}).Anonymous
+}
 
-// probe is exchange for a probe. It waits for the rate like any request, but a 429 pauses only further probes.
-func (g *gate) probe(ctx context.Context, send func() (*response, error)) (*response, error) {
-	if until := g.knows().noProbesUntil; time.Now().Before(until) {
-		return nil, g.refusal(&content.LimitedError{Registry: g.client.name, Until: until, Personal: true})
+// sendVisibilityCheck waits for the rate limit like sendThrottled, but a 429 pauses only further checks.
+func (c *registryClient) sendVisibilityCheck(ctx context.Context, e *endpoint, send func() (*response, error)) (*response, error) {
+	if until := e.knows().noChecksUntil; time.Now().Before(until) {
+		return nil, c.notSent(&content.LimitedError{Registry: c.name, Until: until, Personal: true})
 	}
-	if _, err := g.awaitTurn(ctx); err != nil {
+	if _, err := c.awaitTurn(ctx, e); err != nil {
 		return nil, err
 	}
 	r, err := send()
 	if err != nil || !r.isLimit() {
 		return r, err
 	}
-	limit := g.client.limitOnRequests(r)
+	limit := c.limitOnRequests(r)
 	limit.Personal = true
-	g.learn(func(l *learned) { l.noProbesUntil = later(limit.Until, time.Now().Add(firstBlock)) })
+	e.learn(func(q *quirks) { q.noChecksUntil = timing.Later(limit.Until, time.Now().Add(timing.Long.First)) })
 	return nil, limit
 }
 
@@ -59,21 +61,21 @@ func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q qu
 		return nil, rejection
 	}
 	path := q.repo + "/" + q.tail
-	if e.gate.isPrivate(path) {
+	if e.isPrivate(path) {
 		return nil, rejection
 	}
 	q.anonymous = true
 	r, err := c.sendWithLogins(ctx, e, q)
 	if err == nil && r.StatusCode < http.StatusBadRequest {
 		isRetried.Store(true)
-		e.gate.reportRejected(faultOf(rejection).login)
+		c.logins.reportRejected(e, faultOf(rejection).login)
 		return r, nil
 	}
 	if err == nil {
 		err = c.refusal(r)
 	}
 	if errors.Is(err, content.ErrDenied) {
-		e.gate.notePrivate(path)
+		e.notePrivate(path)
 	}
 	if errors.Is(err, content.ErrLimited) {
 		both := *faultOf(rejection)
@@ -82,17 +84,4 @@ func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q qu
 		return nil, &both
 	}
 	return nil, rejection
-}
-
-// isPrivate reports whether an anonymous retry was denied a moment ago, so that the retries of a download need not repeat it.
-func (g *gate) isPrivate(path string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return time.Since(g.private[path]) < verdictFor
-}
-
-func (g *gate) notePrivate(path string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.private = merge.Keep(g.private, maxNames, path, time.Now())
 }

@@ -34,7 +34,7 @@ type loginRequest struct {
 	*registryClient
 	e       *endpoint
 	q       query
-	in      *visit // with the login
+	in      *grant
 	state   loginState
 	asked   challenge     // that is to be answered
 	sent    authorization // by the last request
@@ -54,19 +54,25 @@ func (c *registryClient) ask(ctx context.Context, e *endpoint, q query) (*respon
 		r.drop()
 		return nil, err
 	}
-	if !isProbe(ctx) {
-		e.gate.markAnswering()
+	if !isVisibilityCheck(ctx) {
+		e.markAnswering()
 	}
 	return r, nil
 }
 
 // send makes the request q to e. Every request to an endpoint is made here, so that all secrets are treated alike.
 func (c *registryClient) send(ctx context.Context, e *endpoint, q query) (*response, error) {
-	r, err := c.sendWithLogins(ctx, e, q)
-	if err != nil {
-		return c.retryAnonymously(ctx, e, q, err)
+	send := func(ctx context.Context) (*response, error) {
+		r, err := c.sendWithLogins(ctx, e, q)
+		if err != nil {
+			return c.retryAnonymously(ctx, e, q, err)
+		}
+		return r, nil
 	}
-	return r, nil
+	if q.isWrite() {
+		return send(ctx)
+	}
+	return hedged(ctx, c, e, send)
 }
 
 // sendWithLogins uses the first login that is accepted and has pulls left.
@@ -91,7 +97,7 @@ func (c *registryClient) sendWithLogins(ctx context.Context, e *endpoint, q quer
 			q.exhausted[in.login.account()] = err
 			another = true
 		}
-		in.leave(nil)
+		in.release()
 		if err == nil && r.isPull() {
 			c.count.pulls.Add(1)
 			if c.shared.Pulled != nil {
@@ -107,7 +113,7 @@ func (c *registryClient) sendWithLogins(ctx context.Context, e *endpoint, q quer
 
 // run makes the request until the endpoint has accepted or refused the login. An answer of another server is final.
 func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
-	if d.asked = d.e.gate.knows().login; d.asked.scheme != open {
+	if d.asked = d.e.knows().login; d.asked.scheme != open {
 		d.state = loginChallenged
 	}
 	for {
@@ -115,14 +121,14 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 		switch d.state {
 		case loginAnonymous, loginAuthorized:
 			if r, err = d.doFollowingRedirects(ctx, d.e, d.q, d.sent.header); err != nil {
-				d.in.isDoubtful = !errors.Is(err, content.ErrLimited)
+				d.in.mayHaveCounted = !errors.Is(err, content.ErrLimited)
 				return nil, err
 			}
 			if d.sent.answer.scheme == basic && (r.foreign || r.StatusCode < 400) { // who is sent elsewhere is welcome
-				d.e.gate.accept(d.in.login)
+				d.logins.accept(d.e, d.in.login)
 			}
 			if d.refused != "" {
-				d.e.gate.endRenewal(d.renewal, r)
+				d.e.renewals.end(d.renewal, r)
 			}
 			if r.foreign || !d.next(ctx, r) {
 				return r, nil
@@ -140,13 +146,13 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 
 // next takes the endpoint's answer r, and returns false if that is not about the login.
 func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
-	if !isProbe(ctx) { // the pull limit of an account that is never used would raise alerts
-		d.in.note(d.q, r)
+	if !isVisibilityCheck(ctx) { // the pull limit of an account that is never used would raise alerts
+		d.observe(d.in, r)
 	}
 	d.shared.signalChange()
 	d.tries++
 	if d.guess && r.StatusCode < 400 {
-		d.e.gate.learn(func(l *learned) { l.login = d.sent.answer })
+		d.e.learn(func(l *quirks) { l.login = d.sent.answer })
 	}
 	asked := parseChallenge(r.Header.Values("WWW-Authenticate"))
 	renamed := d.q.repo != "" && asked.repo != "" && asked.repo != d.e.called(d.q.repo) && r.StatusCode == http.StatusUnauthorized
@@ -158,8 +164,7 @@ func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 	mayHide := r.StatusCode == http.StatusNotFound || r.StatusCode == http.StatusForbidden // instead of asking for a login
 	refusesToken := d.refusesToken(r)
 	switch {
-	case mayHide && d.state == loginAnonymous && !d.in.login.anonymous() && d.guessLogin(ctx):
-		r.drop()
+	case mayHide && d.state == loginAnonymous && !d.in.login.anonymous() && d.guessLogin(ctx, r):
 	case refusesToken && !renamed && d.shouldRenew(ctx, r):
 		d.renew(r, isNewChallenge)
 	case !isDenial(r.StatusCode):
@@ -193,18 +198,19 @@ func (d *loginRequest) authorize(ctx context.Context, r *response) error {
 			d.state = loginAnonymous
 		}
 		if r != nil {
-			d.e.gate.learn(func(l *learned) { l.login = d.asked })
+			d.e.learn(func(l *quirks) { l.login = d.asked })
 		}
-	case isProbe(ctx):
+	case isVisibilityCheck(ctx):
 	case r == nil && !(d.conf.Guests > 0 && errors.Is(err, content.ErrDenied)): // which would say nothing of the endpoint
-		d.e.gate.learn(func(l *learned) { l.login = challenge{} }) // what it said may no longer be true: the next request finds out
+		d.e.learn(func(l *quirks) { l.login = challenge{} }) // what it said may no longer be true: the next request finds out
 	}
 	return err
 }
 
 // guessLogin makes the login that the endpoint wants at the base of its API, where every registry that has logins asks for
-// one. It returns false if there is none.
-func (d *loginRequest) guessLogin(ctx context.Context) bool {
+// one. It returns false if there is none. refusal is the response to the request without a login.
+func (d *loginRequest) guessLogin(ctx context.Context, refusal *response) bool {
+	refusal.buffer()
 	r, err := d.doFollowingRedirects(ctx, d.e, query{method: http.MethodGet}, "")
 	if err != nil {
 		return false
@@ -262,7 +268,7 @@ func (c *registryClient) authError(ctx context.Context, e *endpoint, who credent
 	case !welcome:
 		return c.suspend(e, who, err)
 	}
-	e.gate.accept(who)
+	c.logins.accept(e, who)
 	return err
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -14,13 +13,10 @@ import (
 // A registry may be asked with each client's own login, or none (Config.Guests). The login comes with the request and
 // is not stored; only recently refused logins are remembered.
 
-// clientAccount is the prefix of clients' accounts. No username begins with it, because usernames are printable.
-const clientAccount = "\x00"
-
-// identify returns the login for q at e, which has passed the gate.
-func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*visit, error) {
-	if isProbe(ctx) || q.anonymous {
-		return e.gate.enter(ctx, q.entry(credential{}))
+// identify returns the login for q at e, with its grant.
+func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*grant, error) {
+	if isVisibilityCheck(ctx) || q.anonymous {
+		return c.grantFor(ctx, e, q, credential{})
 	}
 	if c.conf.Guests == 0 {
 		return c.pickLogin(ctx, e, q)
@@ -29,7 +25,7 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*v
 	if l, caller := content.LoginOf(ctx), content.CallerOf(ctx); l != (content.Login{}) && caller != "" {
 		who = credential{caller: caller, username: l.Username, password: Secret(l.Password)}
 	}
-	p, err := e.gate.enter(ctx, q.entry(who))
+	p, err := c.grantFor(ctx, e, q, who)
 	if err != nil && !errors.Is(err, content.ErrLimited) {
 		err = refused(content.ErrDenied, "%s: the credential %v", e.origin, err)
 	}
@@ -47,7 +43,7 @@ func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 		return err
 	}
 	ctx = waitingSince(ctx, time.Now())
-	ask, _ := order(one.endpoints, time.Now())
+	ask, _ := order(one.endpoints)
 	err := fmt.Errorf("%s is unavailable: %w", registry, content.ErrUnavailable)
 	for _, e := range ask {
 		if err = one.checkLogin(ctx, e); err == nil || errors.Is(err, content.ErrDenied) {
@@ -71,6 +67,3 @@ func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	}
 	return nil
 }
-
-// isClientAccount reports whether an account is a client's. Those are never saved or shown.
-func isClientAccount(account string) bool { return strings.HasPrefix(account, clientAccount) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Maker makes a login for the endpoint on a host. It may be called by several goroutines at once.
@@ -57,14 +58,14 @@ func (c *registryClient) made(ctx context.Context, source string, at origin, mak
 	defer cancel()
 	always := func(credential) bool { return true }
 	l, _, err := c.shared.logins.Get(ctx, loginKey{c.name, source, at}, always, func(ctx context.Context) (credential, time.Time, error) {
-		ctx, cancel := context.WithTimeout(ctx, makeTime)
+		ctx, cancel := context.WithTimeout(withMonitor(ctx, nil), makeTime) // the call outlives the fetch that began it
 		defer cancel()
 		asked := time.Now()
 		l, until, err := make(ctx)
 		if err != nil {
 			c.shared.Log.Warn("cannot get credentials", zap.String("registry", c.name), zap.Error(err))
 		}
-		return l, later(until, asked.Add(shortestMade)), err
+		return l, timing.Later(until, asked.Add(shortestMade)), err
 	})
 	return l, err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// Control requests find out how far a refusal reaches: see gate_refusals.go.
+// Control requests find out how far a refusal reaches: see denials.go.
 
 type controlKey struct{}
 

@@ -50,13 +50,13 @@ func secretsIn(pass Secret) []Secret {
 	return all
 }
 
-// pickLogin returns the first login that fits the repository at e and passes the gate. If one has no pulls left, the next is
+// pickLogin returns the first login that fits the repository at e and is granted. If one has no pulls left, the next is
 // used only with CredentialsTogether. An error means that there is a login which cannot be used.
-func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, q query) (*visit, error) {
+func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, q query) (*grant, error) {
 	var why, limited error
-	try := func(l credential, err error) (p *visit) {
+	try := func(l credential, err error) (p *grant) {
 		if err = cmp.Or(err, q.exhausted[l.account()]); err == nil {
-			p, err = e.gate.enter(ctx, q.entry(l))
+			p, err = c.grantFor(ctx, e, q, l)
 		}
 		if errors.Is(err, content.ErrLimited) {
 			limited = sooner(limited, err)
@@ -94,7 +94,7 @@ func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, q query) (*
 		f.rejected = errors.Is(why, errSuspended) || errors.Is(why, errMadeRefused)
 		return nil, f
 	}
-	return e.gate.enter(ctx, q.entry(credential{}))
+	return c.grantFor(ctx, e, q, credential{})
 }
 
 // login returns the current login of the i-th credential for e.
@@ -112,11 +112,11 @@ func (c *registryClient) login(ctx context.Context, i int, e *endpoint) (credent
 // fault.
 func (c *registryClient) suspend(e *endpoint, l credential, err error) error {
 	if l.caller != "" {
-		e.gate.refuseLogin(l)
+		c.logins.suspend(e, l)
 		return explain(refused(content.ErrDenied, "%v", err), "the credential %s was rejected", l.name())
 	}
-	wasGood := e.gate.accepted(l)
-	if pause, first := e.gate.refuseLogin(l); first {
+	wasGood := c.logins.accepted(l)
+	if pause, first := c.logins.suspend(e, l); first {
 		c.shared.Log.Warn("a registry rejects tidepool's credentials", zap.String("registry", c.name), zap.String("login", l.name()),
 			zap.Duration("pause", pause), zap.Error(err))
 		wait := remakePause

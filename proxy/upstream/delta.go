@@ -20,7 +20,7 @@ func (r *Registries) Line(registry string) (isTidepool bool, rate int64) {
 		return false, 0
 	}
 	e := c.deltaEndpoint()
-	return e.gate.knows().tidepool, e.meter.rate()
+	return e.knows().tidepool, e.meter.rate()
 }
 
 // MayBeTidepool reports whether that endpoint has answered as a tidepool, or has sent nothing yet.
@@ -29,7 +29,7 @@ func (r *Registries) MayBeTidepool(registry string) bool {
 	if c == nil {
 		return false
 	}
-	known := c.deltaEndpoint().gate.knows()
+	known := c.deltaEndpoint().knows()
 	return known.tidepool || !known.content
 }
 
@@ -41,7 +41,7 @@ func (r *Registries) IsBehindCache(registry string) bool {
 
 // deltaEndpoint returns the endpoint that layers are requested from first. No other is asked for deltas.
 func (c *registryClient) deltaEndpoint() *endpoint {
-	if working, _ := order(c.endpoints, time.Now()); len(working) > 0 {
+	if working, _ := order(c.endpoints); len(working) > 0 {
 		return working[0]
 	}
 	return c.endpoints[0]
@@ -138,7 +138,9 @@ func (c *registryClient) deltaAnswer(r *response, q query, want content.Want) (c
 	}
 	a.Digest = digest
 	if q.blob {
-		a.Body = c.blobBody(r, length, func() {})
+		b := c.blobBody(r, length)
+		b.watch(nil) // The receiver requests the rest if it stalls.
+		a.Body = b
 	}
 	return a, nil
 }

@@ -3,6 +3,7 @@ package upstream
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -84,13 +85,37 @@ func (g *dialPolicy) dial(ctx context.Context, network, addr string) (net.Conn, 
 	case err != nil:
 		return nil, err
 	}
-	return &conn{c, context.AfterFunc(g.shared.closing, func() { _ = c.Close() })}, nil
+	if _, isProxy := g.proxies.Load(addr); isProxy {
+		flightOf(ctx).reachProxy(addr, g.deadlines.handshake)
+	}
+	return &conn{Conn: c, opened: time.Now(), forget: context.AfterFunc(g.shared.closing, func() { _ = c.Close() })}, nil
 }
 
-// conn is a connection that ends with Registries.Close.
+// conn is a connection that ends with Registries.Close, and knows when it last received a byte.
 type conn struct {
 	net.Conn
-	forget func() bool
+	forget   func() bool
+	opened   time.Time
+	lastRead atomic.Int64 // a time.Duration after opened
+}
+
+// connOf returns the conn beneath any layers of TLS.
+func connOf(c net.Conn) *conn {
+	if secured, ok := c.(*tls.Conn); ok {
+		return connOf(secured.NetConn())
+	}
+	own, _ := c.(*conn)
+	return own
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.lastRead.Store(int64(time.Since(c.opened)))
+	return n, err
+}
+
+func (c *conn) silence() time.Duration {
+	return time.Since(c.opened) - time.Duration(c.lastRead.Load())
 }
 
 func (c *conn) Close() error {

@@ -156,11 +156,11 @@ func LacksLogin(c Config) error {
 	}
 	var servers []string
 	for _, s := range c.Endpoints {
-		e, err := newEndpoint(s)
+		base, _, err := parseEndpoint(s)
 		if err != nil {
 			return nil //nolint:nilerr // New reports it
 		}
-		names := serverNames(e.origin)
+		names := serverNames(originOf(base))
 		for key := range doc.Auths {
 			host, _, _ := strings.Cut(serverName(key), "/")
 			if slices.Contains(names, host) || slices.ContainsFunc(names, func(n string) bool { return globs(host, n) }) {
@@ -170,7 +170,7 @@ func LacksLogin(c Config) error {
 		if slices.ContainsFunc(names, func(n string) bool { return doc.CredHelpers[n] != "" }) {
 			return nil
 		}
-		servers = append(servers, e.origin.String())
+		servers = append(servers, originOf(base).String())
 	}
 	has := "none"
 	if len(doc.Auths) > 0 {

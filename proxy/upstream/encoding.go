@@ -24,7 +24,7 @@ func encodingError(r *response) error {
 
 // isDoubtful reports whether an answer claims an encoding, and e is not known to do so without a reason.
 func (e *endpoint) isDoubtful(r *response) bool {
-	return encodingOf(r.Header) != "" && !e.gate.knows().mislabels
+	return encodingOf(r.Header) != "" && !e.knows().mislabels
 }
 
 // checkLabel reads a whole blob to find out whether the encoding that its endpoint claims is only a label. That must be known before the
@@ -34,7 +34,8 @@ func (b *blobRanges) checkLabel(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	whole, sum := newBody(r, r.ContentLength, b.client.count.read, func() {}), b.ref.Digest.Hash()
+	whole := b.client.newBody(r, r.ContentLength)
+	sum := b.ref.Digest.Hash()
 	defer whole.Close()
 	if _, err := io.Copy(sum, whole); err != nil {
 		return err
@@ -42,6 +43,6 @@ func (b *blobRanges) checkLabel(ctx context.Context) error {
 	if !b.ref.Digest.Matches(sum) {
 		return encodingError(r)
 	}
-	b.e.gate.learn(func(l *learned) { l.mislabels = true })
+	b.e.learn(func(l *quirks) { l.mislabels = true })
 	return nil
 }

@@ -1,41 +1,76 @@
 package upstream
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/breaker"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/ratelimit"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/share"
 )
 
-// endpoint is one address of a registry. What is configured stands here, and what changes in its gate.
+// endpoint is one address of a registry. A fetch passes its breaker, each of the fetch's logins its quota, and each HTTP request its limiter.
+// Every part has a lock of its own.
 type endpoint struct {
 	base   *url.URL // without "/v2" and what follows it
 	prefix string   // put before repositories: "hub/" where the configured path was /v2/hub
 	origin origin
 	push   bool // tokens are to allow pushes too
-	gate   gate
-	meter  meter
+
+	breaker    *breaker.Breaker
+	quota      *quota.Quota
+	limiter    *ratelimit.Limiter
+	shares     *share.Policy // of the quota and the limiter
+	smallSlots semaphore
+
+	probeTarget  atomic.Pointer[content.Ref]
+	demotedUntil atomic.Pointer[time.Time]
+	denials      denialVerdict
+	blobs        blobHealth
+
+	learned
+	renewals tokenRenewals
+	meter    meter
 }
 
-func newEndpoint(s string) (*endpoint, error) {
+// parseEndpoint splits a configured URL into an endpoint's base and prefix.
+func parseEndpoint(s string) (base *url.URL, prefix string, err error) {
 	u, err := webURL(s)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, "", err
 	case u.RawQuery != "" || u.Fragment != "":
-		return nil, errors.New("the URL of an endpoint must end with its path")
+		return nil, "", errors.New("the URL of an endpoint must end with its path")
 	}
-	e := &endpoint{origin: originOf(u)}
 	path := strings.TrimRight(u.Path, "/")
 	if before, after, ok := strings.Cut(path+"/", "/v2/"); ok {
-		path, e.prefix = before, after
+		path = before
+		prefix = after
 	}
-	e.base = &url.URL{Scheme: e.origin.scheme, Host: u.Host, Path: path}
-	return e, nil
+	return &url.URL{Scheme: originOf(u).scheme, Host: u.Host, Path: path}, prefix, nil
+}
+
+func (c *registryClient) newEndpoint(base *url.URL, rate Pace) *endpoint {
+	e := &endpoint{base: base, origin: originOf(base), smallSlots: make(semaphore, maxSmallRequests)}
+	e.shares = &share.Policy{Registry: c.name, Reserve: c.conf.Reserve, Shares: c.conf.Shares, Log: c.shared.Log}
+	e.quota = quota.New(base.String(), e.shares, c.shared.signalSpending)
+	e.limiter = ratelimit.New(ratelimit.Rate(rate), e.shares)
+	e.breaker = breaker.New(c.shared.closing, breaker.Config{
+		Registry: c.name, Endpoint: e.origin.String(), Log: c.shared.Log,
+		Probe: func(ctx context.Context) breaker.Result { return c.probe(ctx, e) }, ProbeTimeout: c.deadlines.probe,
+	})
+	e.denials.log = c.shared.Log.WithLazy(zap.String("registry", c.name), zap.Stringer("endpoint", e.origin))
+	e.denials.judging = make(semaphore, 1)
+	return e
 }
 
 // url returns the URL of a resource of repo: tail is "manifests/latest", "blobs/sha256:…" or "tags/list".
@@ -66,49 +101,4 @@ func (e *endpoint) scope(q query) string {
 		scope += " repository:" + q.from + ":pull"
 	}
 	return scope
-}
-
-// learned is what an endpoint's answers have taught about it, beside its rate. The gate's mutex guards it.
-type learned struct {
-	mislabels bool              // it claims content encodings that it does not apply
-	content   bool              // it has sent some
-	heads     bool              // it has answered one for a manifest
-	oneRange  bool              // it ignores a request for several ranges
-	http2     bool              // it refuses to speak HTTP/1.1
-	tidepool  bool              // it has answered as one
-	login     challenge         // that it last asked for
-	repos     map[string]string // what its token server calls repositories, where that differs
-
-	noProbesUntil time.Time // it has answered a probe with 429
-}
-
-// maxNames is how many repositories with another name are kept.
-const maxNames = 1024
-
-// knows returns what is known, without the names of repositories.
-func (g *gate) knows() learned {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	l := g.learned
-	l.repos = nil
-	return l
-}
-
-// learn records something.
-func (g *gate) learn(something func(*learned)) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	something(&g.learned)
-}
-
-// called returns the name that e's token server has for a repository.
-func (e *endpoint) called(repo string) string {
-	e.gate.mu.Lock()
-	defer e.gate.mu.Unlock()
-	return cmp.Or(e.gate.learned.repos[repo], e.prefix+repo)
-}
-
-// call records the name that e's token server has for a repository.
-func (e *endpoint) call(repo, name string) {
-	e.gate.learn(func(l *learned) { l.repos = merge.Keep(l.repos, maxNames, repo, name) })
 }

@@ -18,7 +18,7 @@ func (h *hop) failure(r *response, reached requestStep, err error) error {
 		return context.Cause(r.ctx)
 	}
 	// net/http has no type for this timeout.
-	if h.client.deadlines.isPatient && strings.Contains(err.Error(), "timeout awaiting response headers") {
+	if !h.client.deadlines.hasExplicitHeader && strings.Contains(err.Error(), "timeout awaiting response headers") {
 		return h.client.pastLimit(r.host, stepResponse, "nothing arrived")
 	}
 	f := brokenAt(r.host, failedStep(reached, err), "%s", r.clean(h.describe(err)))
@@ -74,7 +74,7 @@ func (h *hop) describe(err error) string {
 	} else if errors.Is(err, io.EOF) {
 		text = "closed the connection without a response"
 	}
-	mayWantTLS := !h.isForeign() && h.e.origin.scheme == "http" && !h.e.gate.knows().content
+	mayWantTLS := !h.isForeign() && h.e.origin.scheme == "http" && !h.e.knows().content
 	if mayWantTLS && brokenOff(err) {
 		text += " (if it speaks TLS, write https://)"
 	}

@@ -15,10 +15,11 @@ func TestStoresOfRegistries(t *testing.T) {
 		"corp.azurecr.io":                                  "*.geo.azurecr.io",
 		"111122223333.dkr.ecr.eu-west-1.amazonaws.com":     "*.amazonaws.com",
 	} {
-		e, err := newEndpoint("https://" + host)
+		base, _, err := parseEndpoint("https://" + host)
 		if err != nil {
 			t.Fatal(err)
 		}
+		e := &endpoint{base: base, origin: originOf(base)}
 		if got := e.site().stores; !slices.Contains(got, store) {
 			t.Errorf("%s: %v, want %s", host, got, store)
 		}

@@ -12,11 +12,13 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Registries limit in two ways. The pull limit counts GETs of manifests for an account or an address, in windows of
-// hours, and the registry reports how many are left: pulls follows it. The other limit counts requests of every kind from
-// an address, and the registry only refuses: rate stays below it. Here is how they are read from answers.
+// hours, and the registry reports how many are left: package quota follows it. The other limit counts requests of every kind from
+// an address, and the registry only refuses: package ratelimit stays below it. This file reads both from responses.
 
 // counted reports whether q is subject to a pull limit.
 func (q query) counted() bool { return q.method == http.MethodGet && q.isForManifest() }
@@ -35,47 +37,40 @@ func sooner(a, b error) error {
 	return a
 }
 
-// note reads the pull limit from the answer to q, which was made with p's login.
-func (p *visit) note(q query, r *response) {
-	r.who, p.isDoubtful = p.login, r.StatusCode >= http.StatusInternalServerError
-	if r.foreign || r.StatusCode == http.StatusUnauthorized { // that was not asked as anybody
-		return
+// pullLimitOf reads Docker Hub's headers: "ratelimit-limit: 100;w=21600", "ratelimit-remaining: 76" and "docker-ratelimit-source: 192.0.2.7".
+// It returns nil without them.
+func pullLimitOf(header http.Header) *quota.Reading {
+	reading := readingOf(header.Get("Ratelimit-Limit"), header.Get("Ratelimit-Remaining"))
+	if reading != nil {
+		reading.Source = clean(header.Get("Docker-Ratelimit-Source"))
 	}
-	g, account := p.gate, p.login.account()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	isServed := q.isForManifest() && r.StatusCode == http.StatusOK
-	if isServed && account != "" && len(g.client.conf.Credentials) > 0 {
-		delete(g.pulls.all, "") // the anonymous limit matters only while the credentials are rejected
+	return reading
+}
+
+func readingOf(limitHeader, remainingHeader string) *quota.Reading {
+	limit, window, hasLimit := quantity(limitHeader)
+	remaining, _, hasRemaining := quantity(remainingHeader)
+	if !hasLimit || !hasRemaining {
+		return nil
 	}
-	if p.noteCentralLimit(r) {
-		return
+	return &quota.Reading{Limit: limit, Remaining: remaining, Window: window}
+}
+
+// quantity reads "100;w=21600".
+func quantity(s string) (n int64, window time.Duration, ok bool) {
+	first, more, _ := strings.Cut(s, ";")
+	n, ok = number(strings.TrimSpace(first))
+	for param := range strings.SplitSeq(more, ";") {
+		if v, found := strings.CutPrefix(strings.TrimSpace(param), "w="); found {
+			seconds, _ := number(v)
+			window = min(time.Duration(min(seconds, 1e9))*time.Second, quota.MaxWindow)
+		}
 	}
-	number := p.number
-	if number > 0 {
-		g.pullsAnswered.Add(1)
-	} else if p.pullsAnswered != g.pullsAnswered.Load() {
-		number = overtaken
-	}
-	isMetered := g.pulls.note(account, number, r.Header, q.counted() && r.StatusCode < 400)
-	l := g.pulls.all[account]
-	if l != nil && (isServed || isMetered && q.isForManifest()) {
-		l.exempt.note(q, isMetered)
-	}
-	if !isMetered {
-		return
-	}
-	p.charge(l, r)
-	isLow := l.Remaining == 0 || l.Remaining*100 <= l.Limit*int64(g.client.conf.Reserve)
-	if isLow && !l.isLow && !isClientAccount(account) {
-		g.client.shared.Log.Warn("an upstream's pull rate limit is down to its reserve; tidepool status shows who has spent it",
-			zap.String("registry", g.client.name), zap.Int64("remaining", l.Remaining), zap.Int64("limit", l.Limit))
-	}
-	l.isLow = isLow
+	return n, window, ok && n < quota.MaxPulls
 }
 
 // isPull reports whether r is a pull by Docker's manual, which counts one for each platform and none for an index. At the limit Docker
-// Hub refuses indexes too, which is why their requests pass the gate as pulls.
+// Hub refuses indexes too, which is why their requests need a reservation.
 func (r *response) isPull() bool {
 	return r.asked.counted() && r.StatusCode == http.StatusOK && !content.IsIndex(mediaType(r.Header))
 }
@@ -87,7 +82,7 @@ func (c *registryClient) limit(r *response) error {
 	if !r.refusesPull() {
 		c.count.limitedRequests.Add(1)
 		if l.Until.IsZero() {
-			l.Until = time.Now().Add(firstPause)
+			l.Until = time.Now().Add(timing.Short.First)
 		}
 		return l
 	}
@@ -97,13 +92,8 @@ func (c *registryClient) limit(r *response) error {
 	if c.scopeOf(r) != chain.Account {
 		return l
 	}
-	r.at.gate.mu.Lock()
-	defer r.at.gate.mu.Unlock()
-	if l := r.at.gate.pulls.of(r.who.account()); !l.counts(time.Now()) {
-		l.exempt = exemptions{hasBareHeads: true} // without figures, a missing header is no sign of an exemption
-	}
-	isNews := r.at.gate.pulls.of(r.who.account()).Refusals == 0
-	l.Until = r.at.gate.pulls.block(r.who.account(), l.Until)
+	var isNews bool
+	l.Until, isNews = r.at.quota.Block(r.who.account(), l.Until)
 	if isNews && r.who.caller == "" {
 		c.shared.Log.Warn("an upstream's pull rate limit is used up; tidepool status shows who has spent it",
 			zap.String("registry", c.name), zap.Error(l))

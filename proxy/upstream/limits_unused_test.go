@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
 )
 
 // whoever are registries that ask any registry there is, of which there are those that dial reaches.
@@ -84,7 +85,7 @@ func TestLimitsOfAnyUpstreamAreKept(t *testing.T) {
 
 // blockedFor is what is known of a registry that grants no pulls for a time.
 func blockedFor(name string, d time.Duration) savedEndpoint {
-	return savedEndpoint{Registry: name, URL: "https://" + name, Accounts: []accountLimit{{Blocked: time.Now().Add(d)}}}
+	return savedEndpoint{Registry: name, URL: "https://" + name, Accounts: []quota.Record{{Blocked: time.Now().Add(d)}}}
 }
 
 // Who is crowded out of those asked recently, by any number of names, is known again when it is asked again.

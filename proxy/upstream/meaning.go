@@ -41,7 +41,7 @@ var (
 //
 // Two things are found out before. A limit is known by 429 or by its code (limits.go). A 401 or 403 is final only when the login was sent,
 // if there is one, and was not refused itself (auth.go): that of tidepool is then an outage. Commands have the same table; for them no
-// endpoint is down by its status (gate_health.go).
+// endpoint is down by its status (attempt.go).
 var meanings = []struct {
 	first, last int
 	of          [questions]meaning

@@ -58,19 +58,12 @@ func (m *meter) rate() int64 {
 	return best
 }
 
-// blobBody returns the body of r, of which length bytes were announced. That of a tidepool is measured. done is called at its end.
-func (c *registryClient) blobBody(r *response, length int64, done func()) *body {
-	if !r.at.gate.knows().tidepool {
-		return newBody(r, length, c.count.read, done)
+// blobBody returns the body of r, of which length bytes were announced. That of a tidepool is measured.
+func (c *registryClient) blobBody(r *response, length int64) *body {
+	b := c.newBody(r, length)
+	if r.at.knows().tidepool {
+		b.meter = &r.at.meter
+		b.meter.add(time.Now(), 0, 1)
 	}
-	m := &r.at.meter
-	m.add(time.Now(), 0, 1)
-	count := func(n int) {
-		c.count.read(n)
-		m.add(time.Now(), n, 0)
-	}
-	return newBody(r, length, count, func() {
-		m.add(time.Now(), 0, -1)
-		done()
-	})
+	return b
 }

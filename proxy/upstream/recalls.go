@@ -18,7 +18,7 @@ const maxRecalls = 32 << 20
 func (r wiring) Tidepools(registry string) (origins []string) {
 	if c := r.configured[registry]; c != nil {
 		for _, e := range c.endpoints {
-			if e.gate.knows().tidepool {
+			if e.knows().tidepool {
 				origins = append(origins, e.origin.String())
 			}
 		}

@@ -60,8 +60,9 @@ func (c *registryClient) withAnonymousToken(ctx context.Context, e *endpoint, q 
 	if asked.repo == "" {
 		return r, nil
 	}
-	there := &endpoint{origin: originOf(u)}
-	there.gate.client, there.gate.at = c, there
+	r.buffer()
+	there := c.newEndpoint(&url.URL{Scheme: u.Scheme, Host: u.Host}, Pace{})
+	there.smallSlots = e.smallSlots
 	key := tokenKey{c.name, asked.realm, asked.service, "repository:" + asked.repo + ":pull", credential{}}
 	renewal := renewalKey{scope: r.host + " " + key.scope}
 	for rejected := Secret(""); ; {
@@ -78,10 +79,10 @@ func (c *registryClient) withAnonymousToken(ctx context.Context, e *endpoint, q 
 			return nil, err
 		}
 		if rejected != "" {
-			e.gate.endRenewal(renewal, r)
+			e.renewals.end(renewal, r)
 			return r, nil
 		}
-		if isFresh || !mayRefuseToken(r) || !e.gate.beginRenewal(ctx, renewal, pass) {
+		if isFresh || !mayRefuseToken(r) || !e.renewals.begin(ctx, renewal, pass) {
 			return r, nil
 		}
 		rejected = pass

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/ratelimit"
 )
 
 // Registries is the content.Source for all upstream registries.
@@ -50,7 +51,7 @@ func New(configs []Config, o Options) (*Registries, error) {
 	r.shared.closing, r.shared.close = context.WithCancelCause(context.Background())
 	r.shared.offline.Store(o.Offline)
 	r.shared.signalSpending()
-	r.shared.uplink.rate = r.shared.Uplink
+	r.shared.uplink = ratelimit.NewBandwidth(r.shared.Uplink)
 	r.shared.logins.Pause, r.shared.logins.Retry = makePause, makePause
 	r.shared.tokens.CallTimeout = longestCall
 	r.other, _ = simplelru.NewLRU(maxOther, r.retire) // these fail only for a size below 1
@@ -160,7 +161,7 @@ func (r *Registries) onDemand(name string) (*registryClient, error) {
 	}
 	if s, ok := r.savedLimits.Get(name); ok {
 		r.savedLimits.Remove(name)
-		one.endpoints[0].gate.restore(s)
+		one.endpoints[0].restore(s)
 	}
 	r.other.Add(name, one)
 	return one, nil
@@ -187,7 +188,7 @@ func (r *Registries) Close() error {
 func (r *Registries) Stats() []Stats {
 	var all []Stats
 	for _, one := range r.all() {
-		all = append(all, one.stats(time.Now()))
+		all = append(all, one.stats())
 	}
 	content.SortBy(all, func(a, b Stats) int { return strings.Compare(a.Registry, b.Registry) })
 	return all

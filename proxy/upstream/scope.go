@@ -11,7 +11,7 @@ import (
 // scopeOf decides what an error response applies to. Nothing wider is affected:
 //
 //	object      only this request fails
-//	repository  its cached content is withdrawn, unless control requests show a wider or a narrower cause (gate_refusals.go)
+//	repository  its cached content is withdrawn, unless control requests show a wider or a narrower cause (denials.go)
 //	account     its pulls are blocked, or its credentials are not used
 //	endpoint    the circuit breaker counts a failure, or all requests slow down
 func (c *registryClient) scopeOf(r *response) chain.Scope {

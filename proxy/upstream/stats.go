@@ -1,8 +1,6 @@
 package upstream
 
 import (
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,44 +46,27 @@ type AccountStats struct {
 	Ends             time.Time // when none are left if clients go on as in the last hour; zero: not foreseen
 }
 
-func (c *registryClient) stats(now time.Time) Stats {
+func (c *registryClient) stats() Stats {
 	s := Stats{
 		Registry: c.name,
 		Fetches:  len(c.slots),
 		Offline:  c.offlineError() != nil,
-		Refused:  c.refusedLogins(),
+		Refused:  c.logins.rejected(),
 	}
 	c.count.addTo(&s)
 	for _, e := range c.endpoints {
-		s.Endpoints = append(s.Endpoints, e.gate.stats(now))
+		s.Endpoints = append(s.Endpoints, e.stats())
 	}
 	return s
 }
 
-// stats returns the gate's state. Of accounts it has those with a known limit.
-func (g *gate) stats(now time.Time) EndpointStats {
-	s := g.state(now).EndpointStats
-	s.URL = g.at.base.String()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	s.Pace, s.Quiet = g.rate.kept(now)
-	for _, name := range slices.Sorted(maps.Keys(g.pulls.all)) {
-		if isClientAccount(name) {
-			continue
-		}
-		l := g.pulls.all[name]
-		others, _ := g.withOthers(name, l, now)
-		a := AccountStats{Account: name, Limit: -1, Remaining: -1, Source: l.Source}
-		if until := later(l.Blocked, others); now.Before(until) {
-			a.Blocked = until
-		}
-		if l.counts(now) {
-			a.Limit, a.Remaining = int(l.Limit), int(l.left())
-			a.Ends = l.spending.ends(reading{l.Said, l.Remaining}, time.Duration(l.Window)*time.Second)
-		}
-		if a.Limit >= 0 || !a.Blocked.IsZero() {
-			s.Accounts = append(s.Accounts, a)
-		}
+func (e *endpoint) stats() EndpointStats {
+	s := e.health()
+	rate, pausedUntil := e.limiter.Status()
+	s.Pace = Pace(rate)
+	s.Quiet = pausedUntil
+	for _, account := range e.quota.Status() {
+		s.Accounts = append(s.Accounts, AccountStats(account))
 	}
 	return s
 }
@@ -94,8 +75,6 @@ func (g *gate) stats(now time.Time) EndpointStats {
 type counters struct {
 	requests, pulls, failures, limitedPulls, limitedRequests, unasked, bytes atomic.Uint64
 }
-
-func (c *counters) read(n int) { c.bytes.Add(uint64(n)) }
 
 func (c *counters) addTo(s *Stats) {
 	s.Requests += c.requests.Load()
@@ -151,60 +130,4 @@ func (r *Registries) Others() Stats {
 		one.addTo(&s)
 	}
 	return s
-}
-
-// spending says since when pulls were counted, to foresee when none are left.
-type spending struct {
-	from, next reading
-	lowest     reading // the first reading of the number that is left now
-	burst      reading // when pulls began after a pause, and what was left burstTime later
-}
-
-// reading is how many pulls were left at a time.
-type reading struct {
-	at   time.Time
-	left int64
-}
-
-const (
-	// A forecast is made from the pulls of the last half hour to hour, if there were enough.
-	spendingPeriod, minSpendingTime = 30 * time.Minute, time.Minute
-	minSpent                        = 5
-	// Pulls within this time of the first one are one burst, such as a deployment. That says nothing about the hours after it.
-	burstTime = 5 * time.Minute
-)
-
-// note records how many pulls are left. More than before means that the registry has granted new ones.
-func (s *spending) note(now time.Time, left int64) {
-	r := reading{now, left}
-	switch {
-	case s.from.at.IsZero() || left > s.next.left:
-		*s = spending{from: r, next: r, lowest: r}
-	case now.Sub(s.next.at) >= spendingPeriod:
-		s.from, s.next = s.next, r
-	}
-	if left >= s.lowest.left {
-		return
-	}
-	switch {
-	case s.burst.at.IsZero() || now.Sub(s.lowest.at) >= spendingPeriod:
-		s.burst = r
-	case now.Sub(s.burst.at) < burstTime:
-		s.burst.left = left
-	}
-	s.lowest = r
-}
-
-// ends returns when no pulls are left if they go on as they did; zero: not within the window.
-func (s *spending) ends(last reading, window time.Duration) time.Time {
-	spent, took := s.from.left-last.left, last.at.Sub(s.from.at)
-	isSustained := min(spent, s.burst.left-last.left) >= minSpent
-	if !isSustained || took < minSpendingTime || last.left == 0 {
-		return time.Time{}
-	}
-	after := time.Duration(float64(took) / float64(spent) * float64(last.left))
-	if after > window {
-		return time.Time{}
-	}
-	return last.at.Add(after)
 }

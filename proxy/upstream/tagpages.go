@@ -137,7 +137,7 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	if err != nil {
 		return page, err
 	}
-	body := newBody(r, r.ContentLength, c.count.read, func() {})
+	body := c.newBody(r, r.ContentLength)
 	defer body.Close()
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
 		return page, broken("%s sent an unusable link to the next page of its list", e.origin)

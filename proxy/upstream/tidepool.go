@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
 )
 
 // ErrOnlyPulls means that the registry is a tidepool that has only copies of an upstream's images, and so takes no changes of them.
@@ -59,7 +59,7 @@ func tidepoolStatus(r *response) (statuses []string, isTidepool bool) {
 // markForCentralCache adds what another tidepool needs to know about a request: see package chain. The priority cannot wait until
 // the endpoint is known to be one, because a burst of first requests would spend the central cache's reserve.
 func (e *endpoint) markForCentralCache(ctx context.Context, header http.Header) {
-	known := e.gate.knows()
+	known := e.knows()
 	mayBeTidepool := known.tidepool || !known.content && e.site().isZero()
 	if mark := priorityOf(ctx); mark != "" && mayBeTidepool {
 		header.Set(chain.PriorityHeader, mark)
@@ -79,21 +79,15 @@ func priorityOf(ctx context.Context) string {
 	return ""
 }
 
-// noteCentralLimit records how many pulls a central cache has left for this site, and whether r has cost one. The limit is only shown:
-// the central cache enforces it, since it alone knows what it has. The gate's mutex must be held.
-func (p *visit) noteCentralLimit(r *response) (isReported bool) {
-	limit, window, hasLimit := quantity(r.Header.Get(chain.LimitHeader))
-	remaining, _, hasRemaining := quantity(r.Header.Get(chain.RemainingHeader))
-	if !hasLimit || !hasRemaining {
-		return false
-	}
-	l := p.gate.pulls.of(p.login.account())
-	l.accountLimit = accountLimit{Account: l.Account, Limit: limit, Remaining: remaining, Window: int64(window / time.Second), Said: time.Now()}
-	l.reported = true // so it is neither saved nor told to members, which might enforce it
-	delete(l.flying, p.number)
+// centralLimitOf returns how many pulls a central cache has left for this site, or nil if it does not say.
+func centralLimitOf(header http.Header) *quota.Reading {
+	return readingOf(header.Get(chain.LimitHeader), header.Get(chain.RemainingHeader))
+}
+
+// hasCostCentralCache reports whether a central cache had to fetch the content of a response.
+func hasCostCentralCache(r *response) bool {
 	statuses, _ := tidepoolStatus(r)
-	p.isCounted = r.isPull() && slices.ContainsFunc(statuses, func(status string) bool {
+	return slices.ContainsFunc(statuses, func(status string) bool {
 		return strings.Contains(status, "detail=upstream") || strings.Contains(status, "detail=changed")
 	})
-	return true
 }

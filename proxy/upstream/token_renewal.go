@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/merge"
@@ -38,26 +39,32 @@ type renewal struct {
 	when     time.Time
 }
 
-// beginRenewal reports whether a refused token is to be replaced. Requests that were refused with the same token share one renewal.
-func (g *gate) beginRenewal(ctx context.Context, key renewalKey, refused Secret) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	last := g.renewals[key]
+// tokenRenewals are the recent renewals at one endpoint.
+type tokenRenewals struct {
+	mu   sync.Mutex
+	last map[renewalKey]renewal
+}
+
+// begin reports whether a refused token is to be replaced. Requests that were refused with the same token share one renewal.
+func (t *tokenRenewals) begin(ctx context.Context, key renewalKey, refused Secret) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := t.last[key]
 	isPaused := time.Since(last.when) < renewalPause && ctx.Value(mustRenewKey{}) == nil
 	if !isPaused {
-		g.renewals = merge.Keep(g.renewals, maxMarks, key, renewal{refused, time.Now()})
+		t.last = merge.Keep(t.last, maxMarks, key, renewal{refused, time.Now()})
 	}
 	return !isPaused || last.replaced == refused
 }
 
-// endRenewal ends the pause if the new token is accepted, since the request was not a denied one then.
-func (g *gate) endRenewal(key renewalKey, r *response) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// end ends the pause if the new token is accepted, since the request was not a denied one then.
+func (t *tokenRenewals) end(key renewalKey, r *response) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if r.StatusCode < http.StatusBadRequest || r.StatusCode == http.StatusNotFound {
-		delete(g.renewals, key)
-	} else if last, ok := g.renewals[key]; ok {
-		g.renewals[key] = renewal{when: last.when} // the token server may have issued the same token again
+		delete(t.last, key)
+	} else if last, ok := t.last[key]; ok {
+		t.last[key] = renewal{when: last.when} // the token server may have issued the same token again
 	}
 }
 
@@ -74,7 +81,7 @@ func (d *loginRequest) shouldRenew(ctx context.Context, r *response) bool {
 		return true // clients would request as many tokens without tidepool, and expect a new permission to apply at once
 	}
 	d.renewal = renewalKey{d.e.scope(d.q), d.in.login.unread(), strings.Contains(r.Header.Get("WWW-Authenticate"), "invalid_token")}
-	return d.e.gate.beginRenewal(ctx, d.renewal, d.sent.header)
+	return d.e.renewals.begin(ctx, d.renewal, d.sent.header)
 }
 
 // renew prepares the repetition of a request whose token r has refused. If r names another token server, that may be a gateway's, so the

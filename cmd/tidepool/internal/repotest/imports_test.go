@@ -185,8 +185,20 @@ var importRules = []importRule{
 	{"proxy/plain", nil, nil, "it serves requests as net/http does, and knows nothing of what they are for"},
 	{"proxy/internal/fair", nil, nil, "it divides a limit among clients, and knows neither what the limit counts nor the time"},
 	{"proxy/internal/chain", nil, nil, "it names the headers that both ends of a chain use"},
+	{"proxy/upstream/internal/timing", nil, nil, "it only computes times"},
+	{"proxy/upstream/internal/share", []string{"cache/content", "proxy/internal/fair"}, []string{"go.uber.org/zap"},
+		"the rate limiter and the quota share it, so it knows neither"},
+	{"proxy/upstream/internal/breaker", []string{"cache/content", "cache/system", "proxy/upstream/internal/timing"}, []string{"go.uber.org/zap"},
+		"it judges outcomes, and knows neither HTTP nor limits"},
+	{"proxy/upstream/internal/ratelimit", []string{
+		"cache/content", "cache/system", "proxy/internal/fair", "proxy/upstream/internal/share", "proxy/upstream/internal/timing",
+	}, nil, "it says when to send, and sends nothing"},
+	{"proxy/upstream/internal/quota", []string{
+		"cache/content", "cache/merge", "proxy/internal/fair", "proxy/upstream/internal/share", "proxy/upstream/internal/timing",
+	}, []string{"go.uber.org/zap"}, "it counts pulls, and sends nothing"},
 	{"proxy/upstream", []string{
-		"cache/backpressure",
+		"cache/backpressure", "proxy/upstream/internal/breaker", "proxy/upstream/internal/quota", "proxy/upstream/internal/ratelimit",
+		"proxy/upstream/internal/share", "proxy/upstream/internal/timing",
 		"cache/content", "cache/retry", "cache/merge", "cache/textfile", "cache/system", "proxy/internal/chain", "proxy/internal/fair",
 	}, []string{
 		"go.uber.org/zap", "github.com/golang-jwt/jwt/v5", "github.com/google/go-containerregistry", "github.com/hashicorp/golang-lru/v2",

@@ -62,11 +62,10 @@ var waits = map[string]string{
 	"inflight.Await":           "for memory, while it watches for transfers that have stalled",
 	"inuse.awaitCalm":          "for members that may be restarting",
 	"node.Close":               "for connections to end",
+	"ratelimit.awaitShare":     "for room in a client's share of the request rate",
 	"receiver.awaitFlights":    "for a layer that was just downloaded to be stored",
 	"receiver.find":            "for a delta to be made, while the layer is downloaded",
-	"upstream.await":           "for a response, while it repeats the request beside the first one, which has not failed",
 	"upstream.firstConnection": "between the starts of connections to different addresses",
-	"upstream.awaitShare":      "for room in a client's share of the request rate",
 	"warm.waitOpen":            "for the hours in which it may fetch"}
 
 // A loop that sleeps, in a function whose caller waits for its result, is how one would write a retry of one's own.

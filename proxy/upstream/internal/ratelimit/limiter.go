@@ -1,0 +1,199 @@
+// Package ratelimit paces the traffic to an upstream: Limiter its requests, and Bandwidth its bytes. Both serve the most urgent caller first.
+package ratelimit
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/share"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
+)
+
+// Limiter limits the rate of HTTP requests to an endpoint and its token server, for registries that count requests by address. It keeps to the
+// configured rate, or else to one that it learns from 429 responses.
+type Limiter struct {
+	policy *share.Policy
+	total  Rate // as configured for the whole cluster
+
+	queue
+	schedule schedule
+	ledger   fair.Ledger // who has used this process's part of the rate
+}
+
+// New returns a limiter for a configured rate, which may be zero.
+func New(rate Rate, policy *share.Policy) *Limiter {
+	l := &Limiter{policy: policy, total: rate, schedule: schedule{configured: rate}}
+	l.admit = l.send
+	return l
+}
+
+// Request describes an HTTP request that is about to be sent. Its urgency is that of its context.
+type Request struct {
+	Client   fair.Client // who has caused it
+	IsShared bool        // other clients may depend on it too, as on a download, so it counts against a share but does not wait for one
+	Since    time.Time   // when its client began to wait, which may have been several requests ago
+	Deadline time.Time   // when its client stops waiting
+}
+
+// Wait blocks until a request may be sent, and returns that time, which the caller passes to Succeeded or Throttled. As soon as it is clear
+// that the request would miss its deadline, Wait returns a *content.LimitedError.
+func (l *Limiter) Wait(ctx context.Context, req Request) (sent time.Time, err error) {
+	turn, err := l.awaitShare(ctx, req)
+	if err != nil {
+		return time.Time{}, err
+	}
+	w := &waiter{ctx: ctx, level: turn.level, since: req.Since, deadline: req.Deadline, done: make(chan struct{})}
+	if l.enqueue(w) {
+		expired := time.NewTimer(time.Until(req.Deadline))
+		defer expired.Stop()
+		select {
+		case <-w.done:
+		case <-expired.C:
+		case <-ctx.Done():
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.settle(turn, !w.admitted.IsZero())
+	if !w.admitted.IsZero() {
+		return w.admitted, nil
+	}
+	l.remove(w)
+	l.dispatch()
+	if ctx.Err() != nil {
+		return time.Time{}, context.Cause(ctx)
+	}
+	return time.Time{}, l.refusal(w)
+}
+
+// enqueue adds w to the queue, unless it would miss its deadline.
+func (l *Limiter) enqueue(w *waiter) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	l.schedule.prune(now)
+	if l.wouldBeLate(now, w, l.ahead(w)) {
+		return false
+	}
+	l.add(w)
+	return true
+}
+
+func (l *Limiter) wouldBeLate(now time.Time, w *waiter, ahead int) bool {
+	at := l.schedule.next(now, w.urgency(), ahead)
+	return at.After(now) && at.After(w.deadline)
+}
+
+func (l *Limiter) refusal(w *waiter) error {
+	now := time.Now()
+	until := timing.Later(w.deadline, l.schedule.next(now, w.urgency(), l.ahead(w)))
+	err := &content.LimitedError{Registry: l.policy.Registry, Of: content.LimitOnRequests, Until: until}
+	if !now.Before(l.schedule.pausedUntil) {
+		err.Detail = "too many requests are waiting for its rate limit (requests)"
+	}
+	return err
+}
+
+func (l *Limiter) send(now time.Time, w *waiter) time.Time {
+	at := l.schedule.next(now, w.urgency(), 0)
+	if !at.After(now) {
+		w.admitted = now
+		l.schedule.recordSent(now)
+	}
+	return at
+}
+
+// Succeeded records that the endpoint has not throttled a request.
+func (l *Limiter) Succeeded(sent time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.schedule.recordSuccess(sent, time.Now())
+	l.dispatch()
+}
+
+// Throttled records that the endpoint has refused a request because of its rate limit. retryAfter is zero if it has not said for how long.
+func (l *Limiter) Throttled(sent, retryAfter time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.schedule.recordThrottle(sent, retryAfter, time.Now())
+	l.evictLate()
+}
+
+// Pause holds back all requests because another member was throttled. Unlike Throttled, it does not affect the learned rate.
+func (l *Limiter) Pause(until time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if until.After(time.Now()) && until.After(l.schedule.pausedUntil) {
+		l.schedule.pausedUntil = until
+		l.evictLate()
+	}
+}
+
+// evictLate releases the waiters that a new pause would keep past their deadline.
+func (l *Limiter) evictLate() {
+	now := time.Now()
+	remaining := 0
+	for _, w := range slices.SortedStableFunc(slices.Values(l.waiting), byPriority) {
+		if !l.wouldBeLate(now, w, remaining) {
+			remaining++
+			continue
+		}
+		l.remove(w)
+		close(w.done)
+	}
+	l.dispatch()
+}
+
+// Divide gives this process its part of the configured rate among a number of members, but at least one request per window.
+func (l *Limiter) Divide(members int) {
+	if !l.IsConfigured() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.schedule.configured.Requests = max(1, l.total.Requests/max(1, members))
+	l.dispatch()
+}
+
+// IsConfigured reports whether the operator has set a rate.
+func (l *Limiter) IsConfigured() bool { return l.total.Requests > 0 }
+
+// HasHeadroom reports whether optional requests can be afforded: none is waiting, and at least half of the rate is unused. A learned rate has
+// no headroom, since it was just exceeded.
+func (l *Limiter) HasHeadroom() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := &l.schedule
+	now := time.Now()
+	s.prune(now)
+	if len(l.waiting) > 0 || s.learnedRate(now) > 0 || now.Before(s.pausedUntil) {
+		return false
+	}
+	return s.configured.Requests == 0 || 2*(len(s.sent)+1) <= s.configured.Requests
+}
+
+// RetryAfter returns the end of the last pause that the endpoint has asked this process for.
+func (l *Limiter) RetryAfter() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.schedule.retryAfter
+}
+
+// Status returns the rate in force, whether configured or learned, and the end of the current pause. Each is zero if there is none.
+func (l *Limiter) Status() (rate Rate, pausedUntil time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := &l.schedule
+	now := time.Now()
+	if now.Before(s.pausedUntil) {
+		pausedUntil = s.pausedUntil
+	}
+	if learned := s.learnedRate(now); s.configured.Requests == 0 && learned > 0 {
+		return Rate{int(learned * 60), time.Minute}, pausedUntil
+	}
+	return s.configured, pausedUntil
+}

@@ -1,0 +1,132 @@
+package upstream
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/breaker"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
+)
+
+// A refused login is suspended for a while, because registries lock accounts after too many failures. Meanwhile, public
+// content is fetched anonymously (anonymous.go).
+
+// loginStatuses remembers what a registry has said to each login, at any of its endpoints.
+type loginStatuses struct {
+	marks simplelru.LRUCache[credential, mark]
+}
+
+func newLoginStatuses() (s loginStatuses) {
+	s.marks, _ = lru.New[credential, mark](maxMarks) // fails only for a size below 1
+	return s
+}
+
+// mark is whether a registry accepted a login.
+type mark struct {
+	accepted bool
+	refusals int       // in a row
+	parked   time.Time // until then it is not shown
+	at       *endpoint // which said so
+	when     time.Time
+}
+
+const (
+	// guestPark is how long a client's refused login is not sent again. A node that pulls twenty images with a wrong
+	// password fails twenty times. A new password is tried at once.
+	guestPark = 30 * time.Second
+	maxMarks  = 4096
+)
+
+var errSuspended = errors.New("was rejected")
+
+// suspended returns an error if l was refused a short time ago.
+func (s loginStatuses) suspended(l credential) error {
+	if m, _ := s.marks.Get(l.unread()); time.Now().Before(m.parked) {
+		return fmt.Errorf("%s %w; it will be retried at %s", l.name(), errSuspended, m.parked.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// wasRejected reports whether l was rejected the last time. Its next request will probably end in an anonymous retry, which has its own
+// pull rate limit.
+func (s loginStatuses) wasRejected(l credential) bool {
+	m, _ := s.marks.Peek(l)
+	return m.refusals > 0 && !l.anonymous()
+}
+
+// accepted reports whether l was accepted the last time.
+func (s loginStatuses) accepted(l credential) bool {
+	m, _ := s.marks.Get(l)
+	return m.accepted
+}
+
+// accept records that l was accepted.
+func (s loginStatuses) accept(e *endpoint, l credential) {
+	if !l.anonymous() && l.caller == "" {
+		s.marks.Add(l, mark{accepted: true, at: e, when: time.Now()})
+	}
+}
+
+// unread returns l without what must not be stored of a client's login.
+func (l credential) unread() credential {
+	if l.caller != "" {
+		return credential{caller: l.caller}
+	}
+	return l
+}
+
+// suspend suspends l, longer after each refusal in a row. It returns false if a concurrent request has already done so.
+func (s loginStatuses) suspend(e *endpoint, l credential) (pause time.Duration, first bool) {
+	l, now := l.unread(), time.Now()
+	m, _ := s.marks.Get(l)
+	if now.Before(m.parked) {
+		return 0, false
+	}
+	pause = timing.Long.After(m.refusals + 1)
+	if l.caller != "" {
+		pause = guestPark
+	}
+	s.marks.Add(l, mark{refusals: m.refusals + 1, parked: now.Add(pause), at: e, when: now})
+	return pause, true
+}
+
+// reportRejected lists credentials as rejected without suspending them, because they may still work for other repositories. l may be nil.
+func (s loginStatuses) reportRejected(e *endpoint, l *credential) {
+	if l == nil {
+		return
+	}
+	m, _ := s.marks.Get(*l)
+	m.at = e
+	m.when = time.Now()
+	m.parked = timing.Later(m.parked, m.when)
+	s.marks.Add(*l, m)
+}
+
+// rejected returns the names of our credentials that were rejected lately. For each username at an endpoint the last word counts: its
+// password may have been replaced since.
+func (s loginStatuses) rejected() []string {
+	type account struct {
+		at       *endpoint
+		username string
+	}
+	last := map[account]mark{}
+	for _, l := range s.marks.Keys() { // the oldest first
+		m, _ := s.marks.Peek(l)
+		if a := (account{m.at, l.username}); l.caller == "" && !m.when.Before(last[a].when) {
+			last[a] = m
+		}
+	}
+	var names []string
+	for a, m := range last {
+		if time.Now().Before(m.parked.Add(breaker.ReportedFor)) { // the end of the pause is no sign that they work again
+			names = append(names, credential{username: a.username}.name())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

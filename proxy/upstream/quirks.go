@@ -1,0 +1,72 @@
+package upstream
+
+import (
+	"cmp"
+	"sync"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/merge"
+)
+
+// quirks are what an endpoint's responses have taught about it.
+type quirks struct {
+	mislabels bool      // it claims content encodings that it does not apply
+	content   bool      // it has sent some
+	heads     bool      // it has answered one for a manifest
+	oneRange  bool      // it ignores a request for several ranges
+	http2     bool      // it refuses to speak HTTP/1.1
+	tidepool  bool      // it has answered as one
+	login     challenge // that it last asked for
+
+	noChecksUntil time.Time // it has answered a visibility check with 429
+}
+
+// learned guards an endpoint's quirks, and those of its repositories.
+type learned struct {
+	mu      sync.Mutex
+	quirks  quirks
+	repos   map[string]string    // what its token server calls repositories, where that differs
+	private map[string]time.Time // paths that an anonymous retry was refused, and when
+}
+
+// maxNames limits each of those maps.
+const maxNames = 1024
+
+func (l *learned) knows() quirks {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.quirks
+}
+
+func (l *learned) learn(change func(*quirks)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	change(&l.quirks)
+}
+
+// called returns the name that e's token server has for a repository.
+func (e *endpoint) called(repo string) string {
+	e.learned.mu.Lock()
+	defer e.learned.mu.Unlock()
+	return cmp.Or(e.repos[repo], e.prefix+repo)
+}
+
+// call records the name that the token server has for a repository.
+func (l *learned) call(repo, name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.repos = merge.Keep(l.repos, maxNames, repo, name)
+}
+
+// isPrivate reports whether an anonymous retry was denied a moment ago, so that the retries of a download need not repeat it.
+func (l *learned) isPrivate(path string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.private[path]) < verdictFor
+}
+
+func (l *learned) notePrivate(path string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.private = merge.Keep(l.private, maxNames, path, time.Now())
+}

@@ -1,0 +1,81 @@
+package upstream
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
+	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/ratelimit"
+)
+
+// Pace is a number of requests that is never exceeded in any window. The zero Pace is no limit.
+type Pace struct {
+	Requests int
+	Window   time.Duration
+}
+
+// longestTurn is how long background work waits for the rate limit, and a client for a download slot. Clients give up after 30 seconds without
+// a response, and would not know why.
+const longestTurn = 15 * time.Second
+
+type sinceKey struct{}
+
+// waitingSince records since when a client has been waiting. It may need several requests, each of which may wait for the rate limit.
+func waitingSince(ctx context.Context, t time.Time) context.Context {
+	return context.WithValue(ctx, sinceKey{}, t)
+}
+
+// forBlob is in the context of all requests that fetch a blob.
+type forBlob struct{}
+
+// sendThrottled sends an HTTP request when the endpoint's rate limiter allows it. After a 429, the request queues again for as long as its
+// client can wait.
+func (c *registryClient) sendThrottled(ctx context.Context, e *endpoint, send func() (*response, error)) (*response, error) {
+	var throttled *content.LimitedError
+	for {
+		queued := time.Now()
+		sent, err := c.awaitTurn(ctx, e)
+		c.waited(ctx, forLimit, queued)
+		limit, isLimit := errors.AsType[*content.LimitedError](err)
+		switch {
+		case isLimit && (throttled == nil || limit.Personal):
+			return nil, c.notSent(limit)
+		case isLimit: // The registry's own words say more.
+			throttled.Until = limit.Until
+			return nil, throttled
+		case err != nil:
+			return nil, err
+		}
+		r, err := send()
+		if err != nil || !r.isLimit() || c.scopeOf(r) != chain.Endpoint {
+			e.limiter.Succeeded(sent)
+			return r, err
+		}
+		c.count.limitedRequests.Add(1)
+		throttled = c.limitOnRequests(r)
+		e.limiter.Throttled(sent, throttled.Until)
+		c.shared.signalChange()
+	}
+}
+
+func (c *registryClient) awaitTurn(ctx context.Context, e *endpoint) (sent time.Time, err error) {
+	since, ok := ctx.Value(sinceKey{}).(time.Time)
+	if !ok {
+		since = time.Now()
+	}
+	maxWait := longestTurn
+	if !isBackground(ctx) { // The margin keeps a request that could be sent just in time from being refused.
+		maxWait = max(0, c.shared.Hold) * 6 / 5
+	}
+	return e.limiter.Wait(ctx, ratelimit.Request{
+		Client: spenderOf(ctx), IsShared: ctx.Value(forBlob{}) != nil, Since: since, Deadline: since.Add(maxWait),
+	})
+}
+
+// notSent returns the error for a request that a known limit has held back. It says nothing new about the endpoint.
+func (c *registryClient) notSent(limit *content.LimitedError) *upstreamError {
+	c.count.unasked.Add(1)
+	return &upstreamError{kind: limit, text: limit.Error(), unasked: true}
+}
