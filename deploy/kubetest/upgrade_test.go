@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestLifeOfADefaultRelease starts with the last release and without the recipe, and ends with an uninstall.
+// TestLifeOfADefaultRelease starts with release 1.0.0 and without the recipe, and ends with an uninstall.
 func TestLifeOfADefaultRelease(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 3), kind: "StatefulSet"}
@@ -45,6 +45,7 @@ func TestUpgradesFromEarlierCharts(t *testing.T) {
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
 	first := r.publishEarlier("083af2e1", "1.0.0")
 	r.publishEarlier("8fa1b67c", "1.1.0")
+	r.publishEarlier("a4da7727", "1.2.0")
 	image := r.publish("2.0.0")
 	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=16Mi,service.type=NodePort," +
 		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
@@ -58,7 +59,9 @@ func TestUpgradesFromEarlierCharts(t *testing.T) {
 		r.step("installed %s", version)
 	}
 	for _, from := range []struct{ version, flags string }{
-		{"1.1.0", values}, {"1.1.0", "--reuse-values"}, {"1.0.0", values}, {"1.0.0", "--reuse-values"},
+		{"1.2.0", values}, {"1.2.0", "--reuse-values"},
+		{"1.1.0", values}, {"1.1.0", "--reuse-values"},
+		{"1.0.0", values}, {"1.0.0", "--reuse-values"},
 	} {
 		install(from.version, "")
 		r.upgrade(from.flags, image)

@@ -129,6 +129,7 @@ var _ error = content.ErrOffline
 var _ error = content.ErrPending
 var _ error = content.ErrRecalled
 var _ error = content.ErrRefusing
+var _ error = content.ErrTimedOut
 var _ error = content.ErrUnavailable
 var _ error = content.ErrUnchanged
 var _ error = content.ErrUnsigned
@@ -400,6 +401,7 @@ func _(v string) string                   { return content.Requester{Address: v}
 func _(v string) string                   { return content.Requester{Agent: v}.Agent }
 func _(v string) string                   { return content.Requester{Share: v}.Share }
 func _(v bool) bool                       { return content.Requester{Bulk: v}.Bulk }
+func _(v bool) bool                       { return content.Requester{Runs: v}.Runs }
 func _(v content.Purpose) content.Purpose { return content.Requester{Purpose: v}.Purpose }
 
 var _ func(ctx context.Context) content.Requester = content.RequesterOf

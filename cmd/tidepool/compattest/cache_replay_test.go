@@ -15,5 +15,6 @@ func _(v *replay.Disk) func(at time.Time, parts ...content.Digest) (completed []
 	return v.Pulled
 }
 func _(v *replay.Disk) func(g content.Digest, size int64) (hit bool, err error) { return v.Request }
+func _(v *replay.Disk) func(isBulk bool)                                        { return v.SetBulk }
 
 var _ func(ctx context.Context, dir string, budget int64) (*replay.Disk, error) = replay.New

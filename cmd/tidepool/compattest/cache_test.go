@@ -1116,3 +1116,5 @@ var _ func(ctx context.Context) context.Context = cache.WithKeep
 var _ func(ctx context.Context, l cache.Login) context.Context = cache.WithLogin
 var _ func(ctx context.Context) context.Context = cache.WithSpare
 var _ func(ctx context.Context, u cache.Urgency) context.Context = cache.WithUrgency
+
+func _(v bool) bool { return cache.InUseProblem{IsOfOnePart: v}.IsOfOnePart }

@@ -170,6 +170,7 @@ var _ cluster.Doing
 func _(v int64) int64                         { return cluster.Doing{Busy: v}.Busy }
 func _(v int64) int64                         { return cluster.Doing{Disk: v}.Disk }
 func _(v int64) int64                         { return cluster.Doing{Budget: v}.Budget }
+func _(v time.Time) time.Time                 { return cluster.Doing{Now: v}.Now }
 func _(v string) string                       { return cluster.Doing{Offline: v}.Offline }
 func _(v []cluster.Rollout) []cluster.Rollout { return cluster.Doing{Rollouts: v}.Rollouts }
 
@@ -458,6 +459,7 @@ func _(v func(registry string) bool) func(registry string) bool {
 func _(v int) int                                                         { return cluster.Router{Replicas: v}.Replicas }
 func _(v int64) int64                                                     { return cluster.Router{RepairRate: v}.RepairRate }
 func _(v *zap.Logger) *zap.Logger                                         { return cluster.Router{Log: v}.Log }
+func _(v func(content.Ref) bool) func(content.Ref) bool                   { return cluster.Router{IsPinned: v}.IsPinned }
 func _(v *cluster.Router) func(ctx context.Context, path string) [][]byte { return v.AskAll }
 func _(v *cluster.Router) func(ctx context.Context, repo content.Ref, path string) [][]byte {
 	return v.AskHolders

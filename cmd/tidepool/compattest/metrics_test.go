@@ -173,6 +173,7 @@ func _(v func() metrics.Logins) func() metrics.Logins         { return metrics.S
 func _(v func() bool) func() bool                             { return metrics.Sources{Refused: v}.Refused }
 func _(v func() map[string]int) func() map[string]int         { return metrics.Sources{Vanished: v}.Vanished }
 func _(v func() *cache.InUseReport) func() *cache.InUseReport { return metrics.Sources{InUse: v}.InUse }
+func _(v func() int) func() int                               { return metrics.Sources{LostImages: v}.LostImages }
 func _(v func() int) func() int                               { return metrics.Sources{HeldBack: v}.HeldBack }
 func _(v func() bool) func() bool                             { return metrics.Sources{BucketDown: v}.BucketDown }
 func _(v func() map[string]uint64) func() map[string]uint64 {

@@ -70,6 +70,9 @@ func _(v func(client *access.Identity, repo content.Ref) bool) func(client *acce
 func _(v func(client *access.Identity, registry string) string) func(client *access.Identity, registry string) string {
 	return proxy.Handler{ShareOf: v}.ShareOf
 }
+func _(v func(tag content.Ref) (endpoint string)) func(tag content.Ref) (endpoint string) {
+	return proxy.Handler{AnsweredBy: v}.AnsweredBy
+}
 func _(v func(registry string, site content.Requester) (left int, limit int, window time.Duration)) func(registry string, site content.Requester) (left int, limit int, window time.Duration) {
 	return proxy.Handler{PullsLeft: v}.PullsLeft
 }

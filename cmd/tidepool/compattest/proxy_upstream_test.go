@@ -50,6 +50,7 @@ func _(v string) string                 { return upstream.Config{ServerCert: v}.
 func _(v bool) bool                     { return upstream.Config{InsecureSkipVerify: v}.InsecureSkipVerify }
 func _(v bool) bool                     { return upstream.Config{Push: v}.Push }
 func _(v bool) bool                     { return upstream.Config{Offline: v}.Offline }
+func _(v time.Duration) time.Duration   { return upstream.Config{Timeout: v}.Timeout }
 func _(v int) int                       { return upstream.Config{Fetches: v}.Fetches }
 func _(v int) int                       { return upstream.Config{Connections: v}.Connections }
 func _(v int64) int64                   { return upstream.Config{Limit: v}.Limit }
@@ -206,6 +207,7 @@ func _(v bool) bool                          { return upstream.ProxyError{HasLog
 func _(v *upstream.ProxyError) func() string { return v.Error }
 func _(v *upstream.ProxyError) func() string { return v.Remedy }
 
+var _ func(r *http.Request) (*url.URL, error) = upstream.ProxyFromEnvironment
 var _ upstream.Registries
 
 func _(v *upstream.Registries) func(n int)                                      { return v.Among }
