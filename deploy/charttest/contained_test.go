@@ -117,7 +117,7 @@ func contain(t *testing.T, p core.PodSpec, c core.Container, files map[string]st
 	if os.Geteuid() != 0 {
 		lacks(t, "a container needs root")
 	}
-	bin, err := programtest.Binary()
+	bin, err := programtest.StaticBinary()
 	must(t, err)
 	image := t.TempDir() // as the Dockerfile has it
 	for _, dir := range []string{"usr/bin", "etc/ssl/certs", "proc", "dev", "tmp", "var/lib/tidepool"} {

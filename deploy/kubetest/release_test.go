@@ -29,7 +29,7 @@ type release struct {
 
 // publish releases this checkout, and returns its image.
 func (c *cluster) publish(version string) string {
-	binary, err := programtest.Binary()
+	binary, err := programtest.StaticBinary()
 	c.must(err)
 	return c.rig("publish", binary, chartDir, version)
 }

@@ -38,7 +38,7 @@ func TestExportSelf(t *testing.T) {
 	if !testenv.InNetwork(t, "docker-registry", "skopeo", "unshare") {
 		return
 	}
-	bin, err := programtest.Binary() // static, as the installer requires
+	bin, err := programtest.StaticBinary() // as the installer requires
 	must(t, err)
 	medium := t.TempDir()
 	private, _ := keyPair(t, t.TempDir())

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,7 +18,6 @@ func TestCertOfClients(t *testing.T) {
 	needsRoot(t)
 	bin, err := program()
 	must(t, err)
-	must(t, os.Setenv("TIDEPOOL_BINARY", bin)) // for the test in that network
 	if !testenv.InNetwork(t, programs...) {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -50,7 +51,7 @@ func newDockerHost(t *testing.T, page string, programs ...string) *guide {
 // onDockerHost runs commands in g.shared. Each must succeed, and all processes end with them.
 func (g *guide) onDockerHost(script string) {
 	g.t.Helper()
-	bin, err := program()
+	bin, err := programtest.StaticBinary() // the image has no C library
 	must(g.t, err)
 	ctx, cancel := context.WithTimeout(g.t.Context(), 10*time.Minute)
 	defer cancel()

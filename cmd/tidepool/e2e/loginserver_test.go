@@ -42,9 +42,8 @@ func inLoginNetwork(t *testing.T, programs ...string) bool {
 	t.Helper()
 	needs(t, programs...)
 	needsRoot(t)
-	bin, err := program()
+	_, err := program() // builds it once, outside of the network
 	must(t, err)
-	must(t, os.Setenv("TIDEPOOL_BINARY", bin)) // for the test in that network
 	if !testenv.InNetwork(t, programs...) {
 		return false
 	}

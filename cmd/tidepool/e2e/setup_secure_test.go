@@ -120,9 +120,8 @@ func TestSetupOfDocker(t *testing.T) {
 	testenv.Extended(t)
 	needs(t, "dockerd", "docker")
 	needsRoot(t)
-	bin, err := program()
+	_, err := program() // builds it once, outside of the network
 	must(t, err)
-	must(t, os.Setenv("TIDEPOOL_BINARY", bin)) // for the test in that network
 	if !testenv.InNetwork(t, "dockerd", "docker") {
 		return
 	}
