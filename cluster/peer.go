@@ -218,6 +218,9 @@ func (w contentWriter) Write(b []byte) (int, error) {
 
 func (w contentWriter) SetWriteDeadline(t time.Time) error { return w.line.SetWriteDeadline(t) }
 
+// FlushBeforeWait sends the header and any buffered bytes if the blob's next bytes take long. The next write reports any error.
+func (w contentWriter) FlushBeforeWait() { _ = w.line.Flush() }
+
 // refuse responds with an error and with what is known of the object.
 func (p *Peer) refuse(w http.ResponseWriter, a content.Answer, err error) {
 	if a.Size == 0 {

@@ -34,7 +34,8 @@ func (b *Blob) Arrived() int64 { return b.content.Arrived() }
 // content that is still being downloaded.
 //
 // It writes at most 16 MiB at a time, and sets a new write deadline each time if w has SetWriteDeadline. It uses
-// sendfile if w has a suitable ReadFrom.
+// sendfile if w has a suitable ReadFrom. If w has a method FlushBeforeWait(), SendRange calls it after waiting a second for
+// the source, so that a response's header is not held up.
 //
 // After an error the caller must abort the response, unless no byte was written: the response must not look complete.
 // If the bytes do not match the digest, the last ones are not sent and the error is ErrCorrupt. If the range is outside
