@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // fakeCache is all that a download needs beside a disk: the cache around it, and a source with one blob.
@@ -23,6 +24,7 @@ type fakeCache struct {
 	ref       content.Ref
 	sent      []byte         // what the source sends
 	via       string         // the member that sends it
+	delay     time.Duration  // before the source responds
 	pause     int            // how many bytes it sends before it waits for rest
 	rest      chan struct{}  // closed when it may go on
 	refused   content.Caller // whom the registry does not allow to read the blob
@@ -71,10 +73,17 @@ func read(t *testing.T, b *Blob) ([]byte, error) {
 	return got.Bytes(), errors.Join(err, b.Close())
 }
 
-func (c *fakeCache) Open(context.Context, content.Request, content.Want) (content.Answer, error) {
+func (c *fakeCache) Open(ctx context.Context, _ content.Request, _ content.Want) (content.Answer, error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.requests++
+	c.mu.Unlock()
+	select {
+	case <-time.After(c.delay):
+	case <-waiting.Overdue(ctx, time.Now()): // as a source does that waits for shared work
+		return content.Answer{}, waiting.GiveUp(ctx)
+	case <-ctx.Done():
+		return content.Answer{}, ctx.Err()
+	}
 	body := io.MultiReader(bytes.NewReader(c.sent[:c.pause]), waitingReader{c.rest}, bytes.NewReader(c.sent[c.pause:]))
 	return content.Answer{Desc: content.Desc{Size: int64(len(c.sent))}, Body: io.NopCloser(body), Via: c.via}, nil
 }

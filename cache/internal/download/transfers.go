@@ -143,7 +143,7 @@ func (w *follower) Wait(ctx context.Context, n int64) (there []content.Part, sum
 		case f.entry != nil:
 			return nil, 0, errNoMore(sum)
 		}
-		if err := f.await(ctx, w.reader, 1, 0); err != nil {
+		if err := f.await(ctx, w.reader, 1, nil); err != nil {
 			return nil, 0, err
 		}
 	}

@@ -256,7 +256,7 @@ func (f *download) proveWindow(ctx context.Context, b *Blob) error {
 		if !f.window.fullSince.IsZero() {
 			return fmt.Errorf("%s: %w", f.req.Ref, errCannotVerify)
 		}
-		if err := f.await(ctx, &b.reader, disk.NoEnd, 0); err != nil {
+		if err := f.await(ctx, &b.reader, disk.NoEnd, nil); err != nil {
 			return err
 		}
 	}
