@@ -43,7 +43,7 @@ func removeBlob(t *testing.T, dir string, d content.Digest) {
 }
 
 // behindPeer returns a site that has the first version. Its upstream passes on the centre's answers, but has its own for deltas.
-func behindPeer(t *testing.T, deltas http.HandlerFunc) (*origintest.Origin, site) {
+func behindPeer(t *testing.T, deltas http.HandlerFunc, adjust ...func(*plan)) (*origintest.Origin, site) {
 	t.Helper()
 	o := origintest.New()
 	centre := inBubble(t, o, plan{file: neverFresh})
@@ -63,7 +63,7 @@ func behindPeer(t *testing.T, deltas http.HandlerFunc) (*origintest.Origin, site
 	})}
 	go func() { _ = peer.Serve(l) }()
 	t.Cleanup(func() { _ = peer.Close() })
-	s := siteOf(t, centre, 0, func(p *plan) { p.registries["docker.io"] = "http://peer.test" })
+	s := siteOf(t, centre, 0, append(adjust, func(p *plan) { p.registries["docker.io"] = "http://peer.test" })...)
 	s.takes(o, "1", versions()[0])
 	return o, s
 }
@@ -204,6 +204,32 @@ func TestClientIsNotLeftInSilence(t *testing.T) {
 		between(t, s.takes(o, "1", versions()[1]), 5, 15)
 		if n := o.Count(origintest.Of(layer.Digest)); n == 0 || s.deltas().Applied != 1 {
 			t.Errorf("no byte of the layer was requested meanwhile: %+v", s.deltas())
+		}
+	})
+}
+
+// Behind a caching proxy, a client gets no byte while the delta is made. containerd waits 30 seconds for a header, and five minutes for a byte.
+func TestWaitForDeltaBehindCachingProxyKeepsContainerd(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "the delta never comes", func(t *testing.T) {
+		o, s := behindPeer(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Tidepool-Delta-Size", "0") // the proxy has turned a HEAD request into a GET
+			w.WriteHeader(http.StatusAccepted)
+		}, withFile("deltas: {fetch: wait}\n"))
+		img := versions()[1]
+		o.Put(repo, "1", img)
+		s.get(manifestPath("1")).is(t, http.StatusOK)
+		began := time.Now()
+		res, err := s.ask(t.Context(), http.MethodGet, blobPath(layerOf(img).Digest))
+		check(t, err)
+		defer res.Body.Close()
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("the header came after %v, want 2 s at most", took)
+		}
+		check(t, layerOf(img).Content.Compare(res.Body, 0, layerOf(img).Size))
+		if took := time.Since(began); took < 3*time.Minute || took >= 5*time.Minute {
+			t.Errorf("the layer came after %v, want a wait for the delta of three to five minutes", took)
 		}
 	})
 }

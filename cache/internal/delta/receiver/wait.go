@@ -20,8 +20,10 @@ type waiting struct {
 const (
 	// A client waits for up to this share of the time that the link would need for all layers that wait.
 	patienceShare = 2.0 / 3
-	// maxMuteWait limits that behind a caching proxy, where the client gets no byte meanwhile. containerd gives up after a minute at least.
+	// maxMuteWait limits that behind a caching proxy, where the client gets only the header meanwhile.
 	maxMuteWait = 30 * time.Second
+	// maxMeteredMuteWait is the same limit on a metered link. containerd cancels a pull after five minutes without a byte.
+	maxMeteredMuteWait = 4 * time.Minute
 	// Whoever is patient waits for longWait, and a second for each longWaitRate bytes.
 	longWait, longWaitRate = 10 * time.Minute, 512 << 10
 	// reconsiderEvery is how soon a change is noticed, such as a client that joins a background download.
@@ -29,9 +31,10 @@ const (
 )
 
 // isPatient reports whether bytes matter more than time: on a metered link, or while no client waits.
-func (b *body) isPatient() bool {
-	return b.r.o.Mode() == Wait || content.RequestOf(b.ctx, b.layer).Urgency() >= content.Warming
-}
+func (b *body) isPatient() bool { return b.r.o.Mode() == Wait || !b.hasClient() }
+
+// hasClient reports whether a client waits for the layer, rather than only background work.
+func (b *body) hasClient() bool { return content.RequestOf(b.ctx, b.layer).Urgency() < content.Warming }
 
 func (b *body) beginWait() bool {
 	b.wait = waiting{bytes: b.end - b.pos, began: time.Now(), heard: time.Now()}
@@ -50,19 +53,26 @@ func (b *body) isWaiting() bool {
 		return false
 	}
 	b.wait.backlog = max(b.wait.backlog, b.r.waiting.Load())
-	var patience time.Duration
-	if b.isPatient() {
-		patience = longWait + time.Duration(b.wait.backlog/longWaitRate)*time.Second
-	} else if rate := b.r.rate(b.layer.Registry); rate > 0 && b.search.isComing.Load() {
-		patience = time.Duration(patienceShare * float64(b.wait.backlog) / float64(rate) * float64(time.Second))
-		if b.r.isBehindCache(b.layer.Registry) {
-			patience = min(patience, maxMuteWait)
-		}
-	}
-	if time.Since(b.wait.began) >= patience {
+	if time.Since(b.wait.began) >= b.waitLimit() {
 		b.endWait()
 	}
 	return b.wait.bytes > 0
+}
+
+// waitLimit returns how long the delta is worth waiting for, counted from the start of the wait.
+func (b *body) waitLimit() time.Duration {
+	var limit time.Duration
+	muteLimit := maxMuteWait
+	if b.isPatient() {
+		limit = longWait + time.Duration(b.wait.backlog/longWaitRate)*time.Second
+		muteLimit = maxMeteredMuteWait
+	} else if rate := b.r.rate(b.layer.Registry); rate > 0 && b.search.isComing.Load() {
+		limit = time.Duration(patienceShare * float64(b.wait.backlog) / float64(rate) * float64(time.Second))
+	}
+	if limit > 0 && b.hasClient() && b.r.isBehindCache(b.layer.Registry) {
+		return min(limit, muteLimit)
+	}
+	return limit
 }
 
 // readWaiting waits a moment. It returns 0, or a few bytes if the reader has been without any for long.
