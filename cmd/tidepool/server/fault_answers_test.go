@@ -72,7 +72,7 @@ var faults = []upstreamFault{
 	{"hang up once", func(r *origintest.Rule) { r.Once().Drop() }, whole, whole, whole, whole, down, down},
 	{"hang up always", func(r *origintest.Rule) { r.Drop() }, down, down, down, down, down, down},
 	{"stall once", func(r *origintest.Rule) { r.Once().StallAt(100) }, whole, whole, whole, whole, whole, whole},
-	{"stall always", func(r *origintest.Rule) { r.StallAt(0) }, down, down, whole, down, down, whole},
+	{"stall always", func(r *origintest.Rule) { r.StallAt(0) }, down, down, whole, torn, torn, whole}, // a blob's header does not wait
 	{"no answer", func(r *origintest.Rule) { r.Hang() }, down, down, down, down, down, down},
 	{"slow trickle", func(r *origintest.Rule) { r.Pace(4 << 10) }, whole, whole, whole, whole, whole, whole},
 	{"slow header", func(r *origintest.Rule) { r.Delay(10 * time.Second) }, whole, whole, whole, whole, whole, whole},
