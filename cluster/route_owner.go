@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // askOwner asks the owner of an object to fetch it. If the owner does not respond, it asks the next member on the ring,
@@ -65,43 +66,9 @@ const slowRegistry = 2 * time.Second
 // askRegistryOrHolders asks the registry, and falls back to other members if it is down. A silent registry fails only after minutes, so
 // they are also asked as soon as it is slow.
 func (r *Router) askRegistryOrHolders(ctx context.Context, holders []Member, q peerRequest) (content.Answer, error) {
-	registryCtx, abandon := context.WithCancel(ctx) // after a response, its body needs this context
-	var held content.Answer
-	var isHeld bool
-	asked := make(chan struct{})
-	timer := time.AfterFunc(slowRegistry, func() {
-		defer close(asked)
-		var err error
-		held, err = r.askDuringOutage(ctx, holders, q)
-		if isHeld = err == nil; isHeld {
-			abandon()
-		}
-	})
-	a, err := r.askRegistry(registryCtx, q)
-	if !timer.Stop() {
-		<-asked
-	}
-	if a.Body == nil || err != nil {
-		abandon()
-	}
-	switch {
-	case isHeld && content.IsAbsent(err): // the registry's own word came just in time
-		closeBody(held)
-	case isHeld:
-		closeBody(a)
-		return held, nil
-	case content.IsUnreachable(err):
-		if held, e := r.askDuringOutage(ctx, holders, q); e == nil {
-			return held, nil
-		}
-	}
-	return a, err
-}
-
-func closeBody(a content.Answer) {
-	if a.Body != nil {
-		_ = a.Body.Close() // nothing was read from it
-	}
+	return waiting.Hedge(ctx, slowRegistry,
+		func(ctx context.Context) (content.Answer, error) { return r.askRegistry(ctx, q) },
+		func(ctx context.Context) (content.Answer, error) { return r.askDuringOutage(ctx, holders, q) })
 }
 
 // askDuringOutage asks members for what they would serve to their own clients while the registry is down. That is more than they hand
@@ -123,6 +90,18 @@ func (r *Router) askDuringOutage(ctx context.Context, members []Member, q peerRe
 func (r *Router) isForPin(ctx context.Context, q peerRequest) bool {
 	isPlain := !q.ref.Mutable() && !q.want.HeldOnly && content.CallerOf(ctx) == ""
 	return isPlain && r.IsPinned != nil && r.IsPinned(q.ref)
+}
+
+// routePinned routes a request for pinned content. Any member may have that, so all are asked as soon as the usual way is slow or fails.
+func (r *Router) routePinned(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+	askEveryone := func(ctx context.Context) (content.Answer, error) { return r.askEveryone(ctx, v, q) }
+	a, err := waiting.Hedge(ctx, slowRegistry, func(ctx context.Context) (content.Answer, error) { return r.routeOrAskPushed(ctx, v, q) }, askEveryone)
+	if err != nil && !content.IsUnreachable(err) { // a pin also outlives a deletion or a denial
+		if pinned, e := askEveryone(ctx); e == nil {
+			return pinned, nil
+		}
+	}
+	return a, err
 }
 
 // askEveryone asks all other members for stored content, beginning with the owners of its repository, who hold most pins.

@@ -147,15 +147,17 @@ func (r *Router) routeAmongMembers(ctx context.Context, q peerRequest) (content.
 	if v == nil {
 		return r.askRegistry(ctx, q)
 	}
+	if r.isForPin(ctx, q) {
+		return r.routePinned(ctx, v, q)
+	}
+	return r.routeOrAskPushed(ctx, v, q)
+}
+
+func (r *Router) routeOrAskPushed(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
 	a, err := r.routeIn(ctx, v, q)
 	if q.ref.Kind == content.KindBlob && !q.resolve && !q.want.HeldOnly && (errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrOffline)) {
 		if pushed, e := r.askPushed(ctx, v, q); e == nil {
 			return pushed, nil
-		}
-	}
-	if err != nil && r.isForPin(ctx, q) {
-		if pinned, e := r.askEveryone(ctx, v, q); e == nil {
-			return pinned, nil
 		}
 	}
 	return a, err

@@ -57,6 +57,7 @@ type Cached struct {
 	sizes   records // of blobs that the bucket has
 	copies  records // blobs that this process has uploaded, for any repository of their registry
 	tags    records // that this process has written
+	silent  records // registries that have just left a request without a response
 	queue   chan upload
 	paused  atomic.Int64 // until when the bucket is not asked, in Unix nanoseconds
 	counts  struct{ found, missing, uploaded, dropped atomic.Uint64 }
@@ -87,7 +88,7 @@ var errSlow = fmt.Errorf("the bucket did not respond within %v: %w", answerTime,
 // NewCached returns a Cached. It makes no request. It must be closed.
 func NewCached(o CachedOptions) *Cached {
 	c := &Cached{CachedOptions: o, in: New(Options{Objects: o.Objects, Prefix: o.Prefix, Patience: uploadPatience}), queue: make(chan upload, maxQueue)}
-	for _, r := range []*records{&c.fetched, &c.missing, &c.sizes, &c.copies, &c.tags} {
+	for _, r := range []*records{&c.fetched, &c.missing, &c.sizes, &c.copies, &c.tags, &c.silent} {
 		*r, _ = lru.New[content.Ref, *record](maxKnown) // fails only for a size below 1
 	}
 	for range uploaders {
@@ -174,10 +175,19 @@ func (c *Cached) openTag(ctx context.Context, ref content.Ref, want content.Want
 
 // Resolve implements content.Source. It always asks the registry. While that cannot be asked, the bucket has the last answer.
 func (c *Cached) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	a, err := c.Next().Resolve(ctx, ref, want)
 	if !c.keeps(ctx, ref, want) {
-		return a, err
+		return c.Next().Resolve(ctx, ref, want)
 	}
+	resolve := func(ctx context.Context) (content.Answer, error) { return c.resolveAndKeep(ctx, ref, want) }
+	if content.SpareOf(ctx) {
+		return resolve(ctx)
+	}
+	return c.hedge(ctx, ref.Registry, resolve, func(ctx context.Context) (content.Answer, error) { return c.resolveLast(ctx, ref) })
+}
+
+// resolveAndKeep asks the registry, and records its response in the bucket.
+func (c *Cached) resolveAndKeep(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	a, err := c.Next().Resolve(ctx, ref, want)
 	switch {
 	case ref.Tag != "" && err == nil:
 		c.keepTag(ref, a.Digest)
@@ -185,10 +195,6 @@ func (c *Cached) Resolve(ctx context.Context, ref content.Ref, want content.Want
 		c.keepTag(ref, want.Known)
 	case ref.Kind == content.KindBlob && err == nil && c.copies.Contains(copyOf(ref)) && !c.sizes.Contains(ref):
 		c.enqueue(upload{ref: ref}) // another repository has the same blob
-	case content.IsUnreachable(err) && !content.SpareOf(ctx):
-		if last, e := c.resolveLast(ctx, ref); e == nil {
-			return last, nil
-		}
 	}
 	return a, err
 }
@@ -292,15 +298,24 @@ func (c *Cached) allowed(ctx context.Context, ref content.Ref, since time.Time) 
 	if c.Access(ref.Registry) == WithoutLogin || age < recentlyAllowed {
 		return nil
 	}
+	confirm := func(ctx context.Context) (content.Answer, error) { return content.Answer{}, c.confirm(ctx, ref) }
+	_, err := c.hedge(ctx, ref.Registry, confirm, func(context.Context) (content.Answer, error) {
+		if age >= allowedFor {
+			return content.Answer{}, content.ErrNotHeld
+		}
+		return content.Answer{}, nil
+	})
+	return err
+}
+
+// confirm asks a registry whether it allows content.
+func (c *Cached) confirm(ctx context.Context, ref content.Ref) error {
 	a, err := c.Next().Resolve(ctx, ref, content.Whole)
 	if a.Body != nil {
 		err = errors.Join(err, a.Body.Close())
 	}
 	if r, ok := c.sizes.Get(ref); ok && err == nil {
 		c.sizes.Add(ref, &record{at: time.Now(), size: r.size})
-	}
-	if content.IsUnreachable(err) && age < allowedFor {
-		return nil
 	}
 	return err
 }

@@ -124,13 +124,13 @@ var importRules = []importRule{
 	{"cache/internal/fetch", []string{
 		"cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/disk", "cache/internal/download", "cache/internal/permission",
-		"cache/internal/policy", "cache/internal/store", "cache/merge",
+		"cache/internal/policy", "cache/internal/store", "internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it gets content by digest, and knows neither tags nor rules"},
 	{"cache/internal/inuse", []string{
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch",
 		"cache/internal/hosted", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/permission", "cache/internal/policy",
-		"cache/internal/store", "cache/merge", "cache/system",
+		"cache/internal/store", "cache/merge", "cache/system", "internal/waiting",
 	}, []string{
 		"github.com/containerd/platforms", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap",
 	},
@@ -138,7 +138,7 @@ var importRules = []importRule{
 	{"cache/internal/tags", []string{
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch",
 		"cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/permission",
-		"cache/internal/policy", "cache/internal/store", "cache/internal/vanished", "cache/merge", "cache/system",
+		"cache/internal/policy", "cache/internal/store", "cache/internal/vanished", "cache/system", "internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it knows what registries name, and the admit rules only as Rules"},
 	{"cache/internal/resolver", []string{
@@ -167,10 +167,11 @@ var importRules = []importRule{
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache/replay", []string{"cache/content", "cache/internal/inuse", "cache/internal/disk"}, []string{"go.uber.org/zap"},
 		"it shows a benchmark what the disk tier evicts, and nothing else"},
-	{"cache/bucket", []string{"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest"},
+	{"cache/bucket",
+		[]string{"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "internal/waiting"},
 		[]string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
-	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted"}, []string{
+	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted", "internal/waiting"}, []string{
 		"go.uber.org/zap", "github.com/Masterminds/semver/v3", "github.com/bmatcuk/doublestar/v4", "github.com/containerd/platforms", "golang.org/x/",
 	},
 		"it uses the cache as a client does"},
@@ -236,7 +237,7 @@ var importRules = []importRule{
 		"it orders and replicates pushed content, and knows nothing of cached content"},
 	{"cluster", []string{
 		"cache", "cache/content", "cache/retry", "cache/system", "cluster/internal/claims", "cluster/internal/roster", "cluster/internal/transport",
-		"cluster/membership", "cluster/relay", "cluster/internal/zones",
+		"cluster/membership", "cluster/relay", "cluster/internal/zones", "internal/waiting",
 	}, []string{"github.com/cespare/xxhash/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it knows members and what they store, and neither clients nor registries"},
 	{"deploy", nil, nil, "it has only texts"},
@@ -294,9 +295,10 @@ var importRules = []importRule{
 	{"cmd/tidepool/internal/guard", []string{
 		"cache/content", "cache/system", "cluster", "cmd/tidepool/config", "cmd/tidepool/internal/feature", "proxy/access", "proxy/admin",
 	}, []string{"go.uber.org/zap"}, "it says who may do what, and knows no feature"},
-	{"cmd/tidepool/internal/feature", belowServer, []string{"go.uber.org/zap", "go.yaml.in/yaml/v4", "github.com/hashicorp/golang-lru/v2"},
+	{"cmd/tidepool/internal/feature", append([]string{"internal/waiting"}, belowServer...),
+		[]string{"go.uber.org/zap", "go.yaml.in/yaml/v4", "github.com/hashicorp/golang-lru/v2"},
 		"it has what features get, and knows none"},
-	{anyFeature, append([]string{"cmd/tidepool/inspect", "cache/merge", "cache/retry"}, belowServer...), []string{
+	{anyFeature, append([]string{"cmd/tidepool/inspect", "cache/merge", "cache/retry", "internal/waiting"}, belowServer...), []string{
 		"go.uber.org/zap", "github.com/dustin/go-humanize", "github.com/hashicorp/golang-lru/v2", "github.com/klauspost/compress/zstd", "golang.org/x/",
 	},
 		"a feature knows neither the server nor other features"},
