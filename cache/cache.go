@@ -116,6 +116,7 @@ func (c *Cache) openLayers() {
 	})
 	c.permissions.Connect(c.tags.Vanished)
 	c.fetcher.Evidence = tags.NewEvidence(c.permissions, c.inUse)
+	c.fetcher.Interrupted = c.inUse.Failed
 	c.tags.Connect(c.resolver)
 }
 

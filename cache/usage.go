@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // recordOpen records that content was opened. It runs before the response: a node's digest must be on record before the node has it, or
@@ -44,13 +45,20 @@ func (c *Cache) recordOpen(ctx context.Context, req Request, want Want, b *Blob)
 }
 
 // recordStat records the result of a HEAD request. One for a layer counts only if it fails, because lazy loaders begin a layer that way.
-func (c *Cache) recordStat(req Request, found Found, err error) {
+func (c *Cache) recordStat(ctx context.Context, req Request, found Found, err error) {
 	switch {
 	case req.Ref.Kind != KindManifest && !content.IsUnreachable(err):
 	case err != nil:
-		c.inUse.Failed(req)
+		c.recordFailure(ctx, req, err)
 	default:
 		c.inUse.Served(req, found)
+	}
+}
+
+// recordFailure records that a request has failed, so that its client may get an earlier image when it retries.
+func (c *Cache) recordFailure(ctx context.Context, req Request, err error) {
+	if !waiting.IsProvisional(ctx, err) {
+		c.inUse.Failed(req)
 	}
 }
 

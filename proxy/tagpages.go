@@ -39,7 +39,7 @@ func (h *Handler) cachedTags(ctx context.Context, a *response, n int) (tags []st
 	isFirst := a.parsed.last.text == "" // a later page continues the sorted list
 	if isFirst && slices.ContainsFunc(a.parsed.allRefs(), h.hasUpstreamList) {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, patience, errListPending)
+		ctx, cancel = context.WithDeadlineCause(ctx, a.began.Add(patience), errListPending)
 		defer cancel()
 	}
 	tags, found, err = h.allTags(ctx, a, a.parsed.last.text, oneMore(n))

@@ -68,11 +68,9 @@ func (i *image) goneIfRefused(err error) error {
 	return err
 }
 
+// fetch fetches and pins the rest of an image that has been resolved.
 func (i *image) fetch(ctx context.Context) error {
 	defer i.release()
-	if err := i.resolve(ctx); err != nil {
-		return i.explain(ctx, err)
-	}
 	if i.alreadyPinned() {
 		return i.result()
 	}

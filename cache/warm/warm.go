@@ -20,6 +20,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // Order says which images to fetch.
@@ -238,21 +239,10 @@ func (r *run) withAsking(ctx context.Context) context.Context {
 
 // image fetches one image from the first place that has it, and reports the result.
 func (r *run) image(ctx context.Context, places []content.Ref) {
-	var i *image
-	var partErr error // of an image that was found, which must not lead to the next place
-	_, err := r.w.route(ctx, places).First(r.withAsking(ctx), func(place content.Ref) error {
-		i = newImage(r, place)
-		err := stopped(ctx)
-		if err == nil {
-			err = i.fetch(ctx)
-		}
-		if i.digest.IsZero() {
-			return err
-		}
-		partErr = err
-		return nil
-	})
-	err = cmp.Or(err, partErr)
+	i, err := r.locate(ctx, places)
+	if err == nil {
+		err = i.fetch(ctx)
+	}
 	e := i.event(Unchanged)
 	switch {
 	case err != nil:
@@ -264,6 +254,24 @@ func (r *run) image(ctx context.Context, places []content.Ref) {
 		r.checkLater(e, i.parts)
 	}
 	r.finishImage(e)
+}
+
+// locate returns the image at the first place that has it, with its top-level manifest.
+func (r *run) locate(ctx context.Context, places []content.Ref) (i *image, err error) {
+	_ = waiting.Answer(ctx, func(ctx context.Context) error {
+		_, err = r.w.route(ctx, places).First(r.withAsking(ctx), func(place content.Ref) error {
+			i = newImage(r, place)
+			if err := stopped(ctx); err != nil {
+				return err
+			}
+			return i.resolve(ctx)
+		})
+		return cmp.Or(err, i.result()) // a stale digest is reported as a failure, so a slow registry is worth the second pass
+	})
+	if err != nil {
+		return i, i.explain(ctx, err)
+	}
+	return i, nil
 }
 
 // finishImage counts the result of an image and reports it.

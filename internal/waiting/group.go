@@ -18,7 +18,7 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, timeout time.Duration, fn f
 	s := scopeOf(ctx)
 	isLimitedByScope := s != nil && timeout == 0
 	if isLimitedByScope && !s.isSecondPass.Load() {
-		timeout = Limit
+		timeout = limitOf(ctx)
 	}
 	waiter := WithoutLimit(ctx) // the call inherits this context's values, but not its deadline
 	if isLimitedByScope && !s.Until.IsZero() {

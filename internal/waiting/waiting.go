@@ -17,6 +17,17 @@ import (
 // Limit is the age at which shared work is overdue.
 const Limit = 15 * time.Second
 
+// memberLimit replaces Limit for a request of another cluster member. That member's own client gives up at Limit, and by then should have
+// this member's fallback, which may be the better one.
+const memberLimit = Limit - 3*time.Second
+
+func limitOf(ctx context.Context) time.Duration {
+	if content.DirectOf(ctx) {
+		return memberLimit
+	}
+	return Limit
+}
+
 // ErrOverdue means that a request has stopped waiting for work that continues. It is also a content.ErrUnavailable, so every fallback for
 // an outage applies.
 var ErrOverdue = fmt.Errorf("%w (no response yet)", content.ErrUnavailable)
@@ -33,7 +44,10 @@ type Scope struct {
 	hasEnded     atomic.Bool
 }
 
+// scopeKey is the context key of a *Scope, or of unlimited.
 type scopeKey struct{}
+
+type unlimited struct{}
 
 // Value implements context.Context.
 func (s *Scope) Value(key any) any {
@@ -54,7 +68,7 @@ func scopeOf(ctx context.Context) *Scope {
 // Answer runs the passes of a request. Within another call of Answer it calls pass only once, because the outer caller may have further
 // fallbacks, and repeats the whole request if it has none.
 func Answer(ctx context.Context, pass func(context.Context) error) error {
-	if scopeOf(ctx) != nil {
+	if scopeOf(ctx) != nil || ctx.Value(scopeKey{}) == (unlimited{}) {
 		return pass(ctx)
 	}
 	return new(Scope).Answer(ctx, pass)
@@ -91,12 +105,16 @@ func Commit(ctx context.Context) {
 	}
 }
 
-// WithoutLimit returns the context for work that outlives the request of ctx, and so must not give up on its behalf.
+// IsProvisional reports whether a second pass will follow if the current one ends with err. Such an error is not yet a failure.
+func IsProvisional(ctx context.Context, err error) bool {
+	s := scopeOf(ctx)
+	return s != nil && !s.isSecondPass.Load() && s.isUnanswered(err) && !s.HasExpired(err)
+}
+
+// WithoutLimit returns a context whose waits never give up, even in Answer. It is for work that outlives the request of ctx, and for
+// callers to whom the result of an outage is useless.
 func WithoutLimit(ctx context.Context) context.Context {
-	if scopeOf(ctx) == nil {
-		return ctx
-	}
-	return context.WithValue(ctx, scopeKey{}, nil)
+	return context.WithValue(ctx, scopeKey{}, unlimited{})
 }
 
 // Overdue returns a channel that fires when the request of ctx should stop waiting for work that began at the given time, and return the
@@ -109,7 +127,7 @@ func Overdue(ctx context.Context, began time.Time) <-chan time.Time {
 		return nil
 	}
 	at := s.Until
-	if overdue := began.Add(Limit); !s.isSecondPass.Load() && (at.IsZero() || overdue.Before(at)) {
+	if overdue := began.Add(limitOf(ctx)); !s.isSecondPass.Load() && (at.IsZero() || overdue.Before(at)) {
 		at = overdue
 	}
 	if at.IsZero() {

@@ -15,6 +15,8 @@ type Blob struct {
 	store.Found
 	fetcher *Fetcher
 	content download.Blob
+
+	downloading *Request // nil if the content was stored
 }
 
 // Bytes returns the complete content if it is in memory, and otherwise nil. Manifests and lists are always in memory.
@@ -53,6 +55,9 @@ func (b *Blob) SendRange(ctx context.Context, w io.Writer, off, n int64) error {
 	sent, err := b.content.SendRange(ctx, w, off, n)
 	b.Size = b.content.Size
 	b.fetcher.Sent.Add(uint64(sent))
+	if err != nil && b.downloading != nil && b.fetcher.Interrupted != nil {
+		b.fetcher.Interrupted(*b.downloading)
+	}
 	if err == nil && watchesRepeats {
 		s.RecordReceived(client, b.Digest)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 type (
@@ -51,6 +51,8 @@ type Fetcher struct {
 	Downloads *download.Downloads
 	// Evidence is passed on to the source, which tells an outage from a real denial by it. Set it before the first request.
 	Evidence content.Evidence
+	// Interrupted is called when a reader has opened a download, but has not received all that it asked for. Set it before the first request.
+	Interrupted func(Request)
 
 	// Counters for cache.Stats. Downloads has its own for blobs.
 	Sent, Fetched, Landed, Corrupt atomic.Uint64
@@ -64,9 +66,9 @@ type Fetcher struct {
 
 	turns        *turns
 	manifests    *Merger
-	heads        merge.Group[mergeKey, store.Found]
-	samples      merge.Group[mergeKey, struct{}]
-	callerChecks merge.Group[content.RequestKey, struct{}]
+	heads        waiting.Group[mergeKey, store.Found]
+	samples      waiting.Group[mergeKey, struct{}]
+	callerChecks waiting.Group[content.RequestKey, struct{}]
 
 	missing    bounded.Cooldowns[content.RequestKey]          // cached 404s
 	denied     simplelru.LRUCache[content.RequestKey, denial] // cached denials of unknown repositories
@@ -85,9 +87,9 @@ func New(o Options) *Fetcher {
 		backoff:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
 		prefetched: bounded.NewLRU[Digest, struct{}](bounded.DefaultSize),
 	}
-	f.heads.CallTimeout = longestRequest
-	f.samples.CallTimeout = longestRequest
-	f.callerChecks.CallTimeout = longestRequest
+	f.heads.CallTimeout = LongestRequest
+	f.samples.CallTimeout = LongestRequest
+	f.callerChecks.CallTimeout = LongestRequest
 	f.Downloads = download.New(f, download.Options{Source: f, Disk: o.Store.Disk, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges})
 	return f
 }
@@ -120,6 +122,8 @@ func (f *Fetcher) Blob(ctx context.Context, req Request, want content.Want) (*Bl
 	b.Found = store.Found{Desc: content.Desc{Digest: req.Ref.Digest, Size: b.content.Size}, From: tierOf(b.content.From)}
 	if b.Bytes() != nil || b.content.File() != nil { // stored in the meantime
 		b.From = store.FromDisk
+	} else {
+		b.downloading = new(req)
 	}
 	return b, nil
 }
@@ -190,7 +194,7 @@ func (f *Fetcher) FromStore(ctx context.Context, req Request) (*Blob, error) {
 		return nil, err
 	}
 	found := store.Found{Desc: content.Desc{Digest: req.Ref.Digest, Size: file.Size}, From: from}
-	return &Blob{found, f, f.Downloads.NewBlob(req, file.Size, download.File{StoredFile: file})}, nil
+	return &Blob{Found: found, fetcher: f, content: f.Downloads.NewBlob(req, file.Size, download.File{StoredFile: file})}, nil
 }
 
 // isNotStored reports whether an error of FromStore means that the content has to be fetched.
@@ -222,7 +226,7 @@ func (f *Fetcher) Serve(req Request, r store.Result) *Blob {
 
 // Relay is Serve for a document that is not stored.
 func (f *Fetcher) Relay(req Request, r store.Result) *Blob {
-	return &Blob{r.Found, f, f.Downloads.NewBlob(req, r.Size, download.Memory(r.Doc.Data))}
+	return &Blob{Found: r.Found, fetcher: f, content: f.Downloads.NewBlob(req, r.Size, download.Memory(r.Doc.Data))}
 }
 
 // TierOf returns where a response of the source came from.

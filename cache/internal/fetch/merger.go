@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // mergeKey identifies requests that are merged into one. A request that must not wait for another member is not merged with one that may.
@@ -30,20 +30,22 @@ func (f *Fetcher) Mergeable(req Request) Request {
 
 // Merger lets concurrent requests for one tag or manifest share a result.
 type Merger struct {
-	group merge.Group[mergeKey, store.Result]
+	group waiting.Group[mergeKey, store.Result]
 }
 
-// longestRequest is only a backstop. The source decides how long a slow registry is waited for, and its request continues when the client
+// LongestRequest is only a backstop. The source decides how long a slow registry is waited for, and its request continues when the client
 // leaves, so that the client's retry finds the result.
-const longestRequest = time.Hour
+const LongestRequest = time.Hour
 
 // NewMerger returns a Merger.
 func NewMerger() *Merger {
-	return &Merger{group: merge.Group[mergeKey, store.Result]{CallTimeout: longestRequest}}
+	m := new(Merger)
+	m.group.CallTimeout = LongestRequest
+	return m
 }
 
 // Do calls fn for req, or joins a request that already has. If the shared result may apply only to the other requester, it tries again.
-// With a timeout, the error may be merge.ErrSlow.
+// The timeout is that of waiting.Group.
 func (m *Merger) Do(ctx context.Context, req Request, timeout time.Duration,
 	fn func(context.Context, Request) (store.Result, error)) (store.Result, error) {
 	key := mergeKeyOf(req)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -222,7 +223,11 @@ func (u *Tracker) probeBlobs(ctx context.Context, image Request, missing []Entry
 		if err != nil {
 			return err
 		}
-		_ = got.Body.Close() // that it began is enough
+		_, err = io.CopyN(io.Discard, got.Body, min(1, blob.Size)) // a CDN may send a header and nothing else
+		_ = got.Body.Close()
+		if err != nil {
+			return err
+		}
 		if got.Via == "" && !isSuspect {
 			break
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // located is a record that an entry of a list needs, with the versions that it lacks so far.
@@ -20,6 +21,14 @@ type located struct {
 func (u *Tracker) locate(ctx context.Context, e ListEntry) (records []located, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+	err = waiting.Answer(ctx, func(ctx context.Context) (err error) {
+		records, err = u.locateOnce(ctx, e)
+		return err
+	})
+	return records, err
+}
+
+func (u *Tracker) locateOnce(ctx context.Context, e ListEntry) (records []located, err error) {
 	first := e.Places[0]
 	switch {
 	case e.Obstacle != "":

@@ -24,6 +24,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // Watcher is the part of Tracker that a server needs. The cache hands out only this, because every name that other programs can reach
@@ -67,7 +68,7 @@ type Tracker struct {
 	ended      simplelru.LRUCache[Ref, time.Time]     // when a use last ended in a repository
 	pulls      map[clientRepo]*pull                   // used only by track
 	looks      merge.Group[look, state]
-	probes     merge.Group[Ref, struct{}]
+	probes     waiting.Group[Ref, struct{}]
 	reports    reports
 
 	wakeTracker chan struct{}

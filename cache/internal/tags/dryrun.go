@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
@@ -50,13 +51,14 @@ func (t *Tags) assumedFailure(req Request) error {
 
 // probe asks the source for a tag and leaves its record alone.
 func (t *Tags) probe(ctx context.Context, req Request, known store.Result, mayBeStale bool) (store.Result, error) {
+	var timeout time.Duration
 	if mayBeStale {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, fetch.BriefWait, content.ErrUnavailable)
-		defer cancel()
+		timeout = fetch.BriefWait
 	}
 	req.Spare = mayBeStale
-	got, err := t.query(ctx, t.fetcher.Mergeable(req), known)
+	got, err := t.previews.Do(ctx, t.fetcher.Mergeable(req), timeout, func(ctx context.Context, req Request) (store.Result, error) {
+		return t.query(ctx, req, known)
+	})
 	costsPull := got.Aged == store.Changed && errors.Is(err, content.ErrNotHeld)
 	if costsPull && !t.heldBack.Contains(req.Ref) { // a real client would spend it
 		return got, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // RefreshRequest is the body of POST /api/v1/refresh.
@@ -89,9 +90,9 @@ func (s *service) refreshHere(ctx context.Context, tag content.Ref) (attempt, er
 	defer cancel()
 	previous := s.newest(tag)
 	began := s.Now()
-	// Unlike a client's request, background work waits for a slow upstream instead of settling for the stale digest.
+	// Unlike a client's request, a refresh waits for a slow upstream instead of settling for the stale digest.
 	asking := content.WithAsking(content.WithUrgency(content.WithRequester(ctx, &content.Requester{Agent: "refresh"}), content.Warming))
-	manifest, err := s.Store.Open(asking, tag, content.Whole)
+	manifest, err := s.Store.Open(waiting.WithoutLimit(asking), tag, content.Whole)
 	doc := Refreshed{Schema: feature.Schema, Image: tag.String(), Digest: s.newest(tag), Previous: previous, Checked: s.Store.AsOf(tag).UTC()}
 	switch {
 	case isWithheld(err):
