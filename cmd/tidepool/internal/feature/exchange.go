@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"net/http"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/proxy"
@@ -14,6 +15,12 @@ func Shorten(text string) string { return text[:min(len(text), MaxText)] }
 
 // StatusClientLeft is the status of a request whose client left before the answer (proxy.Exchange).
 const StatusClientLeft = 499
+
+// IsUnanswered reports whether a request ended while it was still waiting, so that it was neither served nor rejected: its client left, or
+// was told to repeat it.
+func IsUnanswered(status int) bool {
+	return status == StatusClientLeft || status == http.StatusRequestTimeout
+}
 
 // maxName is longer than names of accounts, and shorter than most tokens.
 const maxName = 128

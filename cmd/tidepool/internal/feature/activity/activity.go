@@ -52,7 +52,7 @@ func (s *service) observe(x *feature.Use) {
 	}
 	c, sent := Counts{Requests: 1}, uint64(max(x.Sent, 0))
 	switch {
-	case x.Status == feature.StatusClientLeft:
+	case feature.IsUnanswered(x.Status):
 	case x.Status >= http.StatusInternalServerError || x.Status == http.StatusTooManyRequests:
 		c.Errors = 1
 	case x.Status >= http.StatusBadRequest:

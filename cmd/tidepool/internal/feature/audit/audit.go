@@ -105,7 +105,7 @@ func resultOf(status int) string {
 		return resultOK
 	case status == http.StatusNotFound:
 		return resultMissing
-	case status < feature.StatusClientLeft:
+	case status < http.StatusInternalServerError && !feature.IsUnanswered(status):
 		return resultRefused
 	default:
 		return resultFailed

@@ -71,7 +71,7 @@ func (s *seenClients) written() []byte {
 
 // add counts a client's pull. Another member counts those that it passes on.
 func (s *seenClients) add(x *feature.Use) {
-	if x.Method != http.MethodGet || x.Ref.Kind != content.KindManifest || x.Client == "" || x.Status == feature.StatusClientLeft {
+	if x.Method != http.MethodGet || x.Ref.Kind != content.KindManifest || x.Client == "" || feature.IsUnanswered(x.Status) {
 		return
 	}
 	now := x.At.UTC()
