@@ -30,6 +30,9 @@ type AdminClient struct {
 	URL   string // of the admin listener, without a slash at its end
 	Token string // a token that the server's rules let use the admin API; "": none
 	HTTP  *http.Client
+
+	// AsksUpstream is set if the server may wait for an upstream before it responds to a query, which then gets as long as a change.
+	AsksUpstream bool
 }
 
 const (
@@ -222,7 +225,7 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 // Ask sends a request and reads the whole answer.
 func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (status int, body []byte, err error) {
 	limit := QueryTimeout
-	if method != http.MethodGet {
+	if method != http.MethodGet || t.AsksUpstream {
 		limit = ChangeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

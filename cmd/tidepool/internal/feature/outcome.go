@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // DryRunPath is the members' route for Host.AnswerDryRun.
@@ -20,6 +21,8 @@ type DryRun struct {
 	Names    []content.Ref  `json:"names"`
 	Mode     content.DryRun `json:"mode"`
 	Platform string         `json:"platform,omitempty"`
+	// Within limits the wait for each name's upstream. It is optional.
+	Within time.Duration `json:"within,omitempty"`
 }
 
 // Outcome is the result of a dry run. All views describe this, and decide nothing themselves.
@@ -119,7 +122,7 @@ func (h *Host) DryRun(ctx context.Context, q DryRun, timeout time.Duration, sile
 	var requests sync.WaitGroup
 	for owner, at := range positions {
 		requests.Go(func() {
-			part := DryRun{Mode: q.Mode, Platform: q.Platform}
+			part := DryRun{Mode: q.Mode, Platform: q.Platform, Within: q.Within}
 			for _, i := range at {
 				part.Names = append(part.Names, q.Names[i])
 			}
@@ -159,7 +162,7 @@ func (h *Host) AnswerDryRun(ctx context.Context, q DryRun) (all []Outcome, err e
 	ctx = content.WithRequester(ctx, &content.Requester{Agent: "why", Purpose: content.ToInspect})
 	ctx = content.WithDryRun(content.WithRuntime(ctx), q.Mode, q.Platform)
 	for _, name := range q.Names {
-		o := OutcomeOf(h.Store.Stat(ctx, name))
+		o := OutcomeOf(h.statWithin(ctx, name, q.Within))
 		isThis := func(t cache.HeldBackTag) bool { return t.Image == name.String() }
 		o.HeldBack = q.Mode == content.Probing && slices.ContainsFunc(h.Store.HeldBack(), isThis)
 		o.Endpoint = h.Live().WiredRegistries().AnsweredBy(name)
@@ -168,13 +171,32 @@ func (h *Host) AnswerDryRun(ctx context.Context, q DryRun) (all []Outcome, err e
 	return all, nil
 }
 
+// statWithin is Store.Stat, but treats an upstream that has not responded within the limit as unavailable. A limit of 0 means none.
+func (h *Host) statWithin(ctx context.Context, name content.Ref, limit time.Duration) (found cache.Found, err error) {
+	if limit == 0 {
+		return h.Store.Stat(ctx, name)
+	}
+	scope := &waiting.Scope{Until: time.Now().Add(limit)}
+	err = scope.Answer(ctx, func(ctx context.Context) (err error) {
+		found, err = h.Store.Stat(ctx, name)
+		return err
+	})
+	return found, err
+}
+
 // Follow makes a dry run for one name as clients use it. q.Names are its places, and the one that decides is returned.
 func (h *Host) Follow(ctx context.Context, q DryRun, timeout time.Duration) (content.Ref, Outcome) {
 	outcomes := map[content.Ref]Outcome{}
 	route := h.Store.Route(ctx, q.Names)
-	place, err := route.First(content.WithDryRun(ctx, q.Mode, ""), func(place content.Ref) error {
-		outcomes[place] = h.DryRun(ctx, DryRun{[]content.Ref{place}, q.Mode, q.Platform}, timeout, nil)[0]
-		return outcomes[place].Err()
+	var place content.Ref
+	err := waiting.Answer(ctx, func(ctx context.Context) (err error) {
+		place, err = route.First(content.WithDryRun(ctx, q.Mode, ""), func(place content.Ref) error {
+			one := q
+			one.Names = []content.Ref{place}
+			outcomes[place] = h.DryRun(ctx, one, timeout, nil)[0]
+			return outcomes[place].Err()
+		})
+		return err
 	})
 	o := outcomes[place]
 	if route.IsMissing(place, err) {

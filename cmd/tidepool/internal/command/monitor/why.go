@@ -29,7 +29,14 @@ To find out why a pull is slow, use tidepool doctor IMAGE.`,
 	platform := cmd.Flags().String("platform", "", "answer for a node of this `PLATFORM`, such as linux/arm64 (default: all that are in use)")
 	cmd.RunE = cli.WithShortDigests(find, func(cmd *cobra.Command, args []string) error {
 		query := url.Values{"image": args, "outage": {strconv.FormatBool(*outage)}, "platform": {*platform}}
-		return cli.Show(cmd, find, tags.WhyPath+"?"+query.Encode(), nil, *asJSON, func(out io.Writer, x tags.Explanation) error {
+		findPatient := func() (*cli.AdminClient, error) {
+			client, err := find()
+			if err == nil {
+				client.AsksUpstream = true
+			}
+			return client, err
+		}
+		return cli.Show(cmd, findPatient, tags.WhyPath+"?"+query.Encode(), nil, *asJSON, func(out io.Writer, x tags.Explanation) error {
 			return showExplanation(out, x, args[0], time.Now())
 		})
 	})

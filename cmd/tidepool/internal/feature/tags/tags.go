@@ -62,7 +62,7 @@ func isWithheld(err error) bool {
 	return errors.Is(err, content.ErrRecalled) || errors.Is(err, content.ErrNew) || errors.Is(err, content.ErrUnsigned)
 }
 
-// probeTimeout leaves time for the rest of a request: the commands wait for five seconds.
+// probeTimeout is short, because the probe only adds a detail to a result that is already known.
 const probeTimeout = 2 * time.Second
 
 // probe sends the upstream a HEAD request for a tag, which costs no pull. The cache hides upstream errors behind a stale digest, so this is

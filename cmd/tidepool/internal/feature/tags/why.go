@@ -47,13 +47,17 @@ var failureCauses = map[string]string{
 	feature.Unknown: causeUncached, feature.DeletedUpstream: causeMissing,
 }
 
+// whyTimeout is how long an explanation waits for an upstream when nothing is cached. After that, it reports that the upstream is silent.
+const whyTimeout = 5 * time.Second
+
 // why explains the dry run of a pull.
 func (s *service) why(ctx context.Context, find feature.Find, query url.Values) (Explanation, error) {
 	asked, q, err := parseWhy(find, query)
 	if err != nil {
 		return Explanation{}, err
 	}
-	ref, o := s.Follow(ctx, q, shared.Timeout+2*probeTimeout)
+	q.Within = whyTimeout
+	ref, o := s.Follow(ctx, q, shared.Timeout+whyTimeout+probeTimeout)
 	live := s.Live()
 	if o.Failure == feature.DeletedUpstream {
 		if err := s.checkRegistry(ctx, ref); err != nil {
