@@ -25,6 +25,7 @@ type siteSetup struct {
 	aged     bool // new images are quarantined
 	chained  bool // docker.io is reached through a central instance
 	prefetch bool
+	pushes   bool // anybody may push under the name of docker.io
 	full     bool // the disks are full of old one-offs
 }
 
@@ -109,7 +110,7 @@ func (s *wholeSite) configuration() string {
 	lines := []string{
 		fmt.Sprintf(`tags: [{match: "**", fresh: %v, grace: 0s}]`, siteTTL),
 		fmt.Sprintf("in_use: {prefetch: %t}", s.setup.prefetch),
-		"access: {trusted_proxies: [127.0.0.1/32]}",
+		fmt.Sprintf("access: {trusted_proxies: [127.0.0.1/32], open: %t}", s.setup.pushes),
 		"upstreams:",
 		"  corp.test: {cleartext_login: true, " + map[string]string{
 			"shared": "credentials: [{username: ann, password_file: " + password + "}]",
@@ -122,6 +123,9 @@ func (s *wholeSite) configuration() string {
 			"hosted":  "  all: {type: virtual, of: [apps.test, corp.test, docker.io]}",
 			"alias":   `aliases: [{from: "corp.test/**", to: "docker.io/**", when: missing}]`,
 		}[s.setup.names],
+	}
+	if s.setup.pushes {
+		lines = append(lines, "  docker.io: {push: true}")
 	}
 	if s.setup.bucket != "none" {
 		lines = append(lines, fmt.Sprintf("bucket: {url: s3://images, endpoint: http://s3.test, region: here, access_key: a, secret_key_file: %s, cached: %t}",
