@@ -17,8 +17,10 @@ var slow = []Habit{
 	{Name: "slow-token", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Token).Delay(delay) }},
 	{Name: "slow-manifest", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Manifest, authorized).Delay(delay) }},
 	{Name: "slow-layers", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Blob).Delay(delay) }},
-	{Name: "very-slow-layers", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Blob).Delay(70 * time.Second) }},
-	{Name: "very-slow-manifest", IsSlow: true, Apply: func(r *Registry) {
+	{Name: "very-slow-layers", IsSlow: true, ExceedsHeaderTimeout: true, Apply: func(r *Registry) {
+		r.When(origintest.Blob).Delay(70 * time.Second)
+	}},
+	{Name: "very-slow-manifest", IsSlow: true, ExceedsHeaderTimeout: true, Apply: func(r *Registry) {
 		r.When(origintest.Manifest, origintest.GET, authorized).Delay(130 * time.Second)
 	}},
 	{Name: "slow-storage", IsSlow: true, Apply: func(r *Registry) {

@@ -2,7 +2,7 @@
 // containerd can pull directly must work through tidepool with default settings, or be an exception in docs/reference-behavior.md.
 //
 // The long test of this package pulls with the real clients, and records their verdicts in verdicts.txt. Package pullsim checks tidepool
-// against those verdicts in virtual time.
+// against those verdicts in virtual time. They are from containerd 1.6, so package containerdtest also tries each habit with the current one.
 package habits
 
 import (
@@ -21,6 +21,9 @@ type Habit struct {
 
 	IsPrivate bool // clients need the credentials User and Password
 	IsSlow    bool // even the best client has to wait
+
+	// ExceedsHeaderTimeout is set if a header takes over 30 seconds. Only clients other than current containerd pull directly then.
+	ExceedsHeaderTimeout bool
 
 	// MovesAuthentication is set if another host authenticates, which never gets the credentials. A habit with an Exception shows that.
 	MovesAuthentication bool

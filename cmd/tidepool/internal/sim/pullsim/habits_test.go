@@ -37,24 +37,45 @@ func TestHabitsThatRealClientsCopeWith(t *testing.T) {
 			if topology != "single" && !testenv.Long && (!h.IsSlow || testing.Short()) {
 				continue
 			}
-			t.Run(h.Name+"/"+topology, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					switch err := pullDespite(t, h, topology); {
-					case h.Exception != "" && err == nil:
-						t.Errorf("the pull works, but the manual promises the safeguard %q", h.Exception)
-					case h.Exception == "" && err != nil && habits.IsBinding(clients):
-						t.Errorf("%v pull directly, so a pull through tidepool must work: %v", clients, err)
-					}
-				})
-			})
+			if !h.ExceedsHeaderTimeout {
+				t.Run(h.Name+"/"+topology, func(t *testing.T) { checkHabit(t, h, topology, currentContainerd, clients) })
+			}
+			if h.ExceedsHeaderTimeout || h.IsSlow && testenv.Long {
+				t.Run(h.Name+"/"+topology+"/old", func(t *testing.T) { checkHabit(t, h, topology, oldContainerd, clients) })
+			}
 		}
 	}
 }
 
+func checkHabit(t *testing.T, h habits.Habit, topology string, model containerdModel, directClients []string) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, h, topology)
+		b.model = model
+		switch err := b.pullDespite(t.Context(), h); {
+		case h.Exception != "" && err == nil:
+			t.Errorf("the pull works, but the manual promises the safeguard %q", h.Exception)
+		case h.Exception == "" && err != nil && habits.IsBinding(directClients):
+			t.Errorf("%v pull directly, so a pull through tidepool must work: %v", directClients, err)
+		}
+	})
+}
+
+// containerdModel is what differs between versions of containerd. Package containerdtest runs the habits against the real, current one.
+type containerdModel struct {
+	agent         string
+	headerTimeout time.Duration // 0: none
+}
+
+var (
+	currentContainerd = containerdModel{agent: "containerd/v2.4.3", headerTimeout: 30 * time.Second}
+	oldContainerd     = containerdModel{agent: "containerd/v1.6.20"} // the version that the verdicts were recorded with
+)
+
 // bench is tidepool with default settings in front of a registry with one habit.
 type bench struct {
 	registry *habits.Registry
-	client   *http.Client
+	network  *origintest.Net
+	model    containerdModel
 	servers  []*server
 	seed     uint64
 }
@@ -63,24 +84,21 @@ func newBench(t *testing.T, h habits.Habit, topology string) *bench {
 	t.Cleanup(func() { time.Sleep(10 * time.Second) }) // TLS connections take a moment to close
 	network := new(origintest.Net)
 	internet := habits.InMemory(t, network)
-	b := &bench{registry: internet.Add("hub", origintest.New(), h)}
+	b := &bench{registry: internet.Add("hub", origintest.New(), h), network: network, model: currentContainerd}
 	conf := upstream.Config{Endpoints: []string{"https://" + b.registry.Host}}
 	if h.IsPrivate {
 		conf.Credentials = []upstream.Credential{{Username: habits.User, Password: habits.Password}}
 	}
 	b.servers, _ = startTopology(t, topology, network, internet, conf)
-	b.client = &http.Client{Transport: &http.Transport{DialContext: network.DialContext, ResponseHeaderTimeout: 30 * time.Second}}
-	t.Cleanup(b.client.CloseIdleConnections)
 	return b
 }
 
-func pullDespite(t *testing.T, h habits.Habit, topology string) error {
-	b := newBench(t, h, topology)
-	if err := b.pull(t.Context(), b.publish()); err != nil || h.Later == nil {
+func (b *bench) pullDespite(ctx context.Context, h habits.Habit) error {
+	if err := b.pull(ctx, b.publish()); err != nil || h.Later == nil {
 		return err
 	}
 	h.Later(b.registry)
-	return b.pull(t.Context(), b.publish())
+	return b.pull(ctx, b.publish())
 }
 
 type published struct {
@@ -94,7 +112,7 @@ func (b *bench) publish() published {
 	return published{tag, b.registry.Publish("team/app", tag, b.seed)}
 }
 
-// pull makes the requests of containerd 2, which fetches all blobs at once.
+// pull makes the requests of containerd, which fetches all blobs at once.
 func (b *bench) pull(ctx context.Context, m published) error {
 	if err := b.fetch(ctx, http.MethodHead, "manifests/"+m.tag, m.Top); err != nil {
 		return err
@@ -111,17 +129,30 @@ func (b *bench) pull(ctx context.Context, m published) error {
 	return errors.Join(errs...)
 }
 
-// fetch gives up on a request after 30 seconds without a response, and makes it up to five times, but never again after an error status.
-func (b *bench) fetch(ctx context.Context, method, path string, want origintest.Item) error {
+// request makes up to five attempts while the status is 408 or 429, without a pause. It does not retry after a header timeout, although
+// containerd's code seems to: that error is also a context.DeadlineExceeded, which the code excludes. It does not retry after a 5xx either,
+// because containerd does so only at its last host, which is normally the registry itself.
+func (b *bench) request(ctx context.Context, method, path string) (*http.Response, error) {
+	const maxAttempts = 5
 	req, err := http.NewRequestWithContext(ctx, method, "http://member0/v2/team/app/"+path, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	req.Header.Set("User-Agent", "containerd/v2.1.4")
-	res, err := b.client.Do(req)
-	for tries := 1; os.IsTimeout(err) && tries < 5; tries++ {
-		res, err = b.client.Do(req)
+	req.Header.Set("User-Agent", b.model.agent)
+	transport := &http.Transport{DialContext: b.network.DialContext, ResponseHeaderTimeout: b.model.headerTimeout, DisableKeepAlives: true}
+	for attempt := 1; ; attempt++ {
+		res, err := transport.RoundTrip(req)
+		isRetried := err == nil && (res.StatusCode == http.StatusRequestTimeout || res.StatusCode == http.StatusTooManyRequests)
+		if !isRetried || attempt == maxAttempts {
+			return res, err
+		}
+		_ = res.Body.Close()
 	}
+}
+
+// fetch requests an object, and compares the response with it.
+func (b *bench) fetch(ctx context.Context, method, path string, want origintest.Item) error {
+	res, err := b.request(ctx, method, path)
 	if err != nil {
 		return err
 	}
