@@ -105,7 +105,10 @@ func (f counted) RoundTrip(r *http.Request) (*http.Response, error) { return f(r
 
 // pull brings the whole image, for all platforms.
 func (c *client) pull(ctx context.Context, ref string) (ocispec.Descriptor, error) {
-	r := c.resolver(ctx)
+	return pullInto(ctx, c.store, c.resolver(ctx), ref)
+}
+
+func pullInto(ctx context.Context, store content.Store, r remotes.Resolver, ref string) (ocispec.Descriptor, error) {
 	name, top, err := r.Resolve(ctx, ref)
 	if err != nil {
 		return top, err
@@ -114,7 +117,7 @@ func (c *client) pull(ctx context.Context, ref string) (ocispec.Descriptor, erro
 	if err != nil {
 		return top, err
 	}
-	each := images.Handlers(remotes.FetchHandler(c.store, fetcher), images.ChildrenHandler(c.store))
+	each := images.Handlers(remotes.FetchHandler(store, fetcher), images.ChildrenHandler(store))
 	return top, images.Dispatch(ctx, each, nil, top)
 }
 

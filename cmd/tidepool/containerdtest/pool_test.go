@@ -2,7 +2,7 @@
 // around it drives the containerd that Debian has, which is years older.
 //
 // Its rule: the client's configuration is what `tidepool setup` writes, and every address but tidepool's leads to a registry
-// that counts who comes.
+// that counts who comes. Only the habits of registries, which need virtual time, meet a server in the test's own process.
 package containerdtest
 
 import (
