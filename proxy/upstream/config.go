@@ -53,11 +53,11 @@ type Config struct {
 
 	Offline bool // nobody is asked, until SetOffline says otherwise
 
-	// Timeout is how long a token, a response or a body that cannot be resumed is waited for, if no other endpoint has it; 0: 5 minutes.
-	// Options.Timeouts take precedence.
+	// Timeout is how long a token, a response or a body's next byte is waited for, if no other request delivers it and the registry still answers
+	// health probes; 0: 5 minutes. A probe gets a tenth of it, but at least 30 seconds. Options.Timeouts take precedence.
 	Timeout time.Duration
 
-	Fetches int // blob downloads at a time; 0: 64
+	Fetches int // blob downloads at a time, of which an eighth may be repeated while they are overdue; 0: 64
 	// Connections is how many requests for one blob run at a time, where that makes its download faster; 0: 4, 1: never
 	// more than one.
 	Connections int
@@ -134,7 +134,7 @@ type Timeouts struct {
 	Connect  time.Duration // for one TCP connection, and for a DNS lookup; 0: 5 s and 30 s
 	TLS      time.Duration // for one handshake; 0: 10 s
 	Headers  time.Duration // from a request to the head of its answer; 0: Config.Timeout
-	Stall    time.Duration // without a byte of a body; 0: 15 s, or Config.Timeout if a new request would not help
+	Stall    time.Duration // without a byte of a body; 0: Config.Timeout, but 15 s for uploads, deltas and multiple ranges
 	Document time.Duration // for the whole of a manifest, a page of a list or a token; 0: a minute more than Config.Timeout
 }
 
