@@ -57,18 +57,23 @@ func (c *registryClient) attempt(ctx context.Context, e *endpoint, ref content.R
 	return answer, err
 }
 
-// hedged races a read that is not part of a fetch, such as a control request or a push's lookup, against repeats at the same endpoint. It
-// bypasses the circuit, and its outcome is not counted. Like any overdue request, it ends if probes find the endpoint unresponsive.
+// hedged races a read against repeats at the same endpoint, unless it is already part of a race.
 func hedged[T any](ctx context.Context, c *registryClient, e *endpoint, read func(context.Context) (T, error)) (T, error) {
 	if monitorOf(ctx) != nil {
 		return read(ctx)
 	}
-	return newRace(c, c.hedges.documents, []*endpoint{e}, func(ctx context.Context, e *endpoint) (T, error) {
+	return newSideRace(c, []*endpoint{e}, func(ctx context.Context, _ *endpoint) (T, error) { return read(ctx) }).run(ctx)
+}
+
+// newSideRace returns a race for a read that is not a fetch, such as a control request or a push's lookup. It bypasses the circuit, and its
+// outcome is not counted. Like any overdue request, it ends if probes find the endpoint unresponsive.
+func newSideRace[T any](c *registryClient, endpoints []*endpoint, read func(context.Context, *endpoint) (T, error)) *race[T] {
+	return newRace(c, c.hedges.documents, endpoints, func(ctx context.Context, e *endpoint) (T, error) {
 		a := c.newAttempt(ctx, e, content.Ref{Registry: c.name})
 		a.call = e.breaker.Track(breaker.Request{IsBackground: true})
 		defer a.call.Done(breaker.Result{Outcome: breaker.Inconclusive})
-		return read(withMonitor(ctx, a.supervise(monitorOf(ctx))))
-	}).run(ctx)
+		return read(withMonitor(ctx, a.supervise(monitorOf(ctx))), e)
+	})
 }
 
 func (c *registryClient) newAttempt(ctx context.Context, e *endpoint, ref content.Ref) *attempt {

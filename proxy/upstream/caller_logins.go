@@ -42,14 +42,13 @@ func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 	if err := one.offlineError(); err != nil {
 		return err
 	}
-	ctx = waitingSince(ctx, time.Now())
-	ask, _ := order(one.endpoints)
-	err := fmt.Errorf("%s is unavailable: %w", registry, content.ErrUnavailable)
-	for _, e := range ask {
-		if err = one.checkLogin(ctx, e); err == nil || errors.Is(err, content.ErrDenied) {
-			return err
-		}
+	endpoints, _ := order(one.endpoints)
+	if len(endpoints) == 0 {
+		return fmt.Errorf("%s is unavailable: %w", registry, content.ErrUnavailable)
 	}
+	race := newSideRace(one, endpoints, func(ctx context.Context, e *endpoint) (struct{}, error) { return struct{}{}, one.checkLogin(ctx, e) })
+	race.isFinal = func(_ *endpoint, err error) bool { return errors.Is(err, content.ErrDenied) }
+	_, err := race.run(waitingSince(ctx, time.Now()))
 	return err
 }
 

@@ -15,6 +15,9 @@ import (
 func (h *hop) failure(r *response, reached requestStep, err error) error {
 	defer r.cancel(context.Canceled)
 	if r.ctx.Err() != nil {
+		if reached == stepProxy {
+			h.client.transports.closeIdle() // This also ends the attempt to connect, which net/http would continue.
+		}
 		return context.Cause(r.ctx)
 	}
 	// net/http has no type for this timeout.
