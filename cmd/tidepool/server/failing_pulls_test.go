@@ -57,8 +57,8 @@ func TestRequestsOfFailingPulls(t *testing.T) {
 	for _, f := range []pullFailure{
 		{name: "connection refused", dial: refused, always: pullRequests{1, 4}, once: pullRequests{1, 2}},
 		{name: "connection not answered", dial: swallowed, always: pullRequests{1, 1}, once: pullRequests{1, 1}},
-		// In five minutes, a request is repeated four times, and each time a ping checks the registry.
-		{name: "request not answered", spoil: func(r *origintest.Rule) { r.Hang() }, always: pullRequests{9, 9}, once: pullRequests{3, 3}},
+		// The request, its hedge and a probe, each perhaps with the start of a second one when the verdict falls.
+		{name: "request not answered", spoil: func(r *origintest.Rule) { r.Hang() }, always: pullRequests{5, 5}, once: pullRequests{3, 3}},
 		{name: "closed without an answer", spoil: func(r *origintest.Rule) { r.Drop() }, always: pullRequests{2, 4}, once: pullRequests{2, 2}},
 		{name: "500", spoil: status(500), always: pullRequests{2, 4}, once: pullRequests{2, 2}},
 		{name: "503", spoil: status(503), always: pullRequests{2, 4}, once: pullRequests{2, 2}},
@@ -77,8 +77,9 @@ func TestRequestsOfFailingPulls(t *testing.T) {
 		{name: "404", spoil: status(404), always: pullRequests{1, 1}, once: pullRequests{1, 1}},
 		{name: "404 to a login", spoil: status(404), login: token, always: pullRequests{3, 3}, once: pullRequests{4, 4}},
 		{name: "web page", spoil: func(r *origintest.Rule) { r.HTML() }, always: pullRequests{1, 4}, once: pullRequests{1, 2}},
+		// Probes succeed, so the request waits for five minutes, with a hedge and a probe every 30 seconds.
 		{name: "no token: not answered", spoil: func(r *origintest.Rule) { r.Hang() }, of: origintest.Token, login: token,
-			always: pullRequests{7, 7}, once: pullRequests{5, 5}},
+			always: pullRequests{22, 22}, once: pullRequests{5, 5}},
 		{name: "no token: 500", spoil: status(500), of: origintest.Token, login: token, always: pullRequests{4, 8}, once: pullRequests{5, 5}},
 		{name: "no token: 429 for 1 s", spoil: limit("1"), of: origintest.Token, login: token, always: pullRequests{13, 13}, once: pullRequests{4, 4}},
 		// Rejected credentials are followed by one anonymous attempt.

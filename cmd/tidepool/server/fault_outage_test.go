@@ -91,7 +91,7 @@ func blackHole(t *testing.T) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}}
-	outage(t, 25*time.Second, p, func(o *origintest.Origin) func() {
+	outage(t, 40*time.Second, p, func(o *origintest.Origin) func() {
 		hole.Store(true)
 		o.When().Hang() // the connections that are open already
 		return func() { o.Heal(); hole.Store(false) }

@@ -22,7 +22,7 @@ func stalls(t *testing.T) {
 		o.When(origintest.Blob).Once().StallAt(size * percent / 100)
 		a := w.get(blobPath(blob.Digest()))
 		a.brings(t, blob)
-		if c := o.Sent(blob.Digest()); a.took < 15*time.Second || a.took > 17*time.Second || c.Repeated() > 0 {
+		if c := o.Sent(blob.Digest()); a.took < 10*time.Second || a.took > 12*time.Second || c.Repeated() > 0 {
 			t.Errorf("at %d %%: took %v, %d bytes sent again", percent, a.took, c.Repeated())
 		}
 	}

@@ -168,6 +168,9 @@ func TestOverdueCallContinuesWhileProbesAreAnswered(t *testing.T) {
 		if s := e.State(); ctx.Err() != nil || s.Circuit != breaker.Closed || s.Error != errSlow.Error() {
 			t.Errorf("got %v and %+v, want the call to continue, a closed circuit and a report", ctx.Err(), s)
 		}
+		if n := e.probes.Load(); n != 121 {
+			t.Errorf("%d probes in just over an hour, want one every %v", n, probeTimeout)
+		}
 		call.Resumed()
 		probes := e.probes.Load()
 		time.Sleep(time.Hour)
@@ -188,7 +191,7 @@ func TestSilentProbesEndOverdueCallsAfterTheirTimeout(t *testing.T) {
 				t.Errorf("got %v after %v, want an outage after %v", err, time.Since(began), probeTimeout)
 			}
 			call.Done(breaker.Result{HadProgress: true})
-			time.Sleep(time.Minute)
+			time.Sleep(time.Minute + time.Second) // A probe has just been lost.
 			if _, trial := e.overdue(); trial.Err() == nil || !e.IsUnresponsive() {
 				t.Errorf("the endpoint is %+v, want an overdue trial to end immediately", e.State())
 			}

@@ -141,7 +141,7 @@ func (b *Breaker) nextProbe(lastProbe time.Time) (pause time.Duration, isNeeded 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	next := timing.Later(lastProbe, b.lastResponse).Add(probeInterval)
+	next := timing.Later(lastProbe.Add(b.probeSpacing(lastProbe)), b.lastResponse.Add(probeInterval))
 	if b.isUnresponsive(now) {
 		for call, s := range b.overdue {
 			b.abort(call, s.cancel, now)
@@ -155,7 +155,20 @@ func (b *Breaker) nextProbe(lastProbe time.Time) (pause time.Duration, isNeeded 
 		b.silentSince = time.Time{} // Without probes, the verdict would outlive the outage.
 		return 0, false
 	}
-	return next.Sub(now), true
+	return min(next.Sub(now), probeInterval), true // Another call may become overdue in the meantime.
+}
+
+// probeSpacing slows probes down once they have shown that the calls which are overdue are only slow.
+func (b *Breaker) probeSpacing(lastProbe time.Time) time.Duration {
+	if b.circuit.isOpen() {
+		return probeInterval
+	}
+	for _, s := range b.overdue {
+		if s.since.After(lastProbe) {
+			return probeInterval
+		}
+	}
+	return b.config.ProbeTimeout
 }
 
 func (b *Breaker) probe(began time.Time) {
