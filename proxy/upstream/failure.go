@@ -27,7 +27,7 @@ func (h *hop) failure(r *response, reached requestStep, err error) error {
 	f := brokenAt(r.host, failedStep(reached, err), "%s", r.clean(h.describe(err)))
 	f.cause = err
 	if timeout, ok := errors.AsType[net.Error](err); ok {
-		f.silent = !r.foreign && timeout.Timeout()
+		f.silent = h.isOwn() && timeout.Timeout() // Requests that need no new token, or no CDN, may still work.
 	}
 	_, isMisconfigured := errors.AsType[*proxyURLError](err)
 	if errors.Is(err, errInside) || isMisconfigured {

@@ -10,6 +10,7 @@ import (
 // flight follows one HTTP request until its response's header has arrived.
 type flight struct {
 	isOnNewConnection bool
+	isForEndpoint     bool // and not for its token server or CDN
 
 	response *response
 	watchdog *watchdog
@@ -67,7 +68,7 @@ func (f *flight) reachProxy(proxy string, timeout time.Duration) {
 	time.AfterFunc(timeout, func() {
 		if f.step.Load() == stepProxy {
 			err := brokenAt(r.host, stepProxy, "the proxy %s has not opened a tunnel within %v", proxy, timeout)
-			err.silent = !r.foreign
+			err.silent = f.isForEndpoint
 			r.cancel(err)
 		}
 	})

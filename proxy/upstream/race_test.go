@@ -201,6 +201,21 @@ func TestSlowTokenCostsNoSecondPull(t *testing.T) {
 	})
 }
 
+func TestUnreachableTokenServerDoesNotOpenTheCircuitAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, o, h := overPit(t)
+		origintest.ServeIn(t, &p.Net, "auth.test:80", o)
+		o.RequireToken(origintest.TokenServer{Realm: "http://auth.test/token"})
+		o.When(origintest.Token).Header("Connection", "close")
+		mustSlurp(t, h, tagRef("latest"))
+		p.open.Store(true)
+		other := tagRef("latest")
+		other.Repo = "library/other"
+		wantErr(t, second(h.Resolve(t.Context(), other, content.Whole)), content.ErrUnavailable, "no connection to auth.test:80")
+		mustSlurp(t, h, tagRef("latest")) // Its token is still valid.
+	})
+}
+
 func TestSmallRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, o, h := overPit(t)
