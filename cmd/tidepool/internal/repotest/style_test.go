@@ -58,6 +58,7 @@ var waits = map[string]string{
 	"bucket.keep":              "for the end of the pause that all users of the bucket share",
 	"cluster.Run":              "for members to compare with",
 	"cluster.lead":             "between reports to the owner",
+	"download.ready":           "a moment for more bytes, to send them in one batch",
 	"download.writeWindow":     "for readers to make room",
 	"inflight.Await":           "for memory, while it watches for transfers that have stalled",
 	"inuse.awaitCalm":          "for members that may be restarting",
