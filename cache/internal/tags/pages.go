@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
@@ -36,7 +35,7 @@ func (t *Tags) openPage(ctx context.Context, req Request, want content.Want) (*f
 	if req.HeldOnly {
 		return nil, content.ErrNotHeld
 	}
-	p, err := t.joinPage(ctx, req, want, 0)
+	p, err := t.joinPage(ctx, req, want)
 	if p.Next == "" && policy.IsForClient(req) { // another member adds its own
 		p.Tags = append(p.Tags, t.pins.Tags(req.Ref, "", -1)...)
 		if content.IsUnreachable(err) && req.Caller == "" {
@@ -56,17 +55,10 @@ func (t *Tags) openPage(ctx context.Context, req Request, want content.Want) (*f
 	return t.fetcher.Relay(req, list), nil
 }
 
-// listsPromptly reports whether the registry sends the shortest possible page without delay. A whole list may take many requests, so its
-// age alone does not show that the registry hangs.
-func (t *Tags) listsPromptly(ctx context.Context, req Request) bool {
-	_, err := t.joinPage(ctx, req, content.Want{N: -1, Page: 1}, fetch.BriefWait)
-	return err == nil
-}
-
-// joinPage requests a page, or joins the request that an earlier pass has left running. The timeout is that of waiting.Group.
-func (t *Tags) joinPage(ctx context.Context, req Request, want content.Want, timeout time.Duration) (page, error) {
+// joinPage requests a page, or joins the request that an earlier pass has left running.
+func (t *Tags) joinPage(ctx context.Context, req Request, want content.Want) (page, error) {
 	key := pageKey{req.Key(), content.RequesterOf(ctx), req.Direct(), want.Page, want.After}
-	p, _, err := t.pages.Do(ctx, key, timeout, func(ctx context.Context) (page, error) { return t.fetchPage(ctx, req, want) })
+	p, _, err := t.pages.Do(ctx, key, 0, func(ctx context.Context) (page, error) { return t.fetchPage(ctx, req, want) })
 	p.Tags = slices.Clip(p.Tags) // each waiter appends its own
 	return p, err
 }
