@@ -68,24 +68,7 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "not a request of a member", http.StatusBadRequest)
 		return
 	}
-	ctx := content.WithUrgency(withRequester(r.Context(), r.Header), q.urgency)
-	if !q.isNear {
-		ctx = content.WithDirect(ctx)
-	}
-	if q.revalidate {
-		ctx = content.WithAsking(ctx)
-	}
-	if q.corruptRetries > 0 {
-		ctx = content.WithDoubts(ctx, q.corruptRetries)
-	}
-	if q.isDown {
-		req := content.RequestOf(ctx, q.ref)
-		req.IsDown = true
-		ctx = req.Context(ctx)
-	}
-	if q.authorized {
-		ctx = content.WithCaller(ctx, cache.Member)
-	}
+	ctx := q.context(withRequester(r.Context(), r.Header))
 	line := http.NewResponseController(w)
 	_ = line.SetReadDeadline(time.Time{})
 	// Lists and Hugging Face's manifests are sent along, because they cannot be fetched by their digest.
@@ -114,6 +97,21 @@ func (p *Peer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p.send(ctx, w, line, q, b)
+}
+
+// context returns ctx with the properties of the other member's request.
+func (q peerRequest) context(ctx context.Context) context.Context {
+	req := content.RequestOf(ctx, q.ref).WithUrgency(q.urgency)
+	if !q.isNear {
+		req = req.WithDirect()
+	}
+	if q.authorized {
+		req.Caller = cache.Member
+	}
+	req.Asking = q.revalidate
+	req.Doubts = q.corruptRetries
+	req.IsDown = q.isDown
+	return req.Context(ctx)
 }
 
 // countResponse counts a running response.
