@@ -330,6 +330,24 @@ func TestEarlierImageIsServedWhileLayersSendOnlyHeaders(t *testing.T) {
 	}
 }
 
+func TestNodeThatWaitsForSlowLayerIsNotDowngraded(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startSite(t, siteSetup{members: 1, access: "shared", bucket: "none"})
+		w := s.members[0]
+		w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
+		s.settle()
+		newer := s.hub.PutImage("team/app", "1", origintest.Spec{Seed: 1})
+		resolves := func() {
+			w.head(hubApp+"/manifests/1", asRuntime...).has(t, "Docker-Content-Digest", newer.Top.Digest.String())
+		}
+		resolves()
+		s.hub.When(origintest.Blob).Delay(25 * time.Second)
+		time.AfterFunc(16*time.Second, resolves) // for another pod, after the first pass has given up
+		layer := newer.Variants[0].Layers[0]
+		w.get(hubApp+"/blobs/"+layer.Digest.String(), asRuntime...).brings(t, layer.Content)
+	})
+}
+
 // abandons requests a blob as a runtime that leaves after some time.
 func (w *pool) abandons(path string, after time.Duration) {
 	w.t.Helper()

@@ -136,7 +136,9 @@ func TestFiguresAreTrue(t *testing.T) {
 			networks[row.Name] = int(row.Spent)
 		}
 		days := officeDoc[Days](o, "/api/v1/days").Days
-		received, account := int(o.hub.Bytes(granted)), hub.Endpoints[0].Accounts[0]
+		probes := origintest.Where(func(r *origintest.Request) bool { return r.Status == http.StatusPartialContent }) // of moved tags' layers
+		received := int(o.hub.Bytes(granted) + o.hub.Bytes(probes))
+		account := hub.Endpoints[0].Accounts[0]
 		metric := func(name string) int { return sampleSum(t, metrics, "tidepool_"+name) }
 		for _, f := range []struct {
 			name string
