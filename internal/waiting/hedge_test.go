@@ -35,6 +35,9 @@ func (s source) named(name string) func(context.Context) (content.Answer, error)
 
 func TestHedgeReturnsTheFirstResponse(t *testing.T) {
 	const second = time.Second
+	slow := source{takes: 5 * second}
+	lacking := source{err: content.ErrNotHeld}
+	failsLate := source{takes: 3 * second, err: content.ErrUnavailable}
 	for name, c := range map[string]struct {
 		primary, fallback source
 		winner            string
@@ -45,10 +48,10 @@ func TestHedgeReturnsTheFirstResponse(t *testing.T) {
 		"a primary that is down":     {primary: source{err: content.ErrUnavailable}, winner: "fallback"},
 		"a primary that hangs":       {primary: source{takes: time.Hour}, winner: "fallback", after: 2 * second},
 		"a denial":                   {primary: source{err: content.ErrDenied}, err: content.ErrDenied},
-		"a fallback that hangs":      {primary: source{takes: 5 * second}, fallback: source{takes: time.Hour}, winner: "primary", after: 5 * second},
-		"a fallback without content": {primary: source{takes: 5 * second}, fallback: source{err: content.ErrNotHeld}, winner: "primary", after: 5 * second},
-		"a late outage":              {primary: source{3 * second, content.ErrUnavailable}, fallback: source{takes: 2 * second}, winner: "fallback", after: 4 * second},
-		"two failures":               {primary: source{err: content.ErrUnavailable}, fallback: source{err: content.ErrNotHeld}, err: content.ErrUnavailable},
+		"a fallback that hangs":      {primary: slow, fallback: source{takes: time.Hour}, winner: "primary", after: 5 * second},
+		"a fallback without content": {primary: slow, fallback: lacking, winner: "primary", after: 5 * second},
+		"a late outage":              {primary: failsLate, fallback: source{takes: 2 * second}, winner: "fallback", after: 4 * second},
+		"two failures":               {primary: source{err: content.ErrUnavailable}, fallback: lacking, err: content.ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

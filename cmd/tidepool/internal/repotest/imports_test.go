@@ -167,9 +167,9 @@ var importRules = []importRule{
 		"it checks bytes with keys, and does not know where they come from"},
 	{"cache/replay", []string{"cache/content", "cache/internal/inuse", "cache/internal/disk"}, []string{"go.uber.org/zap"},
 		"it shows a benchmark what the disk tier evicts, and nothing else"},
-	{"cache/bucket",
-		[]string{"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "internal/waiting"},
-		[]string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
+	{"cache/bucket", []string{
+		"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "internal/waiting",
+	}, []string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
 	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted", "internal/waiting"}, []string{
 		"go.uber.org/zap", "github.com/Masterminds/semver/v3", "github.com/bmatcuk/doublestar/v4", "github.com/containerd/platforms", "golang.org/x/",
