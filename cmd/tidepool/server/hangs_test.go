@@ -219,8 +219,7 @@ func TestAnonymousClientIsChallengedDuringHang(t *testing.T) {
 		s.corp.Private()
 		image := s.corp.PutImage("team/app", "1", origintest.Spec{})
 		w := s.members[0]
-		w.pullsFrom("/v2/corp.test/team/app", image, as("ann")...)
-		s.settle()
+		w.pullsFrom("/v2/corp.test/team/app", image, as("ann")...) // the registry has never denied an anonymous request
 		s.corp.When().Hang()
 		within(t, outageAnswerTime, "the challenge", func() {
 			w.head("/v2/corp.test/team/app/manifests/1", asRuntime...).is(t, http.StatusUnauthorized)
@@ -277,6 +276,13 @@ func TestPinnedImageIsFoundAtAnyMemberDuringHang(t *testing.T) {
 		s := startSite(t, siteSetup{members: 6, access: "shared", bucket: "none"})
 		image := s.hub.PutImage("team/app", "1", origintest.Spec{Layers: slices.Repeat([]origintest.Layer{{Size: 100}}, 12)})
 		s.members[0].pin("docker.io/team/app:1")
+		s.settle()
+		for _, w := range s.members {
+			if len(w.store.Pins()) == 0 { // the layers' owners lose their copies
+				w.plan.dir = t.TempDir()
+			}
+		}
+		s.restartAfter(time.Second)
 		s.hub.When().Hang()
 		for _, w := range s.members {
 			for _, blob := range image.Blobs {
