@@ -376,9 +376,10 @@ func TestWhyNamesTheRegistryThatHangs(t *testing.T) {
 		s.hub.When().Hang()
 		for _, name := range []string{"docker.io/team/app:1", "docker.io/team/app@" + image.Top.Digest.String()} {
 			for _, w := range s.members {
-				within(t, 10*time.Second, "why", func() {
-					if x := w.explains(name, "failed", nil); !strings.Contains(strings.Join(x.Reasons, " "), "docker.io is ") {
-						t.Errorf("got %q, want the reason to name the registry", x.Reasons)
+				within(t, 20*time.Second, "why", func() {
+					reasons := strings.Join(w.explains(name, "failed", nil).Reasons, " ")
+					if !strings.Contains(reasons, "docker.io is ") && !strings.Contains(reasons, "hub.test is down") { // the latter once a probe has failed
+						t.Errorf("got %q, want the reason to name the registry", reasons)
 					}
 				})
 			}

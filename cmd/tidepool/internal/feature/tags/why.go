@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
+	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // Explanation is the response to GET /api/v1/why.
@@ -48,7 +49,8 @@ var failureCauses = map[string]string{
 }
 
 // whyTimeout is how long an explanation waits for an upstream when nothing is cached. After that, it reports that the upstream is silent.
-const whyTimeout = 5 * time.Second
+// It must outlast a pull's first pass, or it would predict a failure where the next endpoint or the bucket serves the image.
+const whyTimeout = waiting.Limit + time.Second
 
 // why explains the dry run of a pull.
 func (s *service) why(ctx context.Context, find feature.Find, query url.Values) (Explanation, error) {
