@@ -151,7 +151,7 @@ func (s *wholeSite) connect(p *plan) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		p.environment.gossip = transport
+		p.environment.Gossip = transport
 	}
 }
 

@@ -39,8 +39,10 @@ type Environment struct {
 	// at the next start. nil: the request is rejected.
 	Reload func(context.Context) (restart, warnings []string, err error)
 
-	gossip node.Transport // of tests whose members use Listen and Dial
-	more   []feature.New  // features of tests, before the others
+	// Gossip carries the gossip of a cluster in memory, whose members then also use Dial to reach each other. nil: UDP and TCP.
+	Gossip node.Transport
+
+	more []feature.New // features of tests, before the others
 }
 
 // complete returns w with the machine's own parts in place of missing ones.

@@ -351,6 +351,7 @@ var importRules = []importRule{
 		"a test network that used the cluster would prove nothing about it"},
 	{"cmd/tidepool/internal/sim/outagesim", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/sim/pullsim", nil, nil, "it has only tests"},
+	{"cmd/tidepool/internal/sim/twinsim", nil, nil, "it has only tests"},
 	{"cluster/clustertest/sim", []string{
 		"cache", "cache/content", "cache/system", "cache/sourcetest", "cluster", "cluster/clustertest", "proxy", "cmd/tidepool/networktest",
 	}, []string{"github.com/anishathalye/porcupine", "go.uber.org/zap", "golang.org/x/"},
