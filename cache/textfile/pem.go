@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 )
 
 const certificate = "CERTIFICATE"
@@ -102,7 +101,7 @@ func Certificates(text []byte) (all []*x509.Certificate, err error) {
 
 // Authorities returns the system's certificate authorities and those in a file.
 func Authorities(file string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(file)
+	text, err := ReadSecret(file)
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ const (
 // and issues certificates; all are accepted. To replace a secret without interruption, add the new one below, move it
 // to the top, then remove the old one. Finish each step at all members before the next.
 func ReadSecrets(file string) ([][]byte, error) {
-	text, err := textfile.ReadFile(file, maxFile)
+	text, _, err := textfile.ReadLatest(file, maxFile)
 	if _, isTooLarge := errors.AsType[*textfile.TooLarge](err); isTooLarge {
 		return nil, fmt.Errorf("cluster: %s has more than %d bytes, so it is not a file of secrets: write one per line", file, maxFile)
 	}
@@ -42,7 +42,7 @@ func ReadSecrets(file string) ([][]byte, error) {
 	var secrets [][]byte
 	for line := range bytes.Lines(text) {
 		if line = bytes.TrimSpace(line); len(line) > 0 {
-			secrets = append(secrets, line)
+			secrets = append(secrets, bytes.Clone(line))
 		}
 	}
 	if err := checkSecrets(secrets); err != nil {

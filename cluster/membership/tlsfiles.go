@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
@@ -29,7 +28,7 @@ type loadedTLS struct {
 func (p TLSFiles) read() (f loadedTLS, err error) {
 	var text [3][]byte
 	for i, file := range []string{p.Cert, p.Key, p.CA} {
-		b, err := os.ReadFile(file)
+		b, err := textfile.ReadSecret(file)
 		if err != nil {
 			return f, err
 		}

@@ -1,14 +1,14 @@
 package access
 
 import (
+	"bytes"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
@@ -21,17 +21,29 @@ type reloadable[V any] struct {
 
 	limit int64 // of each file in bytes
 
-	retry atomic.Int64 // when to read files again that could not be used, in Unix nanoseconds
-	mu    sync.Mutex   // held while the files are read
-	last  atomic.Pointer[reading[V]]
+	mu   sync.Mutex // held while changed files are parsed
+	last atomic.Pointer[reading[V]]
 }
 
-// reading is the result of one read of the files.
+// reading is the result of parsing the files.
 type reading[V any] struct {
-	stamps []system.State
-	value  V
-	err    error // set if there is no valid value yet
-	kept   error // why value is that of an earlier read; nil: it is not
+	fileContents
+	value V
+	err   error // set if there is no valid value yet
+	kept  error // why value is that of an earlier read; nil: it is not
+}
+
+// fileContents is what the files contain, or why one of them cannot be read.
+type fileContents struct {
+	texts   [][]byte
+	readErr error
+}
+
+func (c fileContents) equal(other fileContents) bool {
+	if c.readErr != nil || other.readErr != nil {
+		return fmt.Sprint(c.readErr) == fmt.Sprint(other.readErr)
+	}
+	return slices.EqualFunc(c.texts, other.texts, bytes.Equal) // This takes no time for unchanged files, which share their bytes.
 }
 
 // load reads the files for the first time. The error is returned, and not logged.
@@ -48,37 +60,25 @@ func (w *reloadable[V]) get() (V, error) {
 	return now.value, now.err
 }
 
-// retryInterval is how often files that could not be used are read again. They may be the same, and the disk was busy.
-const retryInterval = 5 * time.Second
-
-// look returns the result of the last read. It reads the files if they have changed since.
+// look returns the last reading, or a new one if the files have changed since.
 func (w *reloadable[V]) look() *reading[V] {
-	stamps := make([]system.State, len(w.files))
-	for i, name := range w.files { // before the files are read, so that a change in between is noticed next time
-		stamps[i] = system.Look(name)
-	}
-	isCurrent := func(last *reading[V]) bool {
-		return last != nil && slices.Equal(stamps, last.stamps) && (last.err == nil && last.kept == nil || time.Now().UnixNano() < w.retry.Load())
-	}
-	if last := w.last.Load(); isCurrent(last) {
+	if last := w.last.Load(); last != nil && last.equal(w.read()) {
 		return last
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	last := w.last.Load()
-	if isCurrent(last) { // another request has read them
+	next := &reading[V]{fileContents: w.read()} // Another request may have parsed something newer in the meantime.
+	if last != nil && last.equal(next.fileContents) {
 		return last
 	}
-	next := &reading[V]{stamps: stamps}
-	if next.value, next.err = w.read(); next.err != nil {
-		w.retry.Store(time.Now().Add(retryInterval).UnixNano())
+	if next.err = next.readErr; next.err == nil {
+		next.value, next.err = w.parse(slices.Clone(next.texts))
 	}
 	switch {
-	case next.err != nil && last != nil && slices.Equal(stamps, last.stamps): // as before
-		return last
 	case next.err != nil && last != nil && last.err == nil:
 		w.log.Warn("cannot use changed files; keeping their last content", zap.Strings("files", w.files), zap.Error(next.err))
-		next.value, next.err, next.kept = last.value, nil, next.err
+		next = &reading[V]{fileContents: next.fileContents, value: last.value, kept: next.err}
 	case next.err != nil:
 		w.log.Warn("cannot use files", zap.Strings("files", w.files), zap.Error(next.err))
 	}
@@ -86,17 +86,32 @@ func (w *reloadable[V]) look() *reading[V] {
 	return next
 }
 
-func (w *reloadable[V]) read() (value V, err error) {
+func (w *reloadable[V]) read() fileContents {
 	texts := make([][]byte, len(w.files))
 	for i, name := range w.files {
-		if texts[i], err = textfile.ReadFile(name, w.limit); err != nil {
-			return value, err
+		text, _, err := textfile.ReadLatest(name, w.limit)
+		if err != nil {
+			return fileContents{readErr: err}
 		}
+		texts[i] = text
 	}
-	return w.parse(texts)
+	return fileContents{texts: texts}
+}
+
+// getIfChanged is get for a caller that depends on only the ith file, and so need not look at the others.
+func (w *reloadable[V]) getIfChanged(i int) (V, error) {
+	text, _, err := textfile.ReadLatest(w.files[i], w.limit)
+	last := w.last.Load()
+	if isValid := last.err == nil && last.kept == nil; isValid && err == nil && bytes.Equal(text, last.texts[i]) {
+		return last.value, nil
+	}
+	return w.get()
 }
 
 // maxFile is about a hundred times the usual size of files with keys and certificates.
 const maxFile = 1 << 20
 
-func readFile(name string) ([]byte, error) { return textfile.ReadFile(name, maxFile) }
+func readFile(name string) ([]byte, error) {
+	text, _, err := textfile.ReadLatest(name, maxFile)
+	return text, err
+}

@@ -117,7 +117,7 @@ func (d *ListenerTLS) names(c *tls.ConnectionState) []string {
 	if d == nil || c == nil || len(c.VerifiedChains) == 0 {
 		return nil
 	}
-	p, err := d.files.get()
+	p, err := d.files.getIfChanged(len(d.files.files) - 1) // the clients' CA certificates
 	leaf := c.VerifiedChains[0][0]
 	if err != nil || time.Now().After(leaf.NotAfter) || !slices.ContainsFunc(c.VerifiedChains, func(chain []*x509.Certificate) bool {
 		return p.authorities[sha256.Sum256(chain[len(chain)-1].Raw)]

@@ -75,7 +75,7 @@ func (c *registryClient) makeLogin(ctx context.Context, login Credential, e *end
 	if err := c.offlineError(); err != nil {
 		return credential{}, time.Time{}, err
 	}
-	made, err := login.Make(ctx, e.origin.host)
+	made, err := c.callMaker(ctx, login.Make, e.origin.host)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return credential{}, time.Time{}, refused(content.ErrUnavailable, "no credentials within %v: %s", makeTime, clean(err.Error()))
@@ -89,6 +89,24 @@ func (c *registryClient) makeLogin(ctx context.Context, login Credential, e *end
 		return c.exchange(ctx, e, made)
 	}
 	return credential{username: made.Username, password: made.Password}, made.Until, nil
+}
+
+// callMaker stops waiting when the registries are closed. A cloud's SDK reads its key files without regard to ctx, and one that is stuck there
+// must not block the shutdown. Until then it is waited for, so that no second call gets stuck beside it.
+func (c *registryClient) callMaker(ctx context.Context, maker Maker, host string) (Made, error) {
+	var made Made
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		made, err = maker(ctx, host)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return made, err
+	case <-c.shared.closing.Done():
+		return Made{}, content.ErrClosed
+	}
 }
 
 // errReplaced is the cause of an error for a login that worked before: it may have been replaced since.

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -151,7 +150,7 @@ func (c Credential) login() (credential, error) {
 	if c.PasswordFile == "" {
 		return credential{username: c.Username, password: c.Password}, nil
 	}
-	b, err := os.ReadFile(c.PasswordFile)
+	b, err := textfile.ReadSecret(c.PasswordFile)
 	if err != nil {
 		return credential{}, err
 	}

@@ -7,16 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
 // dockerConfig finds logins in a file of docker's format, which contains them or names credential helpers. The file is
@@ -24,14 +24,17 @@ import (
 type dockerConfig struct {
 	path string
 
-	mu   sync.Mutex // guards all below
-	name string     // of the file as read
-	doc  dockerDoc
+	mu       sync.Mutex // guards all below
+	text     []byte
+	modified time.Time
+	doc      dockerDoc
 }
 
 const (
 	helperLife  = 5 * time.Minute // what a helper gave is not asked for again so soon; clouds' logins last hours
 	helperBytes = 64 << 10
+
+	maxDockerConfig = 16 << 20
 )
 
 // dockerLogin returns the login that the file has for a repository of the endpoint at o, or that its credential helper
@@ -45,7 +48,7 @@ func (c *registryClient) dockerLogin(ctx context.Context, o origin, repo string)
 	if helper == "" {
 		return l, nil
 	}
-	source := fmt.Sprint(helper, server, doc.state) // docker login changes the file: then the helper has another answer
+	source := fmt.Sprint(helper, server, doc.revision) // docker login changes the file: then the helper has another answer
 	return c.made(ctx, source, o, func(ctx context.Context) (credential, time.Time, error) {
 		l, err := runHelper(ctx, helper, server)
 		if err != nil {
@@ -85,44 +88,40 @@ func serverNames(o origin) []string {
 	return []string{o.String(), o.hostport()}
 }
 
-// load reads the file if it has changed.
+// load parses the file if it has changed.
 func (d *dockerConfig) load() (dockerDoc, error) {
-	name, err := d.find()
+	name, text, modified, err := d.read()
 	if err != nil {
 		return dockerDoc{}, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	now := system.Look(name)
-	if d.name == name && d.doc.state == now {
+	if d.text != nil && bytes.Equal(text, d.text) && modified.Equal(d.modified) {
 		return d.doc, nil
 	}
-	b, err := os.ReadFile(name)
-	if err != nil {
-		return dockerDoc{}, err
-	}
-	doc, err := readDockerDoc(b)
+	doc, err := readDockerDoc(text)
 	if err != nil {
 		return dockerDoc{}, fmt.Errorf("%s: %w", name, err)
 	}
-	doc.state = now
-	d.name, d.doc = name, doc
+	doc.revision = d.doc.revision + 1
+	d.text = text
+	d.modified = modified
+	d.doc = doc
 	return doc, nil
 }
 
-// find returns the file: the path itself, or the file in it if it is a mounted Secret of type
-// kubernetes.io/dockerconfigjson or docker's own directory.
-func (d *dockerConfig) find() (string, error) {
-	if info, err := os.Stat(d.path); err != nil || !info.IsDir() {
-		return d.path, err
+// read reads the path itself, or the file in it if it is a mounted Secret of type kubernetes.io/dockerconfigjson or docker's own directory.
+func (d *dockerConfig) read() (name string, text []byte, modified time.Time, err error) {
+	if text, modified, err = textfile.ReadLatest(d.path, maxDockerConfig); !errors.Is(err, syscall.EISDIR) {
+		return d.path, text, modified, err
 	}
 	for _, name := range []string{".dockerconfigjson", "config.json"} {
 		name = filepath.Join(d.path, name)
-		if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
-			return name, err
+		if text, modified, err = textfile.ReadLatest(name, maxDockerConfig); !errors.Is(err, fs.ErrNotExist) {
+			return name, text, modified, err
 		}
 	}
-	return "", fmt.Errorf("there is no .dockerconfigjson and no config.json in %s", d.path)
+	return "", nil, time.Time{}, fmt.Errorf("there is no .dockerconfigjson and no config.json in %s", d.path)
 }
 
 // runHelper runs docker-credential-NAME as docker does: with the server on standard input and a JSON document on

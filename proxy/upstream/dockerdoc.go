@@ -11,7 +11,6 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/authn"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
@@ -21,7 +20,7 @@ type dockerDoc struct {
 	CredHelpers map[string]string           `json:"credHelpers"`
 	CredsStore  string                      `json:"credsStore"`
 
-	state system.State // of the file
+	revision int // grows whenever the file changes
 }
 
 // secretDoc is a Kubernetes Secret as kubectl prints it.

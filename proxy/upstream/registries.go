@@ -178,8 +178,8 @@ func (r *Registries) retire(name string, one *registryClient) {
 // Close stops background work and closes every connection, so that bodies still being read fail.
 func (r *Registries) Close() error {
 	r.shared.tokens.Close()
-	r.shared.logins.Close()
 	r.shared.close(content.ErrClosed)
+	r.shared.logins.Close()
 	return nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/textfile"
@@ -65,7 +64,7 @@ func trustServer(c *tls.Config, file string) {
 	roots := c.RootCAs
 	c.InsecureSkipVerify = true // VerifyConnection does it
 	c.VerifyConnection = func(s tls.ConnectionState) error {
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadSecret(file)
 		if err != nil {
 			return err
 		}
@@ -90,11 +89,11 @@ func trustServer(c *tls.Config, file string) {
 }
 
 func keyPair(certFile, keyFile string) (*tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
+	cert, err := textfile.ReadSecret(certFile)
 	if err != nil {
 		return nil, err
 	}
-	key, err := os.ReadFile(keyFile)
+	key, err := textfile.ReadSecret(keyFile)
 	if err != nil {
 		return nil, err
 	}

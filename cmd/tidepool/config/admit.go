@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -78,7 +77,7 @@ func (s Signer) signer(roots func() (*signature.Roots, error)) (signature.Signer
 	case s.KeyFile == "":
 		return nil, errors.New(": specify a signer, such as key_file: /etc/tidepool/cosign.pub")
 	}
-	text, err := os.ReadFile(s.KeyFile)
+	text, err := textfile.ReadSecret(s.KeyFile)
 	if err != nil {
 		return nil, fmt.Errorf(".key_file: %w", err)
 	}
@@ -99,7 +98,7 @@ func (a Admit) roots() func() (*signature.Roots, error) {
 			return nil, errors.New("add admit.sigstore_root_file: the file that " +
 				"cosign trusted-root create --with-default-services --out trusted_root.json writes")
 		}
-		text, err := os.ReadFile(a.RootFile)
+		text, err := textfile.ReadSecret(a.RootFile)
 		if err == nil {
 			text, err = textfile.Decode(text)
 		}

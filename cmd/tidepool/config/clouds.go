@@ -3,10 +3,10 @@ package config
 import (
 	"fmt"
 	"net/url"
-	"os"
 	"regexp"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/cloud"
 )
@@ -113,7 +113,7 @@ func (l *loader) checkAzure(key string, a Azure) {
 		l.wrong(key+".authority", "expected a URL that begins with https://")
 	}
 	for name, file := range map[string]string{"secret_file": a.SecretFile, "certificate_file": a.CertificateFile} {
-		if _, err := os.Stat(file); file != "" && err != nil {
+		if _, err := textfile.ReadSecret(file); file != "" && err != nil {
 			l.wrong(key+"."+name, "%w", err)
 		}
 	}

@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"os"
 	"strings"
 	"unicode"
 
@@ -17,13 +16,13 @@ func (l *loader) warnFiles() {
 		if err := upstream.LacksLogin(conf); err != nil {
 			l.warn(key+".docker_config", err)
 		}
-		if text, err := os.ReadFile(conf.CAFile); err == nil {
+		if text, err := textfile.ReadSecret(conf.CAFile); err == nil {
 			if err := textfile.Unread(text); err != nil {
 				l.warn(key+".ca_file: "+conf.CAFile, err)
 			}
 		}
 		for _, login := range conf.Credentials {
-			if text, err := os.ReadFile(login.PasswordFile); err == nil && unseen(textfile.Secret(text)) {
+			if text, err := textfile.ReadSecret(login.PasswordFile); err == nil && unseen(textfile.Secret(text)) {
 				l.warn(key+".credentials: "+login.PasswordFile, errUnseen)
 			}
 		}

@@ -76,7 +76,7 @@ type Loaded struct {
 	Config
 	File         string   // that was read; empty: none
 	Warnings     []string // what was passed over
-	FilesMissing bool     // there are faults, and each is a file that does not exist; it may a moment later
+	FilesMissing bool     // there are faults, and each is a file that is missing or hangs, which may be over a moment later
 
 	origins map[string]Origin
 }
@@ -130,7 +130,7 @@ type loader struct {
 
 func (l *loader) fault(at Origin, format string, args ...any) {
 	err := fmt.Errorf(format, args...)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, os.ErrDeadlineExceeded) {
 		l.missing++
 	}
 	l.faults = append(l.faults, Fault{at, err.Error()})

@@ -3,10 +3,12 @@ package server
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -20,7 +22,16 @@ func (r *Server) health() []admin.Check {
 		checks = append(checks, f.Health()...)
 	}
 	checks = append(checks, r.listsHealth()...)
-	return append(checks, r.configHealth())
+	return append(checks, r.configHealth(), secretsHealth())
+}
+
+// secretsHealth reports secret and certificate files that hang. Everything keeps working until one of them has to be rotated.
+func secretsHealth() admin.Check {
+	c := admin.Check{Name: "secret files", Mild: true}
+	if names := textfile.Hanging(); len(names) > 0 {
+		c.Err = fmt.Errorf("the file system does not respond for %s, so the last content stays in effect: check that volume", strings.Join(names, ", "))
+	}
+	return c
 }
 
 // storeWarning returns what an operator should know of a store whose disk works.

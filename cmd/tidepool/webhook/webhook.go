@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
 // Event is something that has happened.
@@ -147,7 +147,7 @@ func Post(ctx context.Context, client *http.Client, url, tokenFile, contentType 
 	}
 	req.Header.Set("Content-Type", contentType)
 	if tokenFile != "" {
-		token, err := os.ReadFile(tokenFile)
+		token, err := textfile.ReadSecret(tokenFile)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
@@ -71,7 +70,7 @@ func (a Azure) credential(ctx context.Context) (who azcore.TokenCredential, secr
 			ClientOptions: o, ClientID: a.Client, TenantID: a.Tenant, DisableInstanceDiscovery: private})
 	case AzureSecret:
 		var b []byte
-		if b, err = os.ReadFile(a.SecretFile); err != nil {
+		if b, err = textfile.ReadSecret(a.SecretFile); err != nil {
 			return nil, "", err
 		}
 		secret = textfile.Secret(b)
@@ -87,7 +86,7 @@ func (a Azure) credential(ctx context.Context) (who azcore.TokenCredential, secr
 }
 
 func (a Azure) certificate(o azcore.ClientOptions, private bool) (azcore.TokenCredential, error) {
-	b, err := os.ReadFile(a.CertificateFile)
+	b, err := textfile.ReadSecret(a.CertificateFile)
 	if err != nil {
 		return nil, err
 	}

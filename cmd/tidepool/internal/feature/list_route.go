@@ -65,7 +65,7 @@ func (h *Host) hasListToken(l *Live, name string, req *http.Request) bool {
 	if !ok || list == nil {
 		return false
 	}
-	text, err := textfile.ReadFile(list.TokenFile, maxToken)
+	text, _, err := textfile.ReadLatest(list.TokenFile, maxToken)
 	token := strings.TrimSpace(textfile.Secret(text))
 	if err == nil && len(token) < minToken {
 		err = fmt.Errorf("%s has fewer than %d characters", list.TokenFile, minToken)

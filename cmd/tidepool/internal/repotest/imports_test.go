@@ -63,7 +63,7 @@ var importRules = []importRule{
 		"it knows operating systems, and nothing of tidepool"},
 	{"cache/retry", []string{"cache/content", "cache/system"}, nil, "it makes requests again, and does not know what they are for"},
 	{"cache/trace", nil, []string{"go.uber.org/zap"}, "it records requests, and does not know what they are for"},
-	{"cache/textfile", nil, []string{"golang.org/x/text"},
+	{"cache/textfile", []string{"cache/system"}, []string{"golang.org/x/text"},
 		"it turns bytes into text, and knows nothing of what the text says"},
 	{"cache/internal/metadata", []string{"cache/system"}, []string{"github.com/hashicorp/golang-lru/v2", "go.etcd.io/bbolt", "go.uber.org/zap"},
 		"it stores records and knows nothing of their meaning"},

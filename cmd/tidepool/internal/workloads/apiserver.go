@@ -139,7 +139,7 @@ func (s *apiServer) get(ctx context.Context, path string) (body io.ReadCloser, e
 }
 
 func (s *apiServer) getOnce(ctx context.Context, path string) (io.ReadCloser, error) {
-	token, err := os.ReadFile(s.tokenFile) // the kubelet rotates it
+	token, err := textfile.ReadSecret(s.tokenFile) // the kubelet rotates it
 	if err != nil {
 		return nil, err
 	}

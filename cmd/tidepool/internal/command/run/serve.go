@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"sync"
 	"syscall"
 	"time"
 
@@ -78,21 +77,19 @@ func serve(ctx context.Context, cfg config.Config, log *zap.Logger, w server.Env
 	w.Reload = again.request
 	r, err := server.Start(ctx, cfg, log, w)
 	if err != nil {
-		return startError(err, errors.Is(err, fs.ErrNotExist))
+		return startError(err, errors.Is(err, fs.ErrNotExist) || errors.Is(err, os.ErrDeadlineExceeded))
 	}
 	greeting := logwriter.New(out, func(uint64) []byte { return nil }) // who does not read it must not keep us from ending
 	defer greeting.Close()
 	printBanner(greeting, r, cfg)
 	until, stop := context.WithCancel(ctx)
-	var reloading sync.WaitGroup
-	reloading.Go(func() {
+	go func() { // The shutdown does not wait for this, because the configuration file may be on a volume that hangs.
 		if again.run(until, r) {
 			stop()
 		}
-	})
+	}()
 	err = r.Wait(until)
 	stop()
-	reloading.Wait()
 	return errors.Join(err, r.Stop(context.WithoutCancel(ctx)))
 }
 

@@ -137,10 +137,14 @@ func (r *reloader) request(ctx context.Context) (restart, warnings []string, err
 	done := make(chan reloadResult, 1)
 	select {
 	case r.requests <- done:
-		result := <-done
-		return result.restart, result.warnings, result.err
 	case <-r.stopped:
 		return nil, nil, errors.New("the server is shutting down")
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	select {
+	case result := <-done:
+		return result.restart, result.warnings, result.err
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"time"
 
 	"go.uber.org/zap"
@@ -59,7 +58,7 @@ func bucketLogin(ctx context.Context, b config.Bucket, region string) (bucket.Lo
 	if b.AccessKey == "" {
 		return bucket.Login{}, errors.New("the configuration has a different kind of credentials: restart the server")
 	}
-	secret, err := os.ReadFile(b.SecretKeyFile)
+	secret, err := textfile.ReadSecret(b.SecretKeyFile)
 	if err != nil {
 		return bucket.Login{}, fmt.Errorf("secret_key_file: %w", err)
 	}

@@ -1,0 +1,184 @@
+package textfile
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/system"
+)
+
+// A network volume or a secret store's FUSE mount can hang, and nothing interrupts a system call that is stuck on one. So a file that a server
+// consults while it runs is only ever touched by a background read, which its users wait for briefly.
+
+const (
+	// hangsAfter is how long a read may take before the last content is used instead.
+	hangsAfter = time.Second
+
+	// firstReadTimeout is the same for a file without any last content. It leaves time for an automounter.
+	firstReadTimeout = 10 * time.Second
+
+	// A read that hangs is retried, because it may stay stuck even after its volume was replaced. Each attempt holds a thread, so the interval
+	// grows with the length of the hang, starting from minRetryInterval.
+	minRetryInterval = 10 * time.Second
+
+	// settlesAfter is the coarsest resolution of modification times in common use. A file that is younger may change without showing it.
+	settlesAfter = 2 * time.Second
+)
+
+// ReadSecret is ReadLatest for the usual password, token, key or certificate file, of up to 16 MiB.
+func ReadSecret(name string) ([]byte, error) {
+	content, _, err := ReadLatest(name, 16<<20)
+	return content, err
+}
+
+// ReadLatest is ReadFile for a secret or certificate that may change while it is in use. It is cheap enough to be called for each use, and never
+// blocks for long. While the file system hangs, it returns the last result, and Hanging lists the file. Without a last result, the error matches
+// os.ErrDeadlineExceeded.
+//
+// The content is shared, and must not be modified. modified is the file's modification time.
+func ReadLatest(name string, most int64) (content []byte, modified time.Time, err error) {
+	key := fileKey{name, most}
+	f, ok := followed.Load(key)
+	if !ok {
+		f, _ = followed.LoadOrStore(key, &followedFile{fileKey: key, read: readIfChanged})
+	}
+	v := f.(*followedFile).latest()
+	return v.content, v.modified, v.err
+}
+
+// Hanging returns the names of the files that ReadLatest cannot read at present because their file system does not respond.
+func Hanging() (names []string) {
+	for _, f := range followed.Range {
+		if f := f.(*followedFile); f.isHanging.Load() {
+			names = append(names, f.name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// followed has a *followedFile for each fileKey. It belongs to the process, so that a reloaded configuration finds the last content too. Only
+// the operator chooses these names, so there are few.
+var followed sync.Map
+
+type fileKey struct {
+	name string
+	most int64
+}
+
+// version is the result of one read.
+type version struct {
+	content   []byte
+	modified  time.Time
+	state     system.State
+	isSettled bool // any later change will show in the state
+	err       error
+}
+
+type followedFile struct {
+	fileKey
+	read func(key fileKey, last *version) *version
+
+	isHanging atomic.Bool
+
+	mu           sync.Mutex
+	last         *version
+	running      chan struct{} // closed when the current read has ended; nil: there is none
+	next         chan struct{} // the same for the read that follows it; nil: nobody needs one
+	runningSince time.Time     // a retry does not change this
+}
+
+// latest waits for a read that begins after the call, so that it sees every earlier change. Concurrent callers share that read.
+func (f *followedFile) latest() *version {
+	if done, timeout := f.request(); timeout > 0 {
+		timer := time.NewTimer(timeout)
+		defer timer.Stop()
+		select {
+		case <-done:
+		case <-timer.C:
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.last == nil {
+		return &version{err: fmt.Errorf("%s: its file system has not responded within %v: %w", f.name, firstReadTimeout, os.ErrDeadlineExceeded)}
+	}
+	return f.last
+}
+
+// request returns the read to wait for, and for how long.
+func (f *followedFile) request() (done <-chan struct{}, timeout time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	timeout = hangsAfter
+	if f.last == nil {
+		timeout = firstReadTimeout
+	}
+	if f.running == nil {
+		f.start(make(chan struct{}))
+		return f.running, timeout
+	}
+	if f.next == nil {
+		f.next = make(chan struct{})
+	}
+	return f.next, timeout - time.Since(f.runningSince)
+}
+
+// start begins a read. f.mu must be held.
+func (f *followedFile) start(done chan struct{}) {
+	f.running = done
+	f.runningSince = time.Now()
+	go f.attempt(done, f.last, hangsAfter)
+}
+
+// attempt reads the file, and ends the current read unless another attempt has been quicker.
+func (f *followedFile) attempt(done chan struct{}, last *version, timeout time.Duration) {
+	timer := time.AfterFunc(timeout, func() { f.retry(done) })
+	v := f.read(f.fileKey, last)
+	timer.Stop()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.running != done {
+		return
+	}
+	close(done)
+	f.isHanging.Store(false)
+	f.last = v
+	f.running = nil
+	if f.next != nil {
+		f.start(f.next)
+		f.next = nil
+	}
+}
+
+func (f *followedFile) retry(done chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.running == done {
+		f.isHanging.Store(true)
+		go f.attempt(done, f.last, max(minRetryInterval, time.Since(f.runningSince)/2))
+	}
+}
+
+func readIfChanged(key fileKey, last *version) *version {
+	state := system.Look(key.name) // This comes first, so that a change during the read is noticed next time.
+	if last != nil && last.isSettled && last.state == state {
+		return last
+	}
+	v := &version{state: state}
+	v.content, v.err = ReadFile(key.name, key.most)
+	if info, err := os.Stat(key.name); err == nil {
+		v.modified = info.ModTime()
+		v.isSettled = v.err == nil && time.Since(v.modified) >= settlesAfter
+		if info.IsDir() { // Windows has another error for this.
+			v.err = &fs.PathError{Op: "read", Path: key.name, Err: syscall.EISDIR}
+		}
+	}
+	return v
+}
