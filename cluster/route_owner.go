@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // askOwner asks the owner of an object to fetch it. If the owner does not respond, it asks the next member on the ring,

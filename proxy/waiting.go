@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // retryPrompt is when a client with a header timeout is told to repeat its request. That timeout is 30 seconds.
@@ -18,10 +18,11 @@ var stillWaiting = errorKind{http.StatusRequestTimeout, "UNAVAILABLE", "tidepool
 // servePull responds to a parsed and authorized pull, in the passes that package waiting describes.
 func (h *Handler) servePull(ctx context.Context, resp *response) error {
 	scope := &resp.lasting.scope
+	var until time.Time
 	if hasHeaderTimeout(field(resp.r, "User-Agent")) {
-		scope.Until = resp.began.Add(retryPrompt)
+		until = resp.began.Add(retryPrompt)
 	}
-	err := scope.Answer(ctx, func(ctx context.Context) error {
+	err := scope.Answer(ctx, until, func(ctx context.Context) error {
 		err := h.tryPull(ctx, resp)
 		if resp.headerSent || resp.needsChallenge(err) {
 			waiting.Commit(ctx)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // slowUpstream is a registry that takes some time to resolve a reference.

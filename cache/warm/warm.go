@@ -13,14 +13,13 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
-	"go.uber.org/zap"
-
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 )
 
 // Order says which images to fetch.

@@ -23,8 +23,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // Watcher is the part of Tracker that a server needs. The cache hands out only this, because every name that other programs can reach

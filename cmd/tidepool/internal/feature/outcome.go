@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // DryRunPath is the members' route for Host.AnswerDryRun.
@@ -176,8 +176,7 @@ func (h *Host) statWithin(ctx context.Context, name content.Ref, limit time.Dura
 	if limit == 0 {
 		return h.Store.Stat(ctx, name)
 	}
-	scope := &waiting.Scope{Until: time.Now().Add(limit)}
-	err = scope.Answer(ctx, func(ctx context.Context) (err error) {
+	err = new(waiting.Scope).Answer(ctx, time.Now().Add(limit), func(ctx context.Context) (err error) {
 		found, err = h.Store.Stat(ctx, name)
 		return err
 	})

@@ -55,7 +55,8 @@ var importRules = []importRule{
 	{"cache/internal/inflight", []string{"cache/content"}, nil, "it counts memory, and does not know what that holds"},
 	{"cache/backpressure", []string{"cache/internal/inflight"}, nil, "it is the part of inflight that sources need"},
 	{"cache/merge", []string{"cache/content"}, nil, ""},
-	{"internal/waiting", []string{"cache/content", "cache/merge"}, nil, "it limits waits, and does not know what can be served instead"},
+	{"cache/internal/waiting", []string{"cache/content", "cache/merge"}, nil, "it limits waits, and does not know what can be served instead"},
+	{"cache/waiting", []string{"cache/content", "cache/internal/waiting"}, nil, "it is the part of that package that servers and sources need"},
 	{"cache/leaktest", nil, []string{"go.uber.org/goleak"}, "it counts goroutines, whatever they are for"},
 	{"cache/tunetest", []string{"cache/internal/testmode"}, []string{"golang.org/x/sys"}, "the tests of any package may import it"},
 	{"cache/internal/testmode", nil, nil, "tunetest imports it"},
@@ -77,7 +78,7 @@ var importRules = []importRule{
 		[]string{"github.com/google/btree", "go.uber.org/zap", "golang.org/x/"},
 		"it stores what clients push and pin, and knows neither who may do that nor any registry"},
 	{"cache/internal/download",
-		[]string{"cache/internal/inflight", "cache/content", "cache/internal/disk", "cache/retry", "cache/system", "internal/waiting"},
+		[]string{"cache/internal/inflight", "cache/content", "cache/internal/disk", "cache/retry", "cache/system", "cache/internal/waiting"},
 		[]string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it fetches a blob for those who may read it, and does not know who may"},
 	{"cache/internal/delta/zblock", nil, nil, "it takes zstd files apart and puts them together, and knows nothing of deltas"},
@@ -124,13 +125,13 @@ var importRules = []importRule{
 	{"cache/internal/fetch", []string{
 		"cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/disk", "cache/internal/download", "cache/internal/permission",
-		"cache/internal/policy", "cache/internal/store", "internal/waiting",
+		"cache/internal/policy", "cache/internal/store", "cache/internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it gets content by digest, and knows neither tags nor rules"},
 	{"cache/internal/inuse", []string{
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch",
 		"cache/internal/hosted", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/permission", "cache/internal/policy",
-		"cache/internal/store", "cache/merge", "cache/system", "internal/waiting",
+		"cache/internal/store", "cache/merge", "cache/system", "cache/internal/waiting",
 	}, []string{
 		"github.com/containerd/platforms", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap",
 	},
@@ -138,7 +139,7 @@ var importRules = []importRule{
 	{"cache/internal/tags", []string{
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch",
 		"cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/permission",
-		"cache/internal/policy", "cache/internal/store", "cache/internal/vanished", "cache/system", "internal/waiting",
+		"cache/internal/policy", "cache/internal/store", "cache/internal/vanished", "cache/system", "cache/internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it knows what registries name, and the admit rules only as Rules"},
 	{"cache/internal/resolver", []string{
@@ -160,7 +161,7 @@ var importRules = []importRule{
 		"cache/internal/delta/earlier", "cache/internal/delta/receiver", "cache/internal/delta/sender", "cache/internal/disk",
 		"cache/internal/download", "cache/internal/fetch", "cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed",
 		"cache/internal/manifest", "cache/internal/permission", "cache/internal/policy", "cache/internal/recall", "cache/internal/resolver",
-		"cache/internal/store", "cache/internal/tags", "cache/merge", "cache/system", "internal/waiting",
+		"cache/internal/store", "cache/internal/tags", "cache/merge", "cache/system", "cache/internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it knows neither clients nor registries, only a Source"},
 	{"cache/signature", []string{"cache/content"}, []string{"github.com/sigstore/"},
@@ -168,16 +169,16 @@ var importRules = []importRule{
 	{"cache/replay", []string{"cache/content", "cache/internal/inuse", "cache/internal/disk"}, []string{"go.uber.org/zap"},
 		"it shows a benchmark what the disk tier evicts, and nothing else"},
 	{"cache/bucket", []string{
-		"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "internal/waiting",
+		"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "cache/internal/waiting",
 	}, []string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
-	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted", "internal/waiting"}, []string{
+	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted", "cache/internal/waiting"}, []string{
 		"go.uber.org/zap", "github.com/Masterminds/semver/v3", "github.com/bmatcuk/doublestar/v4", "github.com/containerd/platforms", "golang.org/x/",
 	},
 		"it uses the cache as a client does"},
 	{"proxy", []string{
 		"cache", "cache/content", "cache/retry", "cache/system", "cache/warm", "cache/backpressure", "proxy/access", "proxy/internal/chain",
-		"internal/waiting",
+		"cache/waiting",
 	}, []string{
 		"go.uber.org/zap", "github.com/hashicorp/golang-lru/v2", "github.com/google/go-containerregistry/pkg/name",
 		"github.com/opencontainers/image-spec", "golang.org/x/",
@@ -237,7 +238,7 @@ var importRules = []importRule{
 		"it orders and replicates pushed content, and knows nothing of cached content"},
 	{"cluster", []string{
 		"cache", "cache/content", "cache/retry", "cache/system", "cluster/internal/claims", "cluster/internal/roster", "cluster/internal/transport",
-		"cluster/membership", "cluster/relay", "cluster/internal/zones", "internal/waiting",
+		"cluster/membership", "cluster/relay", "cluster/internal/zones", "cache/waiting",
 	}, []string{"github.com/cespare/xxhash/v2", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it knows members and what they store, and neither clients nor registries"},
 	{"deploy", nil, nil, "it has only texts"},
@@ -295,10 +296,10 @@ var importRules = []importRule{
 	{"cmd/tidepool/internal/guard", []string{
 		"cache/content", "cache/system", "cluster", "cmd/tidepool/config", "cmd/tidepool/internal/feature", "proxy/access", "proxy/admin",
 	}, []string{"go.uber.org/zap"}, "it says who may do what, and knows no feature"},
-	{"cmd/tidepool/internal/feature", append([]string{"internal/waiting"}, belowServer...),
+	{"cmd/tidepool/internal/feature", append([]string{"cache/waiting"}, belowServer...),
 		[]string{"go.uber.org/zap", "go.yaml.in/yaml/v4", "github.com/hashicorp/golang-lru/v2"},
 		"it has what features get, and knows none"},
-	{anyFeature, append([]string{"cmd/tidepool/inspect", "cache/merge", "cache/retry", "internal/waiting"}, belowServer...), []string{
+	{anyFeature, append([]string{"cmd/tidepool/inspect", "cache/merge", "cache/retry", "cache/waiting"}, belowServer...), []string{
 		"go.uber.org/zap", "github.com/dustin/go-humanize", "github.com/hashicorp/golang-lru/v2", "github.com/klauspost/compress/zstd", "golang.org/x/",
 	},
 		"a feature knows neither the server nor other features"},

@@ -9,9 +9,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // RefreshRequest is the body of POST /api/v1/refresh.

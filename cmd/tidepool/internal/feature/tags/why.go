@@ -11,10 +11,10 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
-	"github.com/tidepool-oci/tidepool/internal/waiting"
 )
 
 // Explanation is the response to GET /api/v1/why.
