@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// bodyTimeout is the timeout for the next bytes of a body. The timeout for a registry is the same, and expires
-	// first.
+	// bodyTimeout is the timeout for the next bytes of a body. It leaves the other member time to replace a stalled request to its
+	// registry, which it tries after 10 seconds.
 	bodyTimeout = 20 * time.Second
 	// storedBodyTimeout is the timeout for stored content, which comes from disk or memory.
 	storedBodyTimeout = 5 * time.Second
