@@ -378,7 +378,8 @@ func TestWhyNamesTheRegistryThatHangs(t *testing.T) {
 			for _, w := range s.members {
 				within(t, 20*time.Second, "why", func() {
 					reasons := strings.Join(w.explains(name, "failed", nil).Reasons, " ")
-					if !strings.Contains(reasons, "docker.io is ") && !strings.Contains(reasons, "hub.test is down") { // the latter once a probe has failed
+					hasFailedProbe := strings.Contains(reasons, "hub.test is down")
+					if !hasFailedProbe && !strings.Contains(reasons, "docker.io is ") {
 						t.Errorf("got %q, want the reason to name the registry", reasons)
 					}
 				})

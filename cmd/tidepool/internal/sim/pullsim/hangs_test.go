@@ -96,7 +96,8 @@ func TestSustainedHangFailsPullsEarly(t *testing.T) {
 				}
 				asked := time.Now()
 				if err := b.pull(t.Context(), m); err == nil || time.Since(asked) > limit+slack {
-					t.Fatalf("%v into the hang, a pull ended after %v with %v, want a failure within %v", asked.Sub(began), time.Since(asked), err, limit)
+					t.Fatalf("%v into the hang, a pull ended after %v with %v, want a failure within %v",
+						asked.Sub(began), time.Since(asked), err, limit)
 				}
 				time.Sleep(5 * time.Second)
 			}

@@ -112,7 +112,8 @@ func (c comparison) checkRun(name string, r *record) (problems []string) {
 		isOutdated := s.wantsCurrent && a.version < a.due
 		isComplete := a.err == nil && (!a.isPartial || s.operation == why) // why does not fetch an uncached image to find its digest.
 		if !isComplete || isOutdated || a.longestWait > slack {
-			problems = append(problems, fmt.Sprintf("in %s, %v after the recovery, %v: %v, want a prompt and current result", name, recoveryTime, s, a))
+			problems = append(problems, fmt.Sprintf("in %s, %v after the recovery, %v: %v, want a prompt and current result",
+				name, (s.at-c.length).Round(time.Second), s, a))
 		}
 	}
 	if len(r.stillReports) > 0 {
@@ -141,6 +142,7 @@ func (c comparison) String() string {
 			fmt.Fprintf(&text, "      reference: %v\n      twin:      %v\n", c.reference.during[i], c.twin.during[i])
 		}
 	}
-	fmt.Fprintf(&text, "Health reported it after %v in the reference run, and after %v in the twin (0s: never).", c.reference.reported, c.twin.reported)
+	fmt.Fprintf(&text, "Health reported it after %v in the reference run, and after %v in the twin (0s: never).",
+		c.reference.reported, c.twin.reported)
 	return text.String()
 }

@@ -66,7 +66,8 @@ func (w *world) deploy() {
 // newInstance configures a server that talks to the registries and the bucket.
 func (w *world) newInstance(number int) *instance {
 	host := fmt.Sprint("127.0.1.", number)
-	upstreams := settings{corp: w.registrySettings(corp), hub: w.registrySettings(hub), virtual: settings{"type": "virtual", "of": []string{corp, hub}}}
+	upstreams := settings{corp: w.registrySettings(corp), hub: w.registrySettings(hub)}
+	upstreams[virtual] = settings{"type": "virtual", "of": []string{corp, hub}}
 	s := &instance{host: host, settings: settings{
 		"listen": host + ":5000", "admin": host + ":5001", "data": w.t.TempDir(), "disk": "2GiB", "scrub": "off", "well_known": false,
 		"access": settings{"open": true}, "default_upstream": w.upstream(), "upstreams": upstreams,
