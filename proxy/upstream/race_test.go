@@ -3,6 +3,7 @@ package upstream_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -114,6 +115,39 @@ func TestStalledBodyAtTheOnlyEndpointIsRetriedPeriodically(t *testing.T) {
 		if state := circuitOf(h); !state.Up {
 			t.Errorf("got %+v afterward, want the endpoint to be up", state)
 		}
+	})
+}
+
+// A stalled body is given up if no other request can continue it, so that the download's own retry takes over.
+func TestStalledBodyWhoseHedgesAreRefused(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil func(*origintest.Rule)
+		after time.Duration
+		want  error
+	}{
+		"with 503":            {func(r *origintest.Rule) { r.Status(http.StatusServiceUnavailable) }, 40 * time.Second, content.ErrUnavailable},
+		"with a shorter part": {func(r *origintest.Rule) { r.Partial(100, 50) }, 10 * time.Second, content.ErrUnavailable},
+		"or have no size":     {func(r *origintest.Rule) { r.Header("Content-Range", "bytes 100-999/*") }, 10 * time.Second, nil},
+	} {
+		inVirtualTime(t, name, func(t *testing.T) {
+			_, o, h := overPit(t)
+			blob := o.PutBlob(repo, origintest.Synthetic(1, 1000))
+			o.When(origintest.Blob).Once().StallAt(100)
+			c.spoil(o.When(origintest.Blob).After(1))
+			if took, err := timed(fetchBlob(t.Context(), h, blob)); took != c.after || !errors.Is(err, c.want) || content.IsFinal(err) {
+				t.Errorf("got %v after %v, want %v after %v, and a retry to be allowed", err, took, c.want, c.after)
+			}
+		})
+	}
+}
+
+// A load balancer closes connections that have been silent for 25 seconds, and the response takes 30 from the first request.
+func TestHedgeOutlivesAnOriginalWhoseConnectionBreaks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, o, h := overPit(t)
+		o.When(origintest.Manifest).Once().Delay(25 * time.Second).Drop()
+		o.When(origintest.Manifest).After(1).Delay(20 * time.Second)
+		mustTake(t, 30*time.Second, "the request", func() error { return second(h.Resolve(t.Context(), tagRef("latest"), content.Whole)) })
 	})
 }
 

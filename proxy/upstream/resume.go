@@ -2,9 +2,11 @@ package upstream
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -17,6 +19,7 @@ type resumableBody struct {
 	release func() // frees the download slot
 	source  *blobRanges
 
+	size   int64 // of the blob; negative: unknown
 	offset int64 // of the next byte
 	end    int64 // of the range; -1: it reaches to the end of the blob
 
@@ -36,7 +39,7 @@ type rescue struct {
 // resumable makes the body of a survive stalls. It calls release when the body has ended.
 func resumable(ctx context.Context, a content.Answer, release func()) content.Answer {
 	first := bodyOf(a)
-	r := &resumableBody{release: release, source: first.source, offset: a.Off, end: endOf(a)}
+	r := &resumableBody{release: release, source: first.source, size: a.Size, offset: a.Off, end: endOf(a)}
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.use(first)
 	a.Body = r
@@ -89,6 +92,16 @@ func (r *resumableBody) Close() error {
 	return r.current.Close()
 }
 
+// maxRefusedHedges gives a server that has paused, and that allows only one connection, time to continue.
+const maxRefusedHedges = 2
+
+var errOtherRange = errors.New("the response has another range than the one that has stalled")
+
+// isUnusable reports whether a server has responded in a way that cannot continue a stalled body, and would do so again.
+func isUnusable(err error) bool {
+	return errors.Is(err, errOtherRange) || errors.Is(err, content.ErrCorrupt)
+}
+
 // startRescue enters a stalled read into a race with the other endpoints, and with hedges at its own.
 func (r *resumableBody) startRescue(stalled *body, stall *upstreamError) {
 	if stalled.left == 0 { // Only the end of a chunked response is missing, so there is nothing to request.
@@ -103,12 +116,18 @@ func (r *resumableBody) startRescue(stalled *body, stall *upstreamError) {
 	own := stalled.source.e
 	endpoints, _ := c.endpointsFor(r.ctx)
 	others := slices.DeleteFunc(endpoints, func(e *endpoint) bool { return e == own })
+	var refusals atomic.Int32
 	race := newRace(c, c.hedges.blobs, others, func(ctx context.Context, e *endpoint) (content.Answer, error) {
 		a, err := r.openRest(ctx, e, want)
-		if err != nil { // The stalled response shows that the blob exists, so no refusal is a reason to give it up.
-			return content.Answer{}, refused(content.ErrUnavailable, "%v", err)
+		if err == nil {
+			return a, nil
 		}
-		return a, nil
+		isRefusal := ctx.Err() == nil && !errors.Is(err, content.ErrLimited)
+		if e == own && isRefusal && (refusals.Add(1) == maxRefusedHedges || isUnusable(err)) {
+			stalled.r.cancel(stall) // The download's own retry may do better once this response is closed, or else fails.
+		}
+		// The stalled response shows that the blob exists, so not even a 404 is the endpoint's answer.
+		return content.Answer{}, refused(content.ErrUnavailable, "%v", err)
 	})
 	rescue := &rescue{readEnded: make(chan error, 1), replacement: make(chan *body, 1)}
 	race.enter(r.ctx, own, stall, func(ctx context.Context, _ *endpoint) (content.Answer, error) {
@@ -149,8 +168,11 @@ func (r *resumableBody) openRest(ctx context.Context, e *endpoint, want content.
 		return a, err
 	}
 	b := bodyOf(a)
+	if a.Size < 0 {
+		a.Size = r.size
+	}
 	if endOf(a) != r.end {
-		err = refused(content.ErrUnavailable, "%s has responded with another range", b.r.host)
+		err = errOtherRange
 	} else if _, err = io.CopyN(io.Discard, b, want.Off-a.Off); err == nil { // A server without ranges starts over.
 		err = b.peek()
 	}
