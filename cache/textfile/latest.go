@@ -176,6 +176,10 @@ func readIfChanged(key fileKey, last *version) *version {
 	if info, err := os.Stat(key.name); err == nil {
 		v.modified = info.ModTime()
 		v.isSettled = v.err == nil && time.Since(v.modified) >= settlesAfter
+		if info.Mode()&fs.ModeNamedPipe != 0 { // The read has drained it, so only a further write is a change.
+			v.state = system.Look(key.name)
+			v.isSettled = v.err == nil
+		}
 		if info.IsDir() { // Windows has another error for this.
 			v.err = &fs.PathError{Op: "read", Path: key.name, Err: syscall.EISDIR}
 		}
