@@ -51,7 +51,7 @@ type Fetcher struct {
 	Downloads *download.Downloads
 	// Evidence is passed on to the source, which tells an outage from a real denial by it. Set it before the first request.
 	Evidence content.Evidence
-	// Interrupted is called when a reader has opened a download, but has not received all that it asked for. Set it before the first request.
+	// Interrupted is called when a download fails or stalls after its reader has opened it. Set it before the first request.
 	Interrupted func(Request)
 
 	// Counters for cache.Stats. Downloads has its own for blobs.

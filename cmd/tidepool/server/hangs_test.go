@@ -354,6 +354,22 @@ func TestNodeThatWaitsForSlowLayerIsNotDowngraded(t *testing.T) {
 	})
 }
 
+func TestNodeThatCancelsAWorkingDownloadCausesNoFallback(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startSite(t, siteSetup{members: 1, access: "shared", bucket: "none"})
+		w := s.members[0]
+		w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
+		s.settle()
+		newer := s.hub.PutImage("team/app", "1", origintest.Spec{Seed: 1})
+		w.head(hubApp+"/manifests/1", asRuntime...).has(t, "Docker-Content-Digest", newer.Top.Digest.String())
+		w.get(hubApp+"/manifests/"+newer.Top.Digest.String(), asRuntime...).is(t, http.StatusOK)
+		s.hub.When(origintest.Blob).Once().Pace(10)
+		s.hub.When(origintest.Blob).After(1).Delay(3 * time.Second) // A check of the missing layers would take too long.
+		w.abandons(hubApp+"/blobs/"+newer.Variants[0].Layers[0].Digest.String(), 2*time.Second)
+		w.head(hubApp+"/manifests/1", asRuntime...).has(t, "Docker-Content-Digest", newer.Top.Digest.String())
+	})
+}
+
 // abandons requests a blob as a runtime that leaves after some time.
 func (w *pool) abandons(path string, after time.Duration) {
 	w.t.Helper()
