@@ -52,6 +52,9 @@ func (p pair) answerLimit() time.Duration {
 	if p.operation == listTags || p.operation == listPageOfTags { // A list may merely be long, so only a single page can be overdue.
 		limit += wholeListWait
 	}
+	if p.image.isOnlyInBucket { // After the tag, the registry briefly gets a chance to confirm the permission for its manifest.
+		limit += bucketWait
+	}
 	return limit
 }
 

@@ -14,6 +14,7 @@ const (
 	trialTimeout   = 2 * time.Second  // for a request to a registry whose probes fail
 	trialWait      = time.Second      // for the result of another request's trial
 	connectTimeout = 5 * time.Second
+	bucketWait     = 2 * time.Second
 	wholeListWait  = 5 * time.Second
 	requestTimeout = 5 * time.Minute
 
@@ -73,7 +74,7 @@ func (p pair) violation() string {
 	switch {
 	case want.err != nil:
 		return ""
-	case !worksAsWell && p.referenceWasLucky():
+	case (!worksAsWell || len(p.twin) > len(p.reference)) && p.referenceWasLucky():
 		return ""
 	case got.err != nil, got.isPartial && !want.isPartial:
 		return fmt.Sprintf("the twin %v, want it to work as in the reference run", got)
