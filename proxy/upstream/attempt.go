@@ -135,7 +135,7 @@ func (a *attempt) end(err error) {
 	if result.HadProgress || err == nil || errors.Is(err, content.ErrUnchanged) {
 		e.denials.clear()
 	}
-	if a.ref.Kind == content.KindBlob && fault.status != 0 {
+	if hasResponded := fault.status != 0 || fault.foreign; hasResponded && a.ref.Kind == content.KindBlob {
 		result.Object = a.ref.Digest.String()
 	}
 	if a.ref.Kind == content.KindBlob && fault.slow {

@@ -26,6 +26,7 @@ func (h *hop) failure(r *response, reached requestStep, err error) error {
 	}
 	f := brokenAt(r.host, failedStep(reached, err), "%s", r.clean(h.describe(err)))
 	f.cause = err
+	f.foreign = r.foreign
 	if timeout, ok := errors.AsType[net.Error](err); ok {
 		f.silent = h.isOwn() && timeout.Timeout() // Requests that need no new token, or no CDN, may still work.
 	}

@@ -21,6 +21,7 @@ type upstreamError struct {
 	unasked  bool   // no request was sent
 	silent   bool   // nothing came within a time-out: who asks again at once waits as long
 	slow     bool   // see tooSlow
+	foreign  bool   // a server that the endpoint has redirected to did not respond
 	unsure   bool   // see meaning
 	refusing bool   // see asRefusal
 	page     bool   // the answer is a web page or plain text, which registries seldom send

@@ -250,6 +250,22 @@ func TestUnreachableTokenServerDoesNotOpenTheCircuitAtOnce(t *testing.T) {
 	})
 }
 
+func TestRetriesOfOneBlobAtAnUnreachableCDNDoNotOpenTheCircuit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, o, h := overPit(t)
+		blob := o.PutBlob(repo, origintest.Synthetic(1, 100))
+		mustTake(t, 0, "the download that opens a connection", fetchBlob(t.Context(), h, blob))
+		o.RedirectBlobs("http://cdn.test", time.Hour)
+		p.open.Store(true)
+		for range 5 {
+			wantErr(t, fetchBlob(t.Context(), h, blob)(), content.ErrUnavailable, "no connection to cdn.test:80")
+		}
+		if state := circuitOf(h); state.Circuit != "closed" {
+			t.Errorf("got %+v, want a closed circuit, as after five 503s for one blob", state)
+		}
+	})
+}
+
 func TestSmallRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, o, h := overPit(t)
