@@ -69,7 +69,7 @@ func TestCloudFaults(t *testing.T) {
 		"{aws: {zone: x}}":        "unknown key upstreams.r.corp.credentials[0].aws.zone",
 		"{google: {key: x}}":      "unknown key upstreams.r.corp.credentials[0].google.key",
 		"{aws: {}, username: me}": "a cloud credential cannot have its own username or password",
-		"{azure: {identity: secret, tenant: t, client: c, secret_file: nowhere}}": "azure.secret_file: stat nowhere: no such file or directory",
+		"{azure: {identity: secret, tenant: t, client: c, secret_file: nowhere}}": "azure.secret_file: open nowhere: no such file or directory",
 		"{azure: {identity: me}}":                                                                  `azure.identity: "me" is not one of default, managed, workload, secret, certificate`,
 		"{azure: {identity: secret, secret_file: c.yaml}}":                                         "azure: an application needs a tenant and a client",
 		"{azure: {identity: secret, tenant: t, client: c}}":                                        "azure: secret_file and identity: secret must be set together",

@@ -60,7 +60,7 @@ func inTopologies(t *testing.T, name string, test func(t *testing.T, b *bench, c
 	}
 }
 
-// during returns a rule for the matching requests that arrive before end is called. A request that the rule holds is lost for good.
+// during returns a rule for the matching requests that arrive before end is called. A request that the rule holds is never answered.
 func (b *bench) during(matches ...origintest.Match) (rule *origintest.Rule, end func()) {
 	var isOver atomic.Bool
 	isEarly := origintest.Where(func(*origintest.Request) bool { return !isOver.Load() })

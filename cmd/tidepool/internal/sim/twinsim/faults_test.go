@@ -80,7 +80,7 @@ func remoteHost(name string, hostOf func(*registry) string) *component {
 	}
 }
 
-// spoilRequests makes requests fail until end is called. The ones that hang by then are lost for good, as in an overloaded server.
+// spoilRequests makes requests fail until end is called. The ones that hang by then are never answered, as in an overloaded server.
 func spoilRequests(o *origintest.Origin, how manner, matches []origintest.Match) (end func()) {
 	var isOver atomic.Bool
 	rule := o.When(append(matches, origintest.Where(func(*origintest.Request) bool { return !isOver.Load() }))...)
