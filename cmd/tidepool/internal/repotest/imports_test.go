@@ -286,7 +286,7 @@ var importRules = []importRule{
 		"it has receipts, and what other programs may use of package airgap"},
 	{"cmd/tidepool/inspect", []string{"cache/content"}, nil,
 		"it reads what a registry has, and does not know which"},
-	{"cmd/tidepool/webhook", []string{"cache/retry"}, []string{"go.uber.org/zap"}, "it sends events, and does not know what they say"},
+	{"cmd/tidepool/webhook", []string{"cache/textfile", "cache/retry"}, []string{"go.uber.org/zap"}, "it sends events, and does not know what they say"},
 	{"cmd/tidepool/logwriter", nil, nil, "it writes lines, and knows nothing of what they say"},
 	{"cmd/tidepool/internal/sim/callersim", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/shared", []string{"cache", "cache/system"}, []string{"go.uber.org/zap", "golang.org/x/"},
