@@ -27,6 +27,9 @@ const (
 	// grows with the length of the hang, starting from minRetryInterval.
 	minRetryInterval = 10 * time.Second
 
+	// maxWaiters limits the threads that get stuck before a hang is noticed.
+	maxWaiters = 32
+
 	// settlesAfter is the coarsest resolution of modification times in common use. A file that is younger may change without showing it.
 	settlesAfter = 2 * time.Second
 )
@@ -86,83 +89,82 @@ type followedFile struct {
 	read func(key fileKey, last *version) *version
 
 	isHanging atomic.Bool
+	waiters   atomic.Int32
+	reads     atomic.Uint64 // how many have begun
 
-	mu           sync.Mutex
-	last         *version
-	running      chan struct{} // closed when the current read has ended; nil: there is none
-	next         chan struct{} // the same for the read that follows it; nil: nobody needs one
-	runningSince time.Time     // a retry does not change this
+	mu       sync.Mutex
+	last     *version
+	lastRead uint64 // the number of the read that has returned it
 }
 
-// latest waits for a read that begins after the call, so that it sees every earlier change. Concurrent callers share that read.
+// latest reads the file, or returns its last version if it hangs.
 func (f *followedFile) latest() *version {
-	if done, timeout := f.request(); timeout > 0 {
-		timer := time.NewTimer(timeout)
-		defer timer.Stop()
-		select {
-		case <-done:
-		case <-timer.C:
+	timeout := hangsAfter
+	if f.lastVersion() == nil {
+		timeout = firstReadTimeout
+	}
+	if f.awaitSlot() {
+		defer f.waiters.Add(-1)
+		if v := f.readWithin(timeout); v != nil {
+			return v
+		}
+		if f.isHanging.CompareAndSwap(false, true) {
+			go f.retry()
 		}
 	}
+	if last := f.lastVersion(); last != nil {
+		return last
+	}
+	return &version{err: fmt.Errorf("%s: its file system has not responded within %v: %w", f.name, firstReadTimeout, os.ErrDeadlineExceeded)}
+}
+
+func (f *followedFile) lastVersion() *version {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.last == nil {
-		return &version{err: fmt.Errorf("%s: its file system has not responded within %v: %w", f.name, firstReadTimeout, os.ErrDeadlineExceeded)}
-	}
 	return f.last
 }
 
-// request returns the read to wait for, and for how long.
-func (f *followedFile) request() (done <-chan struct{}, timeout time.Duration) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	timeout = hangsAfter
-	if f.last == nil {
-		timeout = firstReadTimeout
+// awaitSlot returns false if the file hangs. It polls, because a channel that belongs to the whole process would crash any program whose tests
+// use the same file in several testing/synctest bubbles.
+func (f *followedFile) awaitSlot() bool {
+	for !f.isHanging.Load() {
+		if f.waiters.Add(1) <= maxWaiters {
+			return true
+		}
+		f.waiters.Add(-1)
+		time.Sleep(time.Millisecond)
 	}
-	if f.running == nil {
-		f.start(make(chan struct{}))
-		return f.running, timeout
-	}
-	if f.next == nil {
-		f.next = make(chan struct{})
-	}
-	return f.next, timeout - time.Since(f.runningSince)
+	return false
 }
 
-// start begins a read. f.mu must be held.
-func (f *followedFile) start(done chan struct{}) {
-	f.running = done
-	f.runningSince = time.Now()
-	go f.attempt(done, f.last, hangsAfter)
-}
-
-// attempt reads the file, and ends the current read unless another attempt has been quicker.
-func (f *followedFile) attempt(done chan struct{}, last *version, timeout time.Duration) {
-	timer := time.AfterFunc(timeout, func() { f.retry(done) })
-	v := f.read(f.fileKey, last)
-	timer.Stop()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.running != done {
-		return
-	}
-	close(done)
-	f.isHanging.Store(false)
-	f.last = v
-	f.running = nil
-	if f.next != nil {
-		f.start(f.next)
-		f.next = nil
+// readWithin returns nil after the timeout. The read continues then, and its result still counts.
+func (f *followedFile) readWithin(timeout time.Duration) *version {
+	number := f.reads.Add(1)
+	result := make(chan *version, 1)
+	go func() {
+		v := f.read(f.fileKey, f.lastVersion())
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if number > f.lastRead {
+			f.last = v
+			f.lastRead = number
+		}
+		f.isHanging.Store(false)
+		result <- v
+	}()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case v := <-result:
+		return v
+	case <-timer.C:
+		return nil
 	}
 }
 
-func (f *followedFile) retry(done chan struct{}) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.running == done {
-		f.isHanging.Store(true)
-		go f.attempt(done, f.last, max(minRetryInterval, time.Since(f.runningSince)/2))
+func (f *followedFile) retry() {
+	for began := time.Now(); f.isHanging.Load(); {
+		f.readWithin(max(minRetryInterval, time.Since(began)/2))
 	}
 }
 

@@ -76,19 +76,24 @@ func TestFileThatHangsKeepsItsLastContent(t *testing.T) {
 		v.content.Store("new")
 		var users sync.WaitGroup
 		for range 1000 {
-			users.Go(func() { v.want(t, "old", time.Second) })
+			users.Go(func() {
+				began := time.Now()
+				if got := v.latest(); string(got.content) != "old" || time.Since(began) > time.Second+time.Millisecond {
+					t.Errorf("got %q after %v, want the last content within a second", got.content, time.Since(began))
+				}
+			})
 		}
 		users.Wait()
 		synctest.Wait()
-		if !v.isHanging.Load() || v.stuck.Load() != 2 {
-			t.Errorf("hanging: %v, with %d stuck reads; want it reported, with the read and one retry", v.isHanging.Load(), v.stuck.Load())
+		if !v.isHanging.Load() || v.stuck.Load() > maxWaiters+1 {
+			t.Errorf("hanging: %v, with %d stuck reads; want it reported, with a bounded number", v.isHanging.Load(), v.stuck.Load())
 		}
 		for range 7 * 24 * 60 {
 			time.Sleep(time.Minute)
 			v.want(t, "old", 0)
 		}
-		if n := v.stuck.Load(); n > 30 {
-			t.Errorf("%d reads are stuck after a week, want at most 30", n)
+		if n := v.stuck.Load(); n > maxWaiters+30 {
+			t.Errorf("%d reads are stuck after a week, want at most 30 more", n)
 		}
 	})
 }
@@ -121,4 +126,20 @@ func TestFileThatHangsFromTheStartIsAnError(t *testing.T) {
 			t.Errorf("got %v, want a timeout", err)
 		}
 	})
+}
+
+func TestOneFileMayBeReadInSeveralBubbles(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "missing")
+	for range 8 {
+		t.Run("", func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				for range 500 {
+					if _, err := ReadSecret(name); !errors.Is(err, fs.ErrNotExist) {
+						t.Fatalf("got %v, want a missing file", err)
+					}
+				}
+			})
+		})
+	}
 }

@@ -66,6 +66,7 @@ var waits = map[string]string{
 	"ratelimit.awaitShare":     "for room in a client's share of the request rate",
 	"receiver.awaitFlights":    "for a layer that was just downloaded to be stored",
 	"receiver.find":            "for a delta to be made, while the layer is downloaded",
+	"textfile.awaitSlot":       "for other reads of the same file to end",
 	"upstream.firstConnection": "between the starts of connections to different addresses",
 	"warm.waitOpen":            "for the hours in which it may fetch"}
 
