@@ -17,7 +17,7 @@ import (
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167) // those from 40 on found bugs
+	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167, 184) // those from 40 on found bugs, or a gap in the exceptions
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
@@ -57,7 +57,8 @@ func (w *world) request(c client, method, path string) *httptest.ResponseRecorde
 	case isServed && (took <= longestWait || w.quirk.IsSlow):
 	case wouldServe && w.wouldServe(method, path): // this request may have been the one that spent the last pull
 		isBackingOff := began.Sub(w.recovered) < longestBackoff || w.obeysLateRefusal(got)
-		if isBackingOff || w.isHeldForOthers(c, got) || w.isRenewalPaused(path) {
+		isLate := isBackingOff || w.isRenewalPaused(path) || w.remembersDeletion(path, got, took)
+		if isLate || w.isHeldForOthers(c, got) {
 			w.excused++
 			break
 		}
@@ -79,6 +80,13 @@ func (w *world) obeysLateRefusal(got *httptest.ResponseRecorder) bool {
 	}
 	until, err := time.Parse(time.RFC3339, found[1])
 	return err == nil && time.Until(until) <= longestBackoff
+}
+
+// remembersDeletion reports whether a slow registry got its outage response for a tag that was deleted, and has since been pushed again.
+func (w *world) remembersDeletion(path string, got *httptest.ResponseRecorder, took time.Duration) bool {
+	const overdueAtOwner = 12 * time.Second
+	wasMissing := origintest.Where(func(r *origintest.Request) bool { return r.Status == http.StatusNotFound && r.Path == path })
+	return got.Code == http.StatusNotFound && took >= overdueAtOwner && w.hub.Count(wasMissing) > 0
 }
 
 // isRenewalPaused reports whether a token may have been revoked within a minute after a denial in the same repository.
