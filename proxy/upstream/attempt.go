@@ -135,13 +135,24 @@ func (a *attempt) end(err error) {
 	if result.HadProgress || err == nil || errors.Is(err, content.ErrUnchanged) {
 		e.denials.clear()
 	}
-	if hasResponded := fault.status != 0 || fault.foreign; hasResponded && a.ref.Kind == content.KindBlob {
-		result.Object = a.ref.Digest.String()
+	if a.ref.Kind == content.KindBlob {
+		result.Object = failedObject(a.ref, fault)
 	}
 	if a.ref.Kind == content.KindBlob && fault.slow {
 		e.blobs.stall(err)
 	}
 	a.call.Done(result)
+}
+
+// failedObject names what a failed download is blamed on, so that the breaker counts it only once. It returns "" for the endpoint itself.
+func failedObject(ref content.Ref, fault *upstreamError) string {
+	switch {
+	case fault.foreign: // The endpoint has responded with a redirect, so its manifests still work, however many blobs fail.
+		return "CDN"
+	case fault.status != 0:
+		return ref.Digest.String()
+	}
+	return ""
 }
 
 // outcomeOf decides what the end of an attempt says about its endpoint.

@@ -250,18 +250,19 @@ func TestUnreachableTokenServerDoesNotOpenTheCircuitAtOnce(t *testing.T) {
 	})
 }
 
-func TestRetriesOfOneBlobAtAnUnreachableCDNDoNotOpenTheCircuit(t *testing.T) {
+func TestUnreachableCDNDoesNotOpenTheCircuit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, o, h := overPit(t)
 		blob := o.PutBlob(repo, origintest.Synthetic(1, 100))
 		mustTake(t, 0, "the download that opens a connection", fetchBlob(t.Context(), h, blob))
 		o.RedirectBlobs("http://cdn.test", time.Hour)
 		p.open.Store(true)
-		for range 5 {
-			wantErr(t, fetchBlob(t.Context(), h, blob)(), content.ErrUnavailable, "no connection to cdn.test:80")
+		for i := range 5 {
+			other := o.PutBlob(repo, origintest.Synthetic(uint64(2+i), 100))
+			wantErr(t, fetchBlob(t.Context(), h, other)(), content.ErrUnavailable, "no connection to cdn.test:80")
 		}
 		if state := circuitOf(h); state.Circuit != "closed" {
-			t.Errorf("got %+v, want a closed circuit, as after five 503s for one blob", state)
+			t.Errorf("got %+v, want a closed circuit, because the registry itself responds", state)
 		}
 	})
 }
