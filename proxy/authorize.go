@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -164,4 +165,9 @@ func (h *Handler) ping(a *response) (err error) {
 		return accessError(err)
 	}
 	return a.root()
+}
+
+// mayPull reports whether the client of a may read a repository. The client must be identified already.
+func (h *Handler) mayPull(a *response, ref content.Ref) bool {
+	return h.Guard == nil || fromMember(a.r) || a.identity != nil && h.Guard.Decide(a.identity, access.Pull, ref.Registry, ref.Repo).Allowed
 }

@@ -64,7 +64,7 @@ func (h *Handler) withTarget(ctx context.Context, a *response, ref content.Ref) 
 func (h *Handler) route(ctx context.Context, a *response, places []content.Ref) content.Route {
 	route := content.Route{
 		Places: places, DeniedIsMissing: h.DeniedIsMissing,
-		IsHosted: func(registry string) bool { return h.Pushes != nil && h.isHosted(registry) },
+		IsHosted: h.pushes().isHosted,
 		IsPersonal: func(place content.Ref) bool {
 			if !h.Names.Upstreams[place.Registry].Callers {
 				return false

@@ -34,21 +34,6 @@ type documentBudget interface {
 	ReceiveDocument(ctx context.Context) (_ context.Context, release func())
 }
 
-// clientUploader is a PushStore that limits the open uploads of each client.
-type clientUploader interface {
-	StartUploadOf(client string, repo content.Ref, algorithm string) (*cache.Upload, error)
-}
-
-// queryingMembers are Members that can send a GET request to all the others, and return the bodies of their responses.
-type queryingMembers interface {
-	Ask(ctx context.Context, repo content.Ref, path string) [][]byte
-}
-
-// comparingMembers are Members that can wait until this one has learned what was deleted while it was away.
-type comparingMembers interface {
-	Compared(context.Context) error
-}
-
 var _ interface {
 	wiredStore
 	restrictingStore

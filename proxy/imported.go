@@ -21,30 +21,31 @@ func (h *Handler) hasNoUpstream(registry string) bool {
 }
 
 // checkImport returns an error if a client may not change a registry without an upstream. What is there may be deleted.
-func (h *Handler) checkImport(a *response, action access.Action) error {
-	if action == access.Delete || h.mayImport(a) {
+func (p *pushHandler) checkImport(resp *response, action access.Action) error {
+	if action == access.Delete || p.mayImport(resp) {
 		return nil
 	}
-	if a.r.Header.Get(content.ImportHeader) != "" {
+	if resp.r.Header.Get(content.ImportHeader) != "" {
 		return refuse(denied, "%q is not an upstream of this tidepool: "+
 			"add it under upstreams in its configuration, or switch tidepool offline while you import",
-			a.parsed.ref.Registry)
+			resp.parsed.ref.Registry)
 	}
-	return refuse(denied, "%q is not an upstream of this tidepool: to host its images, start tidepool with --hosted %[1]s", a.parsed.ref.Registry)
+	return refuse(denied, "%q is not an upstream of this tidepool: to host its images, start tidepool with --hosted %[1]s", resp.parsed.ref.Registry)
 }
 
 // mayImport reports whether a request is of an import that may fill its registry.
-func (h *Handler) mayImport(a *response) bool {
-	return a.r.Header.Get(content.ImportHeader) != "" && h.Pushes != nil && h.Pushes.Takes(a.parsed.ref.Registry) == nil
+func (p *pushHandler) mayImport(resp *response) bool {
+	return resp.r.Header.Get(content.ImportHeader) != "" && p.accepts(resp.parsed.ref)
 }
 
 // refuseIfNothingImported returns err, or the refusal of a registry without an upstream of which no member has anything.
-func (h *Handler) refuseIfNothingImported(a *response, err error) error {
-	registry := a.parsed.ref.Registry
-	if !errors.Is(err, content.ErrNotFound) || fromMember(a.r) || !h.hasNoUpstream(registry) || h.mayImport(a) {
+func (p *pushHandler) refuseIfNothingImported(resp *response, err error) error {
+	registry := resp.parsed.ref.Registry
+	isMissingImport := errors.Is(err, content.ErrNotFound) && p.handler.hasNoUpstream(registry)
+	if !isMissingImport || fromMember(resp.r) || p.mayImport(resp) {
 		return err
 	}
-	if some, e := h.repositoriesAfter(a, registry, "", 1); len(some) > 0 || e != nil {
+	if some, e := p.repositoriesAfter(resp.r, registry, "", 1); len(some) > 0 || e != nil {
 		return err
 	}
 	return notUpstream(registry)

@@ -47,25 +47,9 @@ func (a *response) sendTags(found cache.Found, page []string) error {
 
 // tagList returns the tags of one repository after last: at least the first n, or all if n is negative.
 func (h *Handler) tagList(ctx context.Context, a *response, ref content.Ref, last string, n int) ([]string, cache.Found, error) {
-	if h.isLocal(ref.Registry) {
-		if store, ok := h.Pushes.Store.(tagPager); ok {
-			if claims := h.claims(ref.Registry); claims != nil {
-				if err := claims.Await(ctx, ref); err != nil {
-					return nil, cache.Found{}, err
-				}
-			}
-			tags, known := store.TagsAfter(ref, last, n)
-			for _, body := range h.askMembers(ctx, ref, fmt.Sprintf("?n=%d&last=%s", max(0, n), url.QueryEscape(last)), n < 0) {
-				var more content.TagList
-				if json.Unmarshal(body, &more) == nil {
-					tags, known = append(tags, more.Tags...), true
-				}
-			}
-			if !known {
-				return nil, cache.Found{}, fmt.Errorf("%s: nothing was pushed to this repository: %w", ref, content.ErrNotFound)
-			}
-			return tags, cache.Found{}, nil
-		}
+	if pushes := h.pushes(); pushes.isLocal(ref.Registry) && pushes.tagPager != nil {
+		tags, err := pushes.tagsAfter(ctx, ref, last, n)
+		return tags, cache.Found{}, err
 	}
 	q := listQuery{ref: ref, want: content.Whole, maxResult: math.MaxInt64}
 	if n >= 0 {
@@ -138,15 +122,15 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 	}
 	var list []byte
 	q := listQuery{ref: a.parsed.ref, want: content.Whole}
-	if len(a.parsed.artifactTypes) > 0 || h.isLocal(q.ref.Registry) { // otherwise the list is sent as it is
+	if len(a.parsed.artifactTypes) > 0 || h.pushes().isLocal(q.ref.Registry) { // otherwise the list is sent as it is
 		q.maxResult = math.MaxInt64
 	}
 	found, err := h.readList(a.withClientKind(ctx), a, q, func(stored []byte) error {
 		list = stored
 		return nil
 	})
-	if err == nil && h.isLocal(a.parsed.ref.Registry) {
-		list, err = joined(list, h.askMembers(ctx, a.parsed.ref, "", true))
+	if err == nil && h.pushes().isLocal(a.parsed.ref.Registry) {
+		list, err = joined(list, h.pushes().replicationFor(a.parsed.ref.Registry).ListParts(ctx, a.parsed.ref, ""))
 	}
 	if errors.Is(err, content.ErrNotFound) {
 		list, found, err = []byte(emptyIndex), cache.Found{From: cache.FromUpstream}, nil
@@ -160,18 +144,6 @@ func (h *Handler) referrers(ctx context.Context, a *response) error {
 		return err
 	}
 	return a.document(found, content.TypeIndex, list)
-}
-
-// askMembers returns the same list at the other members of the cluster. After a change of the members, each may have a part of it.
-func (h *Handler) askMembers(ctx context.Context, ref content.Ref, page string, whole bool) [][]byte {
-	m, ok := h.Pushes.Members.(queryingMembers)
-	if !ok || ctx.Value(memberKey{}) != nil || h.claims(ref.Registry) != nil {
-		return nil
-	}
-	if whole {
-		page = ""
-	}
-	return m.Ask(ctx, ref, addressOf(ref)+page)
 }
 
 // joined adds the manifests of more indexes to the first one, each once.

@@ -11,93 +11,68 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// claims are Members of which one at a time answers for a repository, after it has learned all that the others have. The Store then stores
-// pushes and deletions at the other members itself.
-type claims interface {
-	// Decides reports whether that is so for a registry now.
-	Decides(registry string) bool
-	// Await returns when this member may answer for a repository.
-	Await(ctx context.Context, repo content.Ref) error
-	// StoreBlob returns when an uploaded blob has its copies.
-	StoreBlob(ctx context.Context, blob content.Ref) error
-	// Complete returns an error if too many members are missing to know all repositories.
-	Complete() error
-}
+// claimReplication is the usual protocol of a cluster. One member at a time holds the claim to a repository, and learns all that the others
+// have before it responds for it. The Store replicates manifests and deletions as part of making them, so little is left to do here.
+type claimReplication struct{ pushes *pushHandler }
 
-// membersMissing is the Cache-Status of a request that was refused because members are missing. It has changed nothing.
+// membersMissing is the Cache-Status of a request that was rejected because too many members are missing. It has changed nothing.
 const membersMissing = "tidepool; detail=members-missing"
 
-// claims returns the claims that decide about a registry, or nil.
-func (h *Handler) claims(registry string) claims {
-	if h.Pushes != nil {
-		if c, ok := h.Pushes.Members.(claims); ok && c.Decides(registry) {
-			return c
-		}
-	}
-	return nil
-}
-
-// hasOnlyPushed reports whether nobody but the members has what is in a registry.
-func (h *Handler) hasOnlyPushed(ref content.Ref) bool {
-	return h.isLocal(ref.Registry) || h.hasNoUpstream(ref.Registry)
-}
-
-// readPushed has other members answer a pull of pushed content. If done is false, this one does.
-func (h *Handler) readPushed(ctx context.Context, a *response) (done bool, err error) {
-	if a.parsed.root || h.Pushes == nil || h.Pushes.Members == nil {
-		return false, nil
-	}
-	refs := a.parsed.allRefs()
-	i := slices.IndexFunc(refs, h.hasOnlyPushed)
-	switch {
-	case i < 0, a.parsed.refusal != nil: // another member would go on to the candidates that this client may not use
-		return false, nil
-	case h.claims(refs[i].Registry) != nil:
-		if fromMember(a.r) || h.byCaller(refs) { // a login stays at this member
-			return false, nil
-		}
-		return h.readAtOwner(a, refs[i])
-	case i > 0:
-		return false, nil
-	}
-	if err := h.compared(ctx); err != nil {
-		return true, err
-	}
-	isList := a.parsed.ref.Kind == content.KindTags || a.parsed.ref.Kind == content.KindReferrers
-	if fromMember(a.r) || isList && h.isLocal(a.parsed.ref.Registry) { // these lists are joined from all members that have a part
-		return false, nil
-	}
-	return true, h.readAmongMembers(ctx, a)
-}
-
-// otherMembersTime is how long a pull that members have rejected is offered to further ones. Each may wait a second for a missing member.
+// otherMembersTime is how long a pull that a member has rejected is offered to further ones. Each may wait a second for a missing member.
 const otherMembersTime = 500 * time.Millisecond
 
-// readAtOwner passes a pull on to the member that should answer for a repository. Any member gives the right answer, but has to claim the
-// repository first. If members are missing for that one, the next ones try, and at last this one: they may have the image on their disks.
-func (h *Handler) readAtOwner(a *response, repo content.Ref) (done bool, err error) {
-	status := 0
-	withheld := func(got int) bool {
-		status = got
-		return got == http.StatusServiceUnavailable && a.w.Header().Get("Cache-Status") == membersMissing ||
-			got == http.StatusNotFound && h.hasNoUpstream(repo.Registry) // refuseIfNothingImported answers
+func (c claimReplication) Await(ctx context.Context, repo content.Ref) error {
+	return c.pushes.claims.Await(ctx, repo)
+}
+
+func (c claimReplication) BlobStored(ctx context.Context, blob content.Ref) error {
+	return pushError(c.pushes.claims.StoreBlob(ctx, blob))
+}
+
+func (claimReplication) ManifestStored(context.Context, content.Ref, []string) error { return nil }
+func (claimReplication) Deleted(_ context.Context, _ content.Ref, local error) error { return local }
+func (claimReplication) ReadUploaded(_ context.Context, _ *response, notFound error) error {
+	return notFound
+}
+func (claimReplication) ListParts(context.Context, content.Ref, string) [][]byte { return nil }
+
+// Read forwards a pull to the owner of its repository. Any member would respond correctly, but would have to take over the claim first. If
+// the owner cannot reach enough members, the next ones are tried, and finally this one, because they may have the image on their disks.
+func (c claimReplication) Read(_ context.Context, resp *response, ref content.Ref) (done bool, err error) {
+	h, members := c.pushes.handler, c.pushes.Members
+	if fromMember(resp.r) || h.byCaller(resp.parsed.allRefs()) { // a client's credentials stay at this member
+		return false, nil
 	}
-	for tried := map[string]bool{}; a.r.Context().Err() == nil; {
-		order := slices.DeleteFunc(h.Pushes.Members.Order(repo), func(name string) bool { return tried[name] })
-		if len(order) == 0 || order[0] == h.Pushes.Members.Self() || status != 0 && time.Since(a.began) > otherMembersTime {
+	lastStatus := 0
+	withhold := func(status int) bool {
+		lastStatus = status
+		if status == http.StatusNotFound {
+			return h.hasNoUpstream(ref.Registry) // refuseIfNothingImported responds instead
+		}
+		return status == http.StatusServiceUnavailable && resp.w.Header().Get("Cache-Status") == membersMissing
+	}
+	for tried := map[string]bool{}; resp.r.Context().Err() == nil; {
+		order := slices.DeleteFunc(members.Order(ref), func(name string) bool { return tried[name] })
+		isOutOfTime := lastStatus != 0 && time.Since(resp.began) > otherMembersTime
+		if len(order) == 0 || order[0] == members.Self() || isOutOfTime {
 			break
 		}
 		tried[order[0]] = true
-		missed, err := h.passTo(a, order[0], withheld)
+		withheld, err := c.pushes.forwarder.to(order[0], resp, withhold)
 		switch {
-		case missed && status == http.StatusNotFound:
-			return true, fmt.Errorf("%s: %w", a.parsed.ref, content.ErrNotFound)
-		case missed:
-		case err == nil || a.headerSent:
+		case withheld && lastStatus == http.StatusNotFound:
+			return true, fmt.Errorf("%s: %w", resp.parsed.ref, content.ErrNotFound)
+		case withheld:
+		case err == nil || resp.headerSent:
 			return true, nil
 		case errors.Is(err, content.ErrRecalled):
 			return true, err
 		}
 	}
 	return false, nil
+}
+
+func (c claimReplication) Repositories(ctx context.Context, registry, last string, n int) ([]string, error) {
+	repos := c.pushes.memberPager.RepositoriesAfter(ctx, registry, last, n)
+	return repos, c.pushes.claims.Complete()
 }

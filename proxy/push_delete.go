@@ -3,79 +3,49 @@ package proxy
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
-// copyDeleter is a PushStore that deletes what was pushed under a name up to a time, because another member has deleted it.
-type copyDeleter interface {
-	DeleteCopy(name content.Ref, at time.Time) (had bool, err error)
-	DeletedAt(name content.Ref) time.Time
-}
+// copyHeader marks a deletion that another member has already made, and that applies only to the replica here. Its value is the time of
+// that deletion.
+const copyHeader = "Tidepool-Copy"
 
-// deletingMembers are Members that say whether any of them had what was deleted.
-type deletingMembers interface {
-	DeletedUpTo(ctx context.Context, repo content.Ref, path string, at time.Time) (had bool)
-}
-
-// deleteEverywhere deletes pushed content here and at the other members of the cluster. Any of them may have a copy that this one
-// does not have yet.
-func (h *Handler) deleteEverywhere(ctx context.Context, a *response) error {
-	ref := a.parsed.ref
-	store, canDelete := h.Pushes.Store.(copyDeleter)
-	if about := a.r.Header.Get(copyHeader); about != "" && fromMember(a.r) && canDelete {
-		if at, err := time.Parse(time.RFC3339Nano, about); err == nil {
-			if had, err := store.DeleteCopy(ref, at); had || err != nil {
-				return err
-			}
-			return content.ErrNotFound
-		}
-	}
-	err := h.Pushes.Store.DeletePushed(ctx, ref)
-	tellsOthers := h.Pushes.Members != nil && a.r.Header.Get(copyHeader) == "" && h.claims(ref.Registry) == nil
-	if !tellsOthers || err != nil && !errors.Is(err, content.ErrNotFound) {
+// delete serves DELETE of a manifest, a tag or a blob.
+func (p *pushHandler) delete(ctx context.Context, resp *response) error {
+	if err := p.parseChange(resp, access.Delete); err != nil {
 		return err
 	}
-	members, ok := h.Pushes.Members.(deletingMembers)
-	if !ok || !canDelete {
-		if err == nil {
-			h.Pushes.Members.Deleted(ctx, ref, addressOf(ref))
-		}
+	if resp.parsed.ref.Kind != content.KindManifest && resp.parsed.ref.Kind != content.KindBlob {
+		return refuse(readOnly, "a list cannot be deleted: delete the manifests in it").with("Allow", "GET, HEAD")
+	}
+	if done, err := p.forwarder.toOwner(resp); done {
 		return err
 	}
-	if err != nil { // a copy may be on its way here
-		if _, err := store.DeleteCopy(ref, time.Now()); err != nil {
+	switch err := p.applyDeletion(ctx, resp.r, resp.parsed.ref); {
+	case errors.Is(err, content.ErrNoRoom):
+		return refuse(noRoom, "the disk of this registry is so full that it cannot record a deletion: remove 2 MiB of other files from it")
+	case err != nil:
+		return pushError(err)
+	}
+	return resp.send(http.StatusAccepted, nil)
+}
+
+// applyDeletion deletes pushed content here and, unless the request is only about this replica, at the other members.
+func (p *pushHandler) applyDeletion(ctx context.Context, r *http.Request, ref content.Ref) error {
+	deletedAt := r.Header.Get(copyHeader)
+	if at, err := time.Parse(time.RFC3339Nano, deletedAt); err == nil && fromMember(r) && p.copyDeleter != nil {
+		if had, err := p.copyDeleter.DeleteCopy(ref, at); had || err != nil {
 			return err
 		}
+		return content.ErrNotFound
 	}
-	if members.DeletedUpTo(ctx, ref, addressOf(ref), store.DeletedAt(ref)) {
-		return nil
+	err := p.Store.DeletePushed(ctx, ref)
+	if deletedAt != "" || err != nil && !errors.Is(err, content.ErrNotFound) {
+		return err
 	}
-	return err
-}
-
-// addressOf returns the address of an object in the client API, whatever name its client has used.
-func addressOf(ref content.Ref) string {
-	of := "/v2/" + repository(ref)
-	switch ref.Kind {
-	case content.KindBlob:
-		return of + "/blobs/" + ref.Digest.String()
-	case content.KindTags:
-		return of + "/tags/list"
-	case content.KindReferrers:
-		return of + "/referrers/" + ref.Digest.String()
-	}
-	return of + "/manifests/" + ref.Tag + ref.Digest.String()
-}
-
-// compared waits until this server knows what was deleted at other members of the cluster while it was away.
-func (h *Handler) compared(ctx context.Context) error {
-	if h.Pushes == nil {
-		return nil
-	}
-	if m, ok := h.Pushes.Members.(comparingMembers); ok {
-		return m.Compared(ctx)
-	}
-	return nil
+	return p.replicationFor(ref.Registry).Deleted(ctx, ref, err)
 }

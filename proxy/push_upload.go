@@ -34,52 +34,40 @@ func cutUpload(path string) (base, id string, ok bool) {
 }
 
 // startUpload answers POST NAME/blobs/uploads/: it mounts a blob, takes a whole one, or begins an upload.
-func (h *Handler) startUpload(ctx context.Context, a *response, base string) (err error) {
-	if a.r.Method != http.MethodPost {
+func (p *pushHandler) startUpload(ctx context.Context, resp *response, base string) (err error) {
+	if resp.r.Method != http.MethodPost {
 		return refuse(readOnly, "an upload begins with POST").with("Allow", "POST")
 	}
-	if a.parsed, err = h.Names.readUpload(a.r, base); err != nil {
+	if resp.parsed, err = p.handler.Names.readUpload(resp.r, base); err != nil {
 		return err
 	}
-	if err := h.selectTarget(a, access.Push); err != nil {
+	if err := p.selectTarget(resp, access.Push); err != nil {
 		return err
 	}
-	h.Pushes.Recent.add(a.parsed.ref)
-	query := a.r.URL.Query()
+	p.Recent.add(resp.parsed.ref)
+	query := resp.r.URL.Query()
 	var sources []content.Ref
 	if query.Has("mount") {
-		sources = h.mountSources(a, query.Get("from"))
+		sources = p.mountSources(resp, query.Get("from"))
 	}
-	if done, err := h.passOn(a, a.parsed.ref); done {
+	if done, err := p.forwarder.toOwner(resp); done {
 		return err
 	}
-	if d, err := content.ParseDigest(query.Get("mount")); err == nil && h.mount(ctx, a, sources, query.Get("from") == "", d) {
-		return a.created(base+"/blobs/"+d.String(), d)
+	if d, err := content.ParseDigest(query.Get("mount")); err == nil && p.mount(ctx, resp, sources, query.Get("from") == "", d) {
+		return resp.created(base+"/blobs/"+d.String(), d)
 	}
 	algorithm := query.Get("digest-algorithm")
 	if algorithm != "" && algorithm != "sha256" && algorithm != "sha512" {
 		return refuse(digestInvalid, "the digest algorithm %q is not supported: use sha256 or sha512", algorithm)
 	}
-	u, err := h.newUpload(a, algorithm)
+	u, err := p.uploader.StartUploadOf(resp.client(), resp.parsed.ref, algorithm)
 	if err != nil {
 		return pushError(err)
 	}
 	if query.Has("digest") {
-		return h.finishUpload(ctx, a, u, base)
+		return p.finishUpload(ctx, resp, u, base)
 	}
-	return h.uploadState(a, http.StatusAccepted, u, base)
-}
-
-// clientHeader tells another member of the cluster who began an upload.
-const clientHeader = "Tidepool-Client"
-
-// newUpload begins an upload in the name of the client: its login, or else its address.
-func (h *Handler) newUpload(a *response, algorithm string) (*cache.Upload, error) {
-	store, ok := h.Pushes.Store.(clientUploader)
-	if !ok {
-		return h.Pushes.Store.StartUpload(a.parsed.ref, algorithm)
-	}
-	return store.StartUploadOf(a.client(), a.parsed.ref, algorithm)
+	return p.uploadState(resp, http.StatusAccepted, u, base)
 }
 
 // client returns the client's login, or else its address.
@@ -97,14 +85,14 @@ func (a *response) client() string {
 
 // mount makes a blob of another repository a part of the requested one. Without a name, any repository that the client may read
 // can have it. mount reports whether it has. Otherwise the client uploads the blob, so there is no error.
-func (h *Handler) mount(ctx context.Context, a *response, sources []content.Ref, anywhere bool, d content.Digest) bool {
-	if anywhere && !fromMember(a.r) { // another member does not know what the client may read
-		sources = slices.DeleteFunc(h.Pushes.Store.Having(d), func(source content.Ref) bool { return !h.mayPull(a, source) })
+func (p *pushHandler) mount(ctx context.Context, resp *response, sources []content.Ref, anywhere bool, d content.Digest) bool {
+	if anywhere && !fromMember(resp.r) { // another member does not know what the client may read
+		sources = slices.DeleteFunc(p.Store.Having(d), func(source content.Ref) bool { return !p.handler.mayPull(resp, source) })
 	}
 	for _, source := range sources {
 		source.Kind, source.Digest = content.KindBlob, d
-		if h.Pushes.Store.Mount(ctx, source, a.parsed.ref) == nil {
-			return h.blobStored(ctx, a.parsed.ref.Repository().At(d)) == nil
+		if p.Store.Mount(ctx, source, resp.parsed.ref) == nil {
+			return p.replicationFor(resp.parsed.ref.Registry).BlobStored(ctx, resp.parsed.ref.Repository().At(d)) == nil
 		}
 	}
 	return false
@@ -115,109 +103,102 @@ const mountHeader = "Tidepool-Mount"
 
 // mountSources returns the repositories that the name in a mount may mean, if the client may read them. Clients leave the registry
 // out if it is that of the repository that they push to.
-func (h *Handler) mountSources(a *response, from string) (sources []content.Ref) {
-	if fromMember(a.r) {
-		for _, name := range strings.Fields(a.r.Header.Get(mountHeader)) {
+func (p *pushHandler) mountSources(resp *response, from string) (sources []content.Ref) {
+	if fromMember(resp.r) {
+		for _, name := range strings.Fields(resp.r.Header.Get(mountHeader)) {
 			registry, repo, _ := strings.Cut(name, "/")
 			sources = append(sources, content.Ref{Registry: registry, Repo: repo})
 		}
 		return sources
 	}
-	a.r.Header.Del(mountHeader)
+	resp.r.Header.Del(mountHeader)
 	if from == "" {
 		return nil
 	}
 	add := func(registry, repo string) {
 		source := content.Ref{Registry: registry, Repo: repo}
-		if checkRepo(repo, from) == nil && h.mayPull(a, source) {
+		if checkRepo(repo, from) == nil && p.handler.mayPull(resp, source) {
 			sources = append(sources, source)
-			a.r.Header.Set(mountHeader, strings.TrimSpace(a.r.Header.Get(mountHeader)+" "+repository(source)))
+			resp.r.Header.Set(mountHeader, strings.TrimSpace(resp.r.Header.Get(mountHeader)+" "+repository(source)))
 		}
 	}
-	if registry, repo, err := h.Names.resolve(place{byHost: a.parsed.byHost, name: from}); err == nil {
+	if registry, repo, err := p.handler.Names.resolve(place{byHost: resp.parsed.byHost, name: from}); err == nil {
 		add(registry, repo)
 	}
-	add(a.parsed.ref.Registry, from)
+	add(resp.parsed.ref.Registry, from)
 	return sources
-}
-
-// mayPull reports whether the client of a may read a repository. The client must be identified already.
-func (h *Handler) mayPull(a *response, ref content.Ref) bool {
-	return h.Guard == nil || fromMember(a.r) || a.identity != nil && h.Guard.Decide(a.identity, access.Pull, ref.Registry, ref.Repo).Allowed
 }
 
 // continueUpload answers requests for an upload that was begun. Whoever knows its ID may continue it: the ID is a secret, and
 // a login may end before the upload does.
-func (h *Handler) continueUpload(ctx context.Context, a *response, base, id string) error {
-	id, done, err := h.passUpload(a, id)
+func (p *pushHandler) continueUpload(ctx context.Context, resp *response, base, id string) error {
+	id, done, err := p.forwarder.toUploader(resp, id)
 	if done {
 		return err
 	}
-	u := h.Pushes.Store.Upload(id)
-	if u == nil || u.HasEnded() && a.r.Method != http.MethodPut { // its end may be asked for again
+	u := p.Store.Upload(id)
+	if u == nil || u.HasEnded() && resp.r.Method != http.MethodPut { // its end may be asked for again
 		return refuse(uploadUnknown, "there is no such upload: it was finished, canceled or idle for too long; begin a new one")
 	}
-	a.parsed.ref = u.Repo()
-	a.parsed.ref.Kind = content.KindBlob
-	switch a.r.Method {
+	resp.parsed.ref = u.Repo()
+	resp.parsed.ref.Kind = content.KindBlob
+	switch resp.r.Method {
 	case http.MethodGet, http.MethodHead:
-		return h.uploadState(a, http.StatusNoContent, u, base)
+		return p.uploadState(resp, http.StatusNoContent, u, base)
 	case http.MethodPut:
-		return h.finishUpload(ctx, a, u, base)
+		return p.finishUpload(ctx, resp, u, base)
 	case http.MethodDelete:
 		if err := u.Cancel(ctx); err != nil {
-			return h.uploadError(err, u, base)
+			return p.uploadError(err, u, base)
 		}
-		return a.send(http.StatusNoContent, nil)
+		return resp.send(http.StatusNoContent, nil)
 	case http.MethodPatch:
-		at, err := firstByte(a.r)
+		at, err := firstByte(resp.r)
 		if err != nil {
-			return h.uploadError(err, u, base)
+			return p.uploadError(err, u, base)
 		}
-		body := newBody(a)
+		body := newBody(resp)
 		defer body.done()
 		if err := u.Append(ctx, body, at, body.stop); err != nil {
-			return h.uploadError(err, u, base)
+			return p.uploadError(err, u, base)
 		}
-		return h.uploadState(a, http.StatusAccepted, u, base)
+		return p.uploadState(resp, http.StatusAccepted, u, base)
 	}
 	return refuse(readOnly, "an upload is continued by PATCH and finished by PUT").with("Allow", "GET, PATCH, PUT, DELETE")
 }
 
 // finishUpload takes the last bytes of a blob, if there are any, and stores it.
-func (h *Handler) finishUpload(ctx context.Context, a *response, u *cache.Upload, base string) error {
-	text := a.r.URL.Query().Get("digest")
+func (p *pushHandler) finishUpload(ctx context.Context, resp *response, u *cache.Upload, base string) error {
+	text := resp.r.URL.Query().Get("digest")
 	d, err := content.ParseDigest(text)
 	if err != nil {
 		return refuse(digestInvalid, "the parameter digest is %q: %v", text, err)
 	}
-	a.parsed.ref.Digest = d
-	at, err := firstByte(a.r)
+	resp.parsed.ref.Digest = d
+	at, err := firstByte(resp.r)
 	if err != nil {
-		return h.uploadError(err, u, base)
+		return p.uploadError(err, u, base)
 	}
-	if claims := h.claims(u.Repo().Registry); claims != nil { // a refusal comes before the bytes
-		if err := claims.Await(ctx, u.Repo()); err != nil {
-			return err
-		}
-	}
-	body := newBody(a)
-	defer body.done()
-	if err := u.Finish(ctx, body, at, d, body.stop); err != nil {
-		return h.uploadError(err, u, base)
-	}
-	if err := h.blobStored(ctx, u.Repo().At(d)); err != nil {
+	if err := p.replicationFor(u.Repo().Registry).Await(ctx, u.Repo()); err != nil { // fail before the client sends the bytes
 		return err
 	}
-	return a.created(base+"/blobs/"+d.String(), d)
+	body := newBody(resp)
+	defer body.done()
+	if err := u.Finish(ctx, body, at, d, body.stop); err != nil {
+		return p.uploadError(err, u, base)
+	}
+	if err := p.replicationFor(u.Repo().Registry).BlobStored(ctx, u.Repo().At(d)); err != nil {
+		return err
+	}
+	return resp.created(base+"/blobs/"+d.String(), d)
 }
 
 // uploadState answers with the state of an upload. Its address has no host, so no proxy in between can make it wrong.
-func (h *Handler) uploadState(a *response, status int, u *cache.Upload, base string) error {
-	a.set("Location", base+uploadsPath+"/"+h.uploadID(u.ID))
-	a.set("Range", received(u.Size()))
-	a.set("Docker-Upload-Uuid", u.ID)
-	return a.send(status, nil)
+func (p *pushHandler) uploadState(resp *response, status int, u *cache.Upload, base string) error {
+	resp.set("Location", base+uploadsPath+"/"+p.forwarder.publicUploadID(u.ID))
+	resp.set("Range", received(u.Size()))
+	resp.set("Docker-Upload-Uuid", u.ID)
+	return resp.send(status, nil)
 }
 
 // received returns the range of n bytes from the first on. An empty upload looks like one byte, because there is no other way
@@ -244,11 +225,11 @@ func firstByte(r *http.Request) (int64, error) {
 }
 
 // uploadError returns the response for an error during an upload.
-func (h *Handler) uploadError(err error, u *cache.Upload, base string) error {
+func (p *pushHandler) uploadError(err error, u *cache.Upload, base string) error {
 	var wrong *cache.RangeError
 	switch {
 	case errors.As(err, &wrong), errors.Is(err, errContentRange):
-		r := refuse(rangeInvalid, "%v", err).with("Location", base+uploadsPath+"/"+h.uploadID(u.ID))
+		r := refuse(rangeInvalid, "%v", err).with("Location", base+uploadsPath+"/"+p.forwarder.publicUploadID(u.ID))
 		r.received = received(u.Size())
 		return r
 	case errors.Is(err, content.ErrNotFound):
@@ -261,13 +242,15 @@ func (h *Handler) uploadError(err error, u *cache.Upload, base string) error {
 
 // body is the body of a request that may take any time, as long as bytes arrive.
 type body struct {
-	a       *response
+	resp    *response
 	control *http.ResponseController
 	renewed time.Time
 	stopped atomic.Bool
 }
 
-func newBody(a *response) *body { return &body{a: a, control: http.NewResponseController(a.w)} }
+func newBody(resp *response) *body {
+	return &body{resp: resp, control: http.NewResponseController(resp.w)}
+}
 
 func (b *body) Read(p []byte) (int, error) {
 	if now := time.Now(); now.Sub(b.renewed) > grace/4 {
@@ -277,7 +260,7 @@ func (b *body) Read(p []byte) (int, error) {
 	if b.stopped.Load() {
 		return 0, errInterrupted
 	}
-	return b.a.r.Body.Read(p)
+	return b.resp.r.Body.Read(p)
 }
 
 var errInterrupted = refuse(uploadInvalid, "another request continues this upload")

@@ -16,46 +16,46 @@ import (
 // parts from the others.
 
 // partSources returns the repositories in which the client may have found parts of its image.
-func (h *Handler) partSources(a *response) (sources []content.Ref) {
-	if fromMember(a.r) {
-		return h.mountSources(a, "")
+func (p *pushHandler) partSources(resp *response) (sources []content.Ref) {
+	if fromMember(resp.r) {
+		return p.mountSources(resp, "")
 	}
 	var names []string
-	for _, ref := range a.parsed.behind {
-		if h.mayPull(a, ref) {
+	for _, ref := range resp.parsed.behind {
+		if p.handler.mayPull(resp, ref) {
 			sources, names = append(sources, ref.Repository()), append(names, repository(ref))
 		}
 	}
-	a.r.Header.Set(mountHeader, strings.Join(names, " "))
+	resp.r.Header.Set(mountHeader, strings.Join(names, " "))
 	return sources
 }
 
 // pushWithParts stores a manifest, and before that the parts that only the sources have.
-func (h *Handler) pushWithParts(ctx context.Context, sources []content.Ref, p cache.Push) (cache.Pushed, error) {
-	pushed, err := h.Pushes.Store.Push(ctx, p)
+func (p *pushHandler) pushWithParts(ctx context.Context, sources []content.Ref, push cache.Push) (cache.Pushed, error) {
+	pushed, err := p.Store.Push(ctx, push)
 	missing, ok := errors.AsType[*cache.MissingError](err)
 	if !ok || len(sources) == 0 {
 		return pushed, err
 	}
-	doc, _ := p.Parse() // Push has done so too
+	doc, _ := push.Parse() // Push has done so too
 	for _, k := range doc.Children {
 		if !slices.Contains(missing.Digests, k.Digest) {
 			continue
 		}
-		part := p.Ref.Repository().At(k.Digest)
+		part := push.Ref.Repository().At(k.Digest)
 		part.Kind = k.Kind
-		if err := h.copyPart(ctx, sources, part); err != nil {
+		if err := p.copyPart(ctx, sources, part); err != nil {
 			return pushed, err
 		}
 	}
-	return h.Pushes.Store.Push(ctx, p)
+	return p.Store.Push(ctx, push)
 }
 
 // copyPart copies a blob or a manifest from the first source that has it. It is no error if none has.
-func (h *Handler) copyPart(ctx context.Context, sources []content.Ref, part content.Ref) error {
+func (p *pushHandler) copyPart(ctx context.Context, sources []content.Ref, part content.Ref) error {
 	for _, source := range sources {
 		source.Kind, source.Digest = part.Kind, part.Digest
-		b, err := h.Store.Open(ctx, source, content.Whole)
+		b, err := p.handler.Store.Open(ctx, source, content.Whole)
 		if content.IsAbsent(err) {
 			continue
 		}
@@ -63,17 +63,17 @@ func (h *Handler) copyPart(ctx context.Context, sources []content.Ref, part cont
 			return err
 		}
 		if part.Kind == content.KindManifest {
-			_, err = h.pushWithParts(ctx, sources, cache.Push{Ref: part, Data: b.Bytes(), Gaps: h.Pushes.Gaps(part.Registry), Sparse: h.Pushes.Sparse})
+			_, err = p.pushWithParts(ctx, sources, cache.Push{Ref: part, Data: b.Bytes(), Gaps: p.Gaps(part.Registry), Sparse: p.Sparse})
 		} else {
-			err = h.copyBlob(ctx, b, part)
+			err = p.copyBlob(ctx, b, part)
 		}
 		return errors.Join(err, b.Close())
 	}
 	return nil
 }
 
-func (h *Handler) copyBlob(ctx context.Context, from *cache.Blob, to content.Ref) error {
-	u, err := h.Pushes.Store.StartUpload(to, to.Digest.Algorithm())
+func (p *pushHandler) copyBlob(ctx context.Context, from *cache.Blob, to content.Ref) error {
+	u, err := p.Store.StartUpload(to, to.Digest.Algorithm())
 	if err != nil {
 		return err
 	}

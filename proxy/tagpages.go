@@ -47,7 +47,7 @@ func (h *Handler) cachedTags(ctx context.Context, a *response, n int) (tags []st
 }
 
 func (h *Handler) hasUpstreamList(repo content.Ref) bool {
-	return (h.Pushes == nil || !h.isHosted(repo.Registry)) && !h.hasNoUpstream(repo.Registry)
+	return !h.pushes().isHosted(repo.Registry) && !h.hasNoUpstream(repo.Registry)
 }
 
 // relayTags sends the next page that has tags, from the candidate that the request names or a later one.

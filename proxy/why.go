@@ -143,7 +143,7 @@ func (h *Handler) explainAnswer(pull *response) []string {
 	switch {
 	case ref.Tag == "":
 		return append(lines, "A digest always names the same image.")
-	case pull.reason.Is(content.TagSetHere), h.Pushes != nil && h.isHosted(ref.Registry), pull.reason == nil && h.wasImported(pull):
+	case pull.reason.Is(content.TagSetHere), h.pushes().isHosted(ref.Registry), pull.reason == nil && h.wasImported(pull):
 		return append(lines, ref.String()+" was pushed or imported here, or set by tidepool tag.")
 	case h.isHeldBack(ref):
 		return append(lines, "But the tag has moved, and is held back to save pulls at "+ref.Registry+": clients may get the stored, older image.")
@@ -170,12 +170,12 @@ func (h *Handler) wasImported(pull *response) bool {
 	if h.hasNoUpstream(tag.Registry) || h.pushedDigest(tag) == digest {
 		return true
 	}
-	if h.Pushes == nil || h.Pushes.Takes(tag.Registry) != nil {
+	if !h.pushes().accepts(tag) {
 		return false
 	}
-	members, ok := h.Pushes.Members.(queryingMembers)
 	query := url.Values{"registry": {tag.Registry}, "repo": {tag.Repo}, "tag": {tag.Tag}}
-	return ok && slices.ContainsFunc(members.Ask(pull.r.Context(), tag, whyPath+"?"+query.Encode()), func(b []byte) bool { return string(b) == digest })
+	answers := h.pushes().querier.Ask(pull.r.Context(), tag, whyPath+"?"+query.Encode())
+	return slices.ContainsFunc(answers, func(b []byte) bool { return string(b) == digest })
 }
 
 // tellPushed answers the question of wasImported for another member.
