@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/internal/tags"
+	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 )
 
 // Pushes to some registries go to a bucket. For pulls, such a registry is like any other: the bucket is its Source, and the disk has
@@ -91,6 +92,14 @@ func (c *Cache) deleteInBucket(ctx context.Context, ref Ref) error {
 		}
 	}
 	return nil
+}
+
+// limitBucketWait lets a request for pushed content fall back as soon as the bucket is silent, as it does when the bucket is down.
+func (c *Cache) limitBucketWait(ctx context.Context, ref Ref) context.Context {
+	if c.bucketSilence == nil || !c.policy.InBucket(ref.Registry) {
+		return ctx
+	}
+	return waiting.WithSilence(ctx, c.bucketSilence)
 }
 
 // forgetDeleted makes the next request for what was deleted ask the bucket. It returns the known tags that went with a digest.

@@ -297,6 +297,11 @@ func (c *Cache) openHosted() *hosted.Store {
 		Claims: c.o.Claims, Listed: c.isListed,
 		Pulled: func(ctx context.Context, names []Ref) ([]time.Time, error) { return c.tags.Pulls.Anywhere(ctx, names) },
 	}
+	if b, ok := c.o.Bucket.(interface{ Wiring() any }); ok {
+		if o.Progress, ok = b.Wiring().(hosted.BucketProgress); ok {
+			c.bucketSilence = o.Progress.Silence
+		}
+	}
 	if c.o.Bucket != nil {
 		o.Uploaded = func(blob Ref, size int64) {
 			if c.policy.InBucket(blob.Registry) {

@@ -56,6 +56,8 @@ type Bucket struct {
 	sending    map[content.Digest]*sending
 	state      State
 	conditions conditions
+	pending    int       // requests without a result
+	quietSince time.Time // since when none of them got a response
 }
 
 // State says whether the bucket can be used.
@@ -123,19 +125,46 @@ func (b *Bucket) State() State {
 // whileAway has the pauses while the bucket cannot be used.
 var whileAway = retry.Backoff{First: 40 * time.Millisecond, Longest: 3 * time.Second}
 
-// try makes a request, and repeats it while the bucket cannot be used, for as long as patience says.
-func (b *Bucket) try(ctx context.Context, patience time.Duration, request func() error) (err error) {
-	for range whileAway.TriesFor(ctx, patience) {
-		err = request()
-		if ctx.Err() != nil {
-			return cmp.Or(err, ctx.Err())
+// try makes a request. If the bucket cannot be used, it repeats that for as long as patience says, counted from the first failure. A silent
+// bucket has used that time up already.
+func (b *Bucket) try(ctx context.Context, patience time.Duration, request func(context.Context) error) (err error) {
+	if patience == shortPatience && b.isHanging() {
+		ctx = withSilence(ctx, trialSilence)
+	}
+	defer b.countPending()()
+	isOver := func() bool {
+		if err = request(ctx); ctx.Err() != nil {
+			err = cmp.Or(err, ctx.Err())
+			return true
 		}
 		b.note(err)
-		if !errors.Is(err, content.ErrUnavailable) || errors.Is(err, ErrRefused) {
+		return !errors.Is(err, content.ErrUnavailable) || errors.Is(err, ErrRefused) || errors.Is(err, errSilent)
+	}
+	if isOver() {
+		return err
+	}
+	for n := range whileAway.TriesFor(ctx, patience) {
+		if n > 0 && isOver() {
 			break
 		}
 	}
 	return err
+}
+
+func (b *Bucket) isHanging() bool { return errors.Is(b.State().Err, errSilent) }
+
+func (b *Bucket) countPending() (done func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pending == 0 && b.state.Err == nil {
+		b.quietSince = time.Now()
+	}
+	b.pending++
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.pending--
+	}
 }
 
 // note records whether a request was answered.
@@ -149,6 +178,9 @@ func (b *Bucket) note(err error) {
 		b.state.Since = time.Now()
 	}
 	b.state.Err = err
+	if err == nil {
+		b.quietSince = time.Now()
+	}
 	b.mu.Unlock()
 	switch {
 	case was == nil && err != nil:
@@ -163,7 +195,7 @@ const maxRead = content.MaxManifest
 
 // read returns the content of a small object.
 func (b *Bucket) read(ctx context.Context, key string, patience time.Duration) (data []byte, o Object, err error) {
-	err = b.try(ctx, patience, func() (err error) {
+	err = b.try(ctx, patience, func(ctx context.Context) (err error) {
 		if o, err = b.Objects.Get(ctx, key, 0, -1); err != nil {
 			return err
 		}
@@ -187,7 +219,7 @@ func (b *Bucket) stat(ctx context.Context, key string) (Object, error) {
 // statWithin returns an object without its content. The answer to HEAD has no code, so its 404 may also be for the access key or the
 // bucket. After a failure, it counts only if another request is answered too.
 func (b *Bucket) statWithin(ctx context.Context, key string, patience time.Duration) (o Object, err error) {
-	err = b.try(ctx, patience, func() error {
+	err = b.try(ctx, patience, func(ctx context.Context) error {
 		o, err = b.Objects.Stat(ctx, key)
 		if errors.Is(err, content.ErrNotFound) && b.State().Err != nil {
 			_, _, failed := b.Objects.List(ctx, key, "", 1)
@@ -208,7 +240,9 @@ func unlessMissing(err error) error {
 
 // write writes a small object.
 func (b *Bucket) write(ctx context.Context, key string, data []byte, how Writing) error {
-	return b.try(ctx, b.Patience, func() error { return b.Objects.Put(ctx, key, bytes.NewReader(data), int64(len(data)), how) })
+	return b.try(ctx, b.Patience, func(ctx context.Context) error {
+		return b.Objects.Put(ctx, key, bytes.NewReader(data), int64(len(data)), how)
+	})
 }
 
 // list calls each with all objects below a prefix, from after on, until it returns false.
@@ -216,7 +250,7 @@ func (b *Bucket) list(ctx context.Context, patience time.Duration, prefix, after
 	for {
 		var objects []Object
 		var more bool
-		err := b.try(ctx, patience, func() (err error) {
+		err := b.try(ctx, patience, func(ctx context.Context) (err error) {
 			objects, more, err = b.Objects.List(ctx, prefix, after, page)
 			return err
 		})
@@ -248,11 +282,12 @@ func each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 // checkEvery is how often an idle bucket is asked whether it can be used.
 const checkEvery = 30 * time.Second
 
-// Watch finds out whether the bucket can be used, and what it supports, until ctx ends.
+// Watch finds out whether the bucket can be used, and what it supports, until ctx ends. Unlike a pull, it gives a bucket that has hung the
+// full time to respond.
 func (b *Bucket) Watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		if _, err := b.keepsConditions(ctx); err == nil {
-			_, _, _ = b.read(ctx, b.probeKeys()+"none", shortPatience) // the state has the result; a list would cost twelve times as much
+			_, _, _ = b.read(ctx, b.probeKeys()+"none", 2*shortPatience) // the state has the result; a list would cost twelve times as much
 		}
 		_ = system.Sleep(ctx, checkEvery)
 	}
@@ -260,7 +295,7 @@ func (b *Bucket) Watch(ctx context.Context) {
 
 func (b *Bucket) delete(ctx context.Context, key string) error {
 	var refused error // the login may be allowed to write, and not to delete: then pushes and pulls go on
-	err := b.try(ctx, b.Patience, func() error {
+	err := b.try(ctx, b.Patience, func(ctx context.Context) error {
 		err := b.Objects.Delete(ctx, key)
 		if errors.Is(err, ErrRefused) {
 			refused, err = err, nil

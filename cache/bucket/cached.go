@@ -46,7 +46,8 @@ const (
 )
 
 // Cached is the source of registries whose content is also kept in a bucket. So a server with an empty disk, or at another site, need
-// not ask them again. The bucket only saves requests: if it is slow or down, the registry is asked at once.
+// not ask them again. The bucket only saves requests: if it is slow or down, the registry is asked at once. A slow bucket is
+// waited for only if the registry fails too.
 //
 // The keys are those of pushed images. A repository gets only what the registry has sent for it.
 type Cached struct {
@@ -60,6 +61,7 @@ type Cached struct {
 	silent  records // registries that have just left a request without a response
 	queue   chan upload
 	paused  atomic.Int64 // until when the bucket is not asked, in Unix nanoseconds
+	isDown  atomic.Bool  // it was paused for more than being slow, so it is not even asked as a last resort
 	counts  struct{ found, missing, uploaded, dropped atomic.Uint64 }
 }
 
@@ -74,7 +76,7 @@ type record struct {
 }
 
 const (
-	// answerTime is how long the bucket may take to answer a pull. Then it is not asked for slowPause.
+	// answerTime is how long the bucket may be silent while a pull could use the registry. Then it is not asked for slowPause.
 	answerTime, slowPause = time.Second, 10 * time.Second
 	// missingFor is how long the bucket is not asked again for what it does not have.
 	missingFor = 5 * time.Minute
@@ -83,7 +85,7 @@ const (
 	recentlyAllowed, allowedFor = time.Minute, 24 * time.Hour
 )
 
-var errSlow = fmt.Errorf("the bucket did not respond within %v: %w", answerTime, content.ErrUnavailable)
+var errSlow = fmt.Errorf("the bucket does not respond in time: %w", content.ErrUnavailable)
 
 // NewCached returns a Cached. It makes no request. It must be closed.
 func NewCached(o CachedOptions) *Cached {
@@ -139,10 +141,26 @@ func (c *Cached) Open(ctx context.Context, ref content.Ref, want content.Want) (
 	}
 	if content.DoubtsOf(ctx) > 0 { // the wrong bytes may be those in the bucket
 		c.copies.Remove(copyOf(ref))
-	} else if a, err := c.find(ctx, ref, want); err == nil {
-		c.counts.found.Add(1)
-		return a, nil
+		return c.openAtRegistry(ctx, ref, want)
 	}
+	fromBucket := func(ctx context.Context) (content.Answer, error) {
+		a, err := c.find(ctx, ref, want)
+		if err == nil {
+			c.counts.found.Add(1)
+		}
+		return a, err
+	}
+	fromRegistry := func(ctx context.Context) (content.Answer, error) { return c.openAtRegistry(ctx, ref, want) }
+	switch a, err := fromBucket(ctx); {
+	case err == nil:
+		return a, nil
+	case errors.Is(err, errSlow):
+		return c.hedge(ctx, ref.Registry, fromRegistry, fromBucket)
+	}
+	return fromRegistry(ctx)
+}
+
+func (c *Cached) openAtRegistry(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	c.counts.missing.Add(1)
 	a, err := c.Next().Open(ctx, ref, want)
 	if err == nil {
@@ -154,7 +172,12 @@ func (c *Cached) Open(ctx context.Context, ref content.Ref, want content.Want) (
 // openTag asks the registry what the tag stands for, and the bucket for that. If the bucket does not know the tag, it asks the
 // registry for both by one request.
 func (c *Cached) openTag(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	if _, err := c.lastTag(ctx, ref); err == nil {
+	switch _, err := c.lastTag(ctx, ref); {
+	case errors.Is(err, errSlow) && !content.SpareOf(ctx):
+		return c.hedge(ctx, ref.Registry,
+			func(ctx context.Context) (content.Answer, error) { return c.openTagAtRegistry(ctx, ref, want) },
+			func(ctx context.Context) (content.Answer, error) { return c.openLast(ctx, ref) })
+	case err == nil:
 		a, err := c.Resolve(ctx, ref, want)
 		if err != nil || a.Body != nil {
 			return a, err
@@ -165,6 +188,22 @@ func (c *Cached) openTag(ctx context.Context, ref content.Ref, want content.Want
 			return found, err
 		}
 	}
+	return c.openTagAtRegistry(ctx, ref, want)
+}
+
+// openLast opens the manifest that the registry named last for a tag.
+func (c *Cached) openLast(ctx context.Context, tag content.Ref) (content.Answer, error) {
+	last, err := c.resolveLast(ctx, tag)
+	if err != nil {
+		return content.Answer{}, err
+	}
+	a, err := c.find(ctx, tag.At(last.Digest), content.Whole)
+	a.AsOf = last.AsOf
+	a.Stale = true
+	return a, err
+}
+
+func (c *Cached) openTagAtRegistry(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	a, err := c.Next().Open(ctx, ref, want)
 	if err == nil && !a.Digest.IsZero() {
 		c.fetched.Add(ref.At(a.Digest), &record{})
@@ -322,8 +361,6 @@ func (c *Cached) confirm(ctx context.Context, ref content.Ref) error {
 
 // getAll returns the content of a small object.
 func (c *Cached) getAll(ctx context.Context, of content.Ref, key string) (data []byte, o Object, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTime, errSlow)
-	defer cancel()
 	if o, err = c.get(ctx, of, key, 0, -1); err != nil {
 		return nil, o, err
 	}
@@ -336,24 +373,31 @@ func (c *Cached) get(ctx context.Context, of content.Ref, key string, off, n int
 	if r, ok := c.missing.Get(of); ok && time.Since(r.at) < missingFor {
 		return Object{}, content.ErrNotFound
 	}
-	if c.pause() > 0 {
+	limit := answerTime
+	if isLastResort(ctx) {
+		limit = defaultSilence
+	}
+	if c.pause() > 0 && (!isLastResort(ctx) || c.isDown.Load()) {
 		return Object{}, errSlow
 	}
 	inner, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(answerTime, func() { cancel(errSlow) })
+	timer := time.AfterFunc(limit, func() { cancel(errSlow) })
 	o, err := c.Objects.Get(inner, key, off, n)
-	if !timer.Stop() && err == nil {
-		err = errors.Join(errSlow, o.Body.Close())
+	if !timer.Stop() {
+		if err == nil {
+			_ = o.Body.Close() // It is canceled already.
+		}
+		err = errSlow
 	}
 	if err == nil {
-		o.Body = &cachedBody{o.Body, c, ctx, inner, cancel, timer}
+		o.Body = &cachedBody{o.Body, c, ctx, inner, cancel, timer, limit}
 		return o, nil
 	}
 	cancel(nil)
 	if errors.Is(err, content.ErrNotFound) {
 		c.missing.Add(of, &record{at: time.Now()})
 	} else {
-		c.failed(ctx)
+		c.failed(ctx, err)
 	}
 	return Object{}, err
 }
@@ -362,8 +406,9 @@ func (c *Cached) get(ctx context.Context, of content.Ref, key string, off, n int
 func (c *Cached) pause() time.Duration { return time.Until(time.Unix(0, c.paused.Load())) }
 
 // failed stops requests to the bucket for a while, unless the client is the cause.
-func (c *Cached) failed(ctx context.Context) {
-	if ctx.Err() == nil || errors.Is(context.Cause(ctx), errSlow) {
+func (c *Cached) failed(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		c.isDown.Store(isLastResort(ctx) || !errors.Is(err, errSlow))
 		c.paused.Store(time.Now().Add(slowPause).UnixNano())
 	}
 }
@@ -376,15 +421,16 @@ type cachedBody struct {
 	inner  context.Context // of the request to the bucket
 	cancel context.CancelCauseFunc
 	timer  *time.Timer // cancels that if the bucket stops
+	limit  time.Duration
 }
 
 func (b *cachedBody) Read(p []byte) (int, error) {
-	b.timer.Reset(answerTime)
+	b.timer.Reset(b.limit)
 	n, err := b.ReadCloser.Read(p)
 	b.timer.Stop()
 	if err != nil && err != io.EOF {
-		b.c.failed(b.ctx)
 		err = cmp.Or(context.Cause(b.inner), err)
+		b.c.failed(b.ctx, err)
 		err = fmt.Errorf("the bucket: %w: %w", err, content.ErrUnavailable)
 	}
 	return n, err

@@ -27,6 +27,11 @@ func (c *Cached) hedge(ctx context.Context, registry string, ask, fallback func(
 		if time.Since(began) >= waiting.Limit {
 			c.silent.Add(key, &record{at: time.Now()})
 		}
-		return fallback(ctx)
+		return fallback(context.WithValue(ctx, lastResortKey{}, true))
 	})
 }
+
+// lastResortKey marks a request that the registry has failed, so that even a slow bucket is worth waiting for.
+type lastResortKey struct{}
+
+func isLastResort(ctx context.Context) bool { return ctx.Value(lastResortKey{}) != nil }

@@ -126,7 +126,7 @@ func (c *Cached) uploadAll() {
 			if err := c.save(c.in.ends, u); err != nil {
 				c.counts.dropped.Add(1)
 				if !errors.Is(err, content.ErrNotHeld) { // it was evicted before its turn
-					c.failed(c.in.ends)
+					c.failed(c.in.ends, err)
 				}
 			}
 		}
@@ -160,7 +160,9 @@ func (c *Cached) write(ctx context.Context, u upload) error {
 		key = c.repo(u.ref).manifest(u.ref.Digest)
 	}
 	if u.ref.Kind == content.KindManifest || !c.copies.Contains(of) {
-		err := c.in.try(ctx, uploadPatience, func() error { return c.Objects.Put(ctx, key, f, size, Writing{SHA256: u.ref.Digest}) })
+		err := c.in.try(ctx, uploadPatience, func(ctx context.Context) error {
+			return c.Objects.Put(ctx, key, f, size, Writing{SHA256: u.ref.Digest})
+		})
 		if err != nil || u.ref.Kind == content.KindManifest {
 			return err
 		}

@@ -28,7 +28,7 @@ const (
 
 // CleanUp implements hosted.Bucket. One server at a time does the work: that saves requests, and is not needed for anything else.
 func (b *Bucket) CleanUp(ctx context.Context, local hosted.Local) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(withSilence(ctx, longSilence))
 	defer cancel()
 	defer context.AfterFunc(b.ends, cancel)()
 	for ctx.Err() == nil {
@@ -106,7 +106,9 @@ func (c *cleaner) run(ctx context.Context) error {
 // cleanUploads cancels uploads of large blobs that nobody continues.
 func (c *cleaner) cleanUploads(ctx context.Context) error {
 	for _, folder := range []string{"blobs/sha256/", "blobs/sha512/", "cache/blobs/sha256/", "cache/blobs/sha512/"} {
-		err := c.try(ctx, c.Patience, func() error { return c.Objects.DropUnfinished(ctx, c.Prefix+folder, c.now.Add(-uploadFor)) })
+		err := c.try(ctx, c.Patience, func(ctx context.Context) error {
+			return c.Objects.DropUnfinished(ctx, c.Prefix+folder, c.now.Add(-uploadFor))
+		})
 		if err != nil {
 			return err
 		}

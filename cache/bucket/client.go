@@ -99,7 +99,7 @@ type Client struct {
 	single  int64 // the largest object that is written by one request
 	options minio.PutObjectOptions
 	google  bool
-	login   *credentials.Credentials
+	keys    *keyring
 	region  string
 	public  address // where clients reach the bucket
 
@@ -109,12 +109,16 @@ type Client struct {
 // NewClient returns a client. It makes no request.
 func NewClient(o ClientOptions) (*Client, error) {
 	at := o.address(o.Endpoint)
-	login, next := credentials.New(&provider{login: o.Login}), http.RoundTripper(behindProxy{o.Transport})
+	keys := newKeyring(o)
+	// The library cannot stop waiting for credentials, so it gets a placeholder, and each request is signed again on its way out.
+	placeholder := credentials.NewStaticV4("placeholder", "placeholder", "")
+	next := http.RoundTripper(signed{behindProxy{o.Transport}, keys, at.host, o.Region})
 	if o.Google != nil {
-		login, next = credentials.NewStatic("", "", "", credentials.SignatureAnonymous), &google{next: next, token: o.Google}
+		placeholder = credentials.NewStatic("", "", "", credentials.SignatureAnonymous)
+		next = google{behindProxy{o.Transport}, keys}
 	}
 	options := minio.Options{
-		Creds: login, Secure: o.Endpoint.Scheme == "https", Transport: corrected{next, at.host, o.Region, login}, Region: o.Region,
+		Creds: placeholder, Secure: o.Endpoint.Scheme == "https", Transport: watched{corrected{next}}, Region: o.Region,
 		BucketLookup: minio.BucketLookupPath, MaxRetries: 1, // callers know how long they can wait
 	}
 	if at.inHost {
@@ -126,7 +130,7 @@ func NewClient(o ClientOptions) (*Client, error) {
 	}
 	core.SetS3EnableDualstack(false)
 	// The storage gets the SHA-256 of the content in the signature. It would ignore that over http with the library's own hash.
-	c := &Client{core: core, bucket: o.Bucket, single: maxSinglePut, google: o.Google != nil, login: login, region: o.Region, public: at,
+	c := &Client{core: core, bucket: o.Bucket, single: maxSinglePut, google: o.Google != nil, keys: keys, region: o.Region, public: at,
 		options: minio.PutObjectOptions{StorageClass: o.StorageClass, DisableContentSha256: true}}
 	if o.Public.Host != "" {
 		c.public = o.address(o.Public)
@@ -138,32 +142,6 @@ func NewClient(o ClientOptions) (*Client, error) {
 	}
 	return c, nil
 }
-
-// provider gives the library the current login.
-type provider struct {
-	login func(ctx context.Context) (Login, error)
-	until time.Time
-}
-
-// loginTimeout limits the request for a new login.
-const loginTimeout = 30 * time.Second
-
-func (p *provider) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
-
-func (p *provider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
-	defer cancel()
-	l, err := p.login(ctx)
-	if err != nil {
-		return credentials.Value{}, fmt.Errorf("the bucket's credentials: %w: %w", err, ErrRefused)
-	}
-	p.until = l.Until
-	return credentials.Value{AccessKeyID: l.AccessKey, SecretAccessKey: l.SecretKey, SessionToken: l.Session, Expiration: l.Ends,
-		SignerType: credentials.SignatureV4}, nil
-}
-
-// IsExpired is called under the library's lock.
-func (p *provider) IsExpired() bool { return !time.Now().Before(p.until) }
 
 // Get implements Objects.
 func (c *Client) Get(ctx context.Context, key string, off, n int64) (Object, error) {
@@ -177,36 +155,27 @@ func (c *Client) Get(ctx context.Context, key string, off, n int64) (Object, err
 			return Object{}, err
 		}
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	watch := newWatch(cancel)
 	body, info, header, err := c.core.GetObject(ctx, c.bucket, key, o)
 	if err != nil {
-		err = c.failed(ctx, "read", key, err)
-		watch.stop()
-		return Object{}, err
+		return Object{}, c.failed(ctx, "read", key, err)
 	}
 	size, from := info.Size, int64(0)
 	if text := header.Get("Content-Range"); text != "" {
 		if _, err := fmt.Sscanf(text, "bytes %d-%d/%d", &from, new(int64), &size); err != nil || from != off {
-			watch.stop()
 			return Object{}, errors.Join(fmt.Errorf("read %s: the range is %q: %w", key, text, content.ErrUnavailable), body.Close())
 		}
 	}
-	return Object{Key: key, ETag: info.ETag, Size: size, Since: info.LastModified, Body: &watchedBody{body, watch}}, nil
+	return Object{Key: key, ETag: info.ETag, Size: size, Since: info.LastModified, Body: body}, nil
 }
 
 // Stat implements Objects.
 func (c *Client) Stat(ctx context.Context, key string) (Object, error) {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
-	defer cancel()
 	info, err := c.core.StatObject(ctx, c.bucket, key, minio.StatObjectOptions{})
 	return Object{Key: key, ETag: info.ETag, Size: info.Size, Since: info.LastModified}, c.failed(ctx, "find", key, err)
 }
 
 // Delete implements Objects.
 func (c *Client) Delete(ctx context.Context, key string) error {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
-	defer cancel()
 	return unlessMissing(c.failed(ctx, "delete", key, c.core.RemoveObject(ctx, c.bucket, key, minio.RemoveObjectOptions{})))
 }
 
@@ -271,15 +240,12 @@ func (c *Client) send(ctx context.Context, key string, body *io.SectionReader, d
 		}
 		md = base64.StdEncoding.EncodeToString(sum)
 	}
-	watched, cancel := context.WithCancelCause(ctx)
-	watch := newWatch(cancel)
-	defer watch.stop()
-	err := request(watched, &watchedReader{io.NewSectionReader(body, 0, body.Size()), watch}, md, sha)
+	err := request(ctx, io.NewSectionReader(body, 0, body.Size()), md, sha)
 	if md == "" && strings.Contains(strings.ToLower(minio.ToErrorResponse(err).Message), "content-md5") {
 		c.wantsMD5.Store(true)
 		return c.send(ctx, key, body, d, request)
 	}
-	return c.failed(watched, "write", key, err)
+	return c.failed(ctx, "write", key, err)
 }
 
 func sumOf(body *io.SectionReader, h hash.Hash) ([]byte, error) {
@@ -328,53 +294,4 @@ func kindOf(answer minio.ErrorResponse) error {
 		return ErrRefused
 	}
 	return content.ErrUnavailable
-}
-
-// stallTimeout is how long a transfer may go without a byte, and a short request without an answer.
-const stallTimeout = 30 * time.Second
-
-var errStalled = errors.New("no data was transferred to or from the bucket for 30 s")
-
-// watch cancels a request when it stalls.
-type watch struct {
-	timer  *time.Timer
-	cancel context.CancelCauseFunc
-}
-
-func newWatch(cancel context.CancelCauseFunc) *watch {
-	return &watch{time.AfterFunc(stallTimeout, func() { cancel(errStalled) }), cancel}
-}
-
-func (w *watch) progress() { w.timer.Reset(stallTimeout) }
-
-func (w *watch) stop() {
-	w.timer.Stop()
-	w.cancel(nil)
-}
-
-// watchedReader is the body of a request.
-type watchedReader struct {
-	*io.SectionReader
-	watch *watch
-}
-
-func (r *watchedReader) Read(p []byte) (int, error) {
-	r.watch.progress()
-	return r.SectionReader.Read(p)
-}
-
-// watchedBody is the body of an answer.
-type watchedBody struct {
-	io.ReadCloser
-	watch *watch
-}
-
-func (b *watchedBody) Read(p []byte) (int, error) {
-	b.watch.progress()
-	return b.ReadCloser.Read(p)
-}
-
-func (b *watchedBody) Close() error {
-	b.watch.stop()
-	return b.ReadCloser.Close()
 }

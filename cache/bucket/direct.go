@@ -35,12 +35,12 @@ func (c *Client) Sign(ctx context.Context, key string, valid time.Duration) (str
 	if c.google {
 		return "", fmt.Errorf("a Google token cannot sign URLs: %w", errNotDirect)
 	}
-	login, err := c.login.GetWithContext(nil)
+	login, err := c.keys.get(ctx)
 	if err != nil {
 		return "", err
 	}
-	if !login.Expiration.IsZero() { // the URL ends with the login that has signed it
-		valid = min(valid, time.Until(login.Expiration))
+	if !login.Ends.IsZero() { // the URL ends with the login that has signed it
+		valid = min(valid, time.Until(login.Ends))
 	}
 	if valid < minDirectFor {
 		return "", fmt.Errorf("the bucket's credentials expire in %v: %w", valid, errNotDirect)
@@ -49,11 +49,13 @@ func (c *Client) Sign(ctx context.Context, key string, valid time.Duration) (str
 	if err != nil {
 		return "", fmt.Errorf("sign the URL of %s: %w", key, err)
 	}
-	return signer.PreSignV4(*r, login.AccessKeyID, login.SecretAccessKey, login.SessionToken, c.region, int64(valid/time.Second)).URL.String(), nil
+	return signer.PreSignV4(*r, login.AccessKey, login.SecretKey, login.Session, c.region, int64(valid/time.Second)).URL.String(), nil
 }
 
 // Direct returns a URL by which a client reads a large blob from the bucket. The error says why the client should read it from here.
 func (b *Bucket) Direct(ctx context.Context, blob content.Ref) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
 	size, err := b.sizeOf(ctx, blob, shortPatience)
 	if err != nil {
 		return "", err
@@ -91,7 +93,7 @@ func (c *Cached) Direct(ctx context.Context, blob content.Ref) (string, error) {
 	}
 	at, err := c.in.sign(ctx, blob.Digest, r.size)
 	if errors.Is(err, content.ErrUnavailable) {
-		c.failed(ctx)
+		c.failed(ctx, errSlow)
 	}
 	return at, err
 }

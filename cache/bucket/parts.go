@@ -55,7 +55,7 @@ func (c *Client) putParts(ctx context.Context, key string, body io.ReaderAt, siz
 		})
 	}
 	if err = all.Wait(); err == nil {
-		_, err = c.core.CompleteMultipartUpload(ctx, c.bucket, key, id, parts, minio.PutObjectOptions{})
+		_, err = c.core.CompleteMultipartUpload(withSilence(ctx, longSilence), c.bucket, key, id, parts, minio.PutObjectOptions{})
 		err = c.failed(ctx, "write", key, err)
 	}
 	if errors.Is(err, content.ErrNotFound) { // another process has completed the same upload, or it was too old

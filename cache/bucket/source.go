@@ -106,7 +106,7 @@ func (b *Bucket) openBlob(ctx context.Context, ref content.Ref, want content.Wan
 		return answer(content.Desc{Digest: ref.Digest}, nil), nil
 	}
 	var o Object
-	err = b.try(ctx, shortPatience, func() (err error) {
+	err = b.try(ctx, shortPatience, func(ctx context.Context) (err error) {
 		o, err = b.Objects.Get(ctx, b.blobKey(ref.Digest), want.Off, want.N)
 		return err
 	})

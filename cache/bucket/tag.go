@@ -229,7 +229,7 @@ func (t *tag) writeOnce(ctx context.Context, record []byte) (repeated bool, err 
 	}
 	how, tries := c.over(t.etag), 0
 	how.Type = "application/json"
-	err = t.try(ctx, t.Patience, func() error {
+	err = t.try(ctx, t.Patience, func(ctx context.Context) error {
 		tries++
 		return t.Objects.Put(ctx, t.key, bytes.NewReader(record), int64(len(record)), how)
 	})

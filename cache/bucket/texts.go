@@ -89,7 +89,7 @@ func (r *Texts) Write(ctx context.Context, name, text string) error {
 	if isUnchanged {
 		return nil
 	}
-	err := r.bucket.try(ctx, shortPatience, func() error {
+	err := r.bucket.try(ctx, shortPatience, func(ctx context.Context) error {
 		return r.bucket.Objects.Put(ctx, key, strings.NewReader(text), int64(len(text)), Writing{Type: "application/json"})
 	})
 	if err == nil {

@@ -3,18 +3,14 @@ package bucket
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"github.com/minio/minio-go/v7/pkg/signer"
 )
@@ -48,34 +44,42 @@ func (a address) of(bucket, key string) string {
 // unquotedKey is in the context of a request whose If-Match is sent without quotes.
 type unquotedKey struct{}
 
-// corrected changes what the library has no setting for, and signs the request again. The library replaces each host of Amazon's by one
-// from a list of its own, which lacks new regions, and it always puts quotes around an ETag.
-type corrected struct {
-	next   http.RoundTripper
-	host   string
-	region string
-	login  *credentials.Credentials
-}
+// corrected changes what the library has no setting for.
+type corrected struct{ next http.RoundTripper }
 
-// RoundTrip implements http.RoundTripper.
+// RoundTrip implements http.RoundTripper. It changes r, which is a copy that watched has made.
 func (c corrected) RoundTrip(r *http.Request) (*http.Response, error) {
-	unquoted := r.Context().Value(unquotedKey{}) != nil
-	r = r.Clone(r.Context())
 	// An object store or a proxy that compresses a response makes its ETag weak, and a weak ETag never matches in a conditional write. The
 	// header is not signed, because proxies rewrite it.
 	r.Header.Set("Accept-Encoding", "identity")
-	if r.URL.Host == c.host && !unquoted {
-		return c.next.RoundTrip(r)
+	if r.Context().Value(unquotedKey{}) != nil { // The library always puts quotes around an ETag.
+		r.Header.Set("If-Match", strings.Trim(r.Header.Get("If-Match"), `"`))
 	}
-	login, err := c.login.GetWithContext(nil)
+	return c.next.RoundTrip(r)
+}
+
+// signed signs requests with the current access key.
+type signed struct {
+	next         http.RoundTripper
+	keys         *keyring
+	host, region string
+}
+
+// RoundTrip implements http.RoundTripper. It changes r, which is a copy that watched has made.
+func (s signed) RoundTrip(r *http.Request) (*http.Response, error) {
+	login, err := s.keys.get(r.Context())
 	if err != nil {
 		return nil, notSent(r, err)
 	}
-	r.URL.Host, r.Host = c.host, c.host
-	if unquoted {
-		r.Header.Set("If-Match", strings.Trim(r.Header.Get("If-Match"), `"`))
+	// The library replaces each host of Amazon's by one from a list of its own, which lacks new regions.
+	r.URL.Host = s.host
+	r.Host = s.host
+	r.Header.Del("Authorization")
+	sign := signer.SignV4
+	if s3utils.IsAmazonOutpostsEndpoint(*r.URL) {
+		sign = signer.SignV4Outposts
 	}
-	return c.next.RoundTrip(signer.SignV4(*r, login.AccessKeyID, login.SecretAccessKey, login.SessionToken, c.region))
+	return s.next.RoundTrip(sign(*r, login.AccessKey, login.SecretKey, login.Session, s.region))
 }
 
 // notSent closes the body of a request, as a RoundTripper must, and returns err.
@@ -125,31 +129,8 @@ func isFromStorage(r *http.Request, res *http.Response) bool {
 // google translates requests of the S3 protocol into those of Google's XML API. Both are nearly the same, but Google has headers of its
 // own for logins, conditions and encryption, refuses requests that have headers of both, and ignores S3's conditions.
 type google struct {
-	next  http.RoundTripper
-	token func(context.Context) (token string, until time.Time, err error)
-
-	mu    sync.Mutex // held while a token is requested
-	last  string
-	until time.Time
-}
-
-// tokenRest is how long a token must still be valid.
-const tokenRest = time.Minute
-
-func (g *google) login(ctx context.Context) (string, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if time.Until(g.until) > tokenRest {
-		return g.last, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
-	defer cancel()
-	token, until, err := g.token(ctx)
-	if err != nil {
-		return "", fmt.Errorf("the bucket's credentials: %w: %w", err, ErrRefused)
-	}
-	g.last, g.until = token, until
-	return token, nil
+	next http.RoundTripper
+	keys *keyring
 }
 
 // googleHeaders are S3's headers that Google has under another name.
@@ -158,13 +139,12 @@ var googleHeaders = map[string]string{
 	"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "X-Goog-Encryption-Kms-Key-Name",
 }
 
-// RoundTrip implements http.RoundTripper.
-func (g *google) RoundTrip(r *http.Request) (*http.Response, error) {
-	token, err := g.login(r.Context())
+// RoundTrip implements http.RoundTripper. It changes r, which is a copy that watched has made.
+func (g google) RoundTrip(r *http.Request) (*http.Response, error) {
+	login, err := g.keys.get(r.Context())
 	if err != nil {
 		return nil, notSent(r, err)
 	}
-	r = r.Clone(r.Context())
 	for s3, own := range googleHeaders {
 		if value := r.Header.Get(s3); value != "" {
 			r.Header.Set(own, value)
@@ -183,7 +163,7 @@ func (g *google) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Header.Del("If-Match")
 		r.Header.Set("X-Goog-If-Generation-Match", cmp.Or(strings.TrimLeft(strings.Trim(tag, `"`), "0"), "0"))
 	}
-	r.Header.Set("Authorization", "Bearer "+token)
+	r.Header.Set("Authorization", "Bearer "+login.Session)
 	res, err := g.next.RoundTrip(r)
 	if err == nil {
 		if generation := res.Header.Get("X-Goog-Generation"); generation != "" {

@@ -2,6 +2,7 @@ package hosted
 
 import (
 	"context"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
@@ -12,6 +13,15 @@ import (
 // Lists is a Local that knows the lists of images in use. Without it, retention would delete listed images.
 type Lists interface {
 	IsListed(name content.Ref) bool
+}
+
+// BucketProgress is the result of a Bucket's optional method Wiring.
+type BucketProgress interface {
+	// Silence returns for how long the bucket has left all requests unanswered.
+	Silence() time.Duration
+	// Lag returns a channel that is closed when the upload of a blob has ended, and how many of its bytes have surely arrived. The channel is
+	// nil unless the bucket works, but may keep the blob's manifest waiting for more than a minute.
+	Lag(blob content.Digest) (arrived int64, done <-chan struct{})
 }
 
 // BlockingClaims are Claims that know when a missing member may have a newer version of a repository.

@@ -55,6 +55,7 @@ type Options struct {
 	Unpushed  func(Pin)                          // called when a client or a rule has deleted pushed content
 	UnusedFor func(why Unused) time.Duration     // how long unused content is kept
 	Uploaded  func(blob content.Ref, size int64) // called when a client has uploaded a blob; may be nil
+	Progress  BucketProgress                     // of the uploads that Uploaded has begun; may be nil
 	Listed    func(name content.Ref) bool        // whether a list of images in use has a tag or a digest; may be nil
 }
 

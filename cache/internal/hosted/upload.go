@@ -42,6 +42,8 @@ type Upload struct {
 	stop func()         // interrupts the request that writes; nil: none does
 	gone bool           // it was stored or deleted
 	done content.Digest // of the blob, if it was stored
+
+	repeats int // how often the client was told to finish it again, see pace.go
 }
 
 const (
@@ -94,7 +96,7 @@ func (s *Store) StartUpload(client string, repo content.Ref, alg string) (*Uploa
 		}
 	}
 	if !s.disk.ReservePushed(1) { // the client should not send a layer in vain
-		return nil, content.ErrNoRoom
+		return nil, s.disk.OverBudget()
 	}
 	s.disk.Release(1)
 	target, err := json.Marshal(uploadTarget{u.repo.Registry, u.repo.Repo, client})
@@ -257,6 +259,9 @@ func (u *Upload) Cancel(ctx context.Context) error {
 func (u *Upload) Finish(ctx context.Context, body io.Reader, at int64, d content.Digest, stop func()) error {
 	err := u.begin(ctx, stop)
 	if errors.Is(err, errUploadGone) && u.finishedAs(d) {
+		if u.needsPacing(body) {
+			return u.paceRepetition(ctx, body, d)
+		}
 		return nil
 	}
 	if err != nil {
@@ -269,11 +274,15 @@ func (u *Upload) Finish(ctx context.Context, body io.Reader, at int64, d content
 	if err := u.append(body, at); err != nil {
 		return err
 	}
+	received := time.Now()
 	if err := u.verify(ctx, d); err != nil {
 		u.discard()
 		return err
 	}
-	return u.store(ctx, d)
+	if err := u.store(ctx, d); err != nil || !u.needsPacing(body) {
+		return err
+	}
+	return u.holdResponse(ctx, d, received)
 }
 
 func (u *Upload) finishedAs(d content.Digest) bool {

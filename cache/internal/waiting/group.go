@@ -26,6 +26,12 @@ func (g *Group[K, V]) Do(ctx context.Context, key K, timeout time.Duration, fn f
 		waiter, cancel = context.WithDeadlineCause(waiter, s.Until, merge.ErrSlow)
 		defer cancel()
 	}
+	if isLimitedByScope && s.silenceOf(ctx) != nil {
+		var cancel context.CancelCauseFunc
+		waiter, cancel = context.WithCancelCause(waiter)
+		defer cancel(nil)
+		afterSilence(s.silenceOf(ctx), time.Now().Add(timeout), func() { cancel(merge.ErrSlow) })
+	}
 	v, joined, err = g.Group.Do(waiter, key, timeout, fn)
 	switch {
 	case err != merge.ErrSlow:

@@ -133,6 +133,11 @@ func Overdue(ctx context.Context, began time.Time) <-chan time.Time {
 	if at.IsZero() {
 		return nil
 	}
+	if silence := s.silenceOf(ctx); silence != nil && time.Now().Before(at) {
+		overdue := make(chan time.Time, 1)
+		afterSilence(silence, at, func() { overdue <- time.Now() })
+		return overdue
+	}
 	return time.After(time.Until(at))
 }
 
