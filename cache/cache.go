@@ -13,6 +13,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
@@ -47,6 +48,8 @@ type Cache struct {
 	tags        *tags.Tags              // what registries name
 	resolver    *resolver.Resolver      // which digest a client gets
 	cleanup     *cleanup.Cleaner        // purges and pruning
+
+	bucketSilence func() time.Duration // nil without a bucket that can tell
 
 	// Parts of store.
 	disk    *disk.Store
@@ -92,7 +95,7 @@ func (c *Cache) openLayers() {
 	c.hosted = c.openHosted()
 	c.permissions = permission.Open(c.policy, c.store, c.hosted, c.log)
 	c.fetcher = fetch.New(fetch.Options{
-		Policy: c.policy, Store: c.store, Permissions: c.permissions, Source: c.source, Log: c.log,
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Source: c.source, Log: c.log,
 		Fill: o.Fill, ProvenRanges: o.ProvenRanges, ReportCorrupt: o.ReportCorrupt,
 	})
 	planner := inuse.NewPlanner(c.disk, c.policy.Keeps)

@@ -42,6 +42,12 @@ func (c *Cache) Stats() Stats {
 // Health returns nil if the disk can be used. Otherwise it returns the problem. Content is served in both cases.
 func (c *Cache) Health() error { return errors.Join(c.disk.Health(), c.hosted.LoadError()) }
 
+// DiskStall returns an error while the disk hangs, so that nothing new is stored.
+func (c wiring) DiskStall() error { return c.disk.WriteStall() }
+
+// DiskRemedy returns what would give the cache more room.
+func (c wiring) DiskRemedy() string { return c.disk.Remedy() }
+
 // lostMetadataTime is how long the loss of the metadata is reported. By then, clients have pulled again what they need.
 const lostMetadataTime = 24 * time.Hour
 
@@ -70,9 +76,12 @@ func (c *Cache) saveMetadataLoss() {
 	}
 }
 
-// Warning returns the problems that need an operator although the disk works: metadata that is lost or cannot be saved, and a clock that
-// has jumped.
+// Warning returns the problems that need an operator although the disk works: another instance in the same directory, metadata that is lost
+// or cannot be saved, and a clock that has jumped.
 func (c *Cache) Warning() error {
+	if err := c.disk.Shared(); err != nil {
+		return err
+	}
 	if err := c.store.Metadata.Unsaved(); err != nil {
 		return fmt.Errorf("the metadata in %s cannot be saved: %w; after a restart, cached images are served only while their registries "+
 			"respond: use a file system that supports mmap and locks", c.disk.In("facts.db"), err)
@@ -106,7 +115,7 @@ type Stats struct {
 	PinnedBytes  int64 // the part of DiskBytes that is never evicted
 	HotCopyBytes int64 // the part of DiskBytes that other members of the cluster store too
 	Scanned      bool  // the scan at the start has finished, so DiskBytes is exact
-	DiskFailed   bool  // new content is not stored, because the disk is full or cannot be written
+	DiskFailed   bool  // new content is not stored, because the disk is full, hangs or cannot be written
 	MemoryBytes  int64
 
 	DiskFailedSince time.Time // zero: it has not

@@ -16,6 +16,7 @@ type (
 	pinForgetter  interface{ Forget(cache.Pin) }
 	pinChecker    interface{ HasPin(cache.Pin) bool }
 	contentHolder interface{ Holds(content.Digest) bool }
+	stallReporter interface{ DiskStall() error }
 	confirmer     interface{ ConfirmedAt(content.Ref) time.Time }
 )
 
@@ -40,6 +41,7 @@ var (
 	_ = wiringOf((*cache.Cache)(nil)).(mover)
 	_ = wiringOf((*cache.Cache)(nil)).(protector)
 	_ = wiringOf((*cache.Cache)(nil)).(confirmer)
+	_ = wiringOf((*cache.Cache)(nil)).(stallReporter)
 	_ = wiringOf((*cache.Cache)(nil)).(copyRanker)
 	_ = wiringOf((*cache.Cache)(nil)).(historian)
 )

@@ -168,6 +168,9 @@ func (p *Peer) open(ctx context.Context, w http.ResponseWriter, q peerRequest) (
 	stored := q.want
 	stored.HeldOnly = true
 	b, err := p.Store.Open(ctx, q.ref, stored)
+	if errors.Is(err, content.ErrNotHeld) && !q.want.HeldOnly && p.leavesToNext(q.ref) {
+		return nil, content.ErrClosed // Every release asks the next member after this error.
+	}
 	if q.isNear && errors.Is(err, content.ErrNotHeld) {
 		return p.openNear(ctx, w, q)
 	}
@@ -176,6 +179,12 @@ func (p *Peer) open(ctx context.Context, w http.ResponseWriter, q peerRequest) (
 	}
 	withKeepalive(w, func() { b, err = p.Store.Open(ctx, q.ref, q.want) })
 	return b, err
+}
+
+// leavesToNext reports whether another member should download a blob, because this one's disk hangs. Tags and manifests fit into memory.
+func (p *Peer) leavesToNext(ref content.Ref) bool {
+	store, ok := wiringOf(p.Store).(stallReporter)
+	return ok && ref.Kind == content.KindBlob && store.DiskStall() != nil
 }
 
 // send sends the requested range of b.

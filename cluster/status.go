@@ -19,8 +19,9 @@ type Doing struct {
 
 	Now time.Time `json:"now,omitzero"` // by its clock
 
-	Offline  string    `json:"offline,omitempty"` // which upstreams are offline: all, or their names
-	Rollouts []Rollout `json:"rollouts,omitempty"`
+	DiskError string    `json:"disk_error,omitempty"` // why it stores nothing new
+	Offline   string    `json:"offline,omitempty"`    // which upstreams are offline: all, or their names
+	Rollouts  []Rollout `json:"rollouts,omitempty"`
 }
 
 // statusTimeout is the timeout for a member's status. It is short because a user waits.

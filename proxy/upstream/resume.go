@@ -41,6 +41,7 @@ func resumable(ctx context.Context, a content.Answer, release func()) content.An
 	first := bodyOf(a)
 	r := &resumableBody{release: release, source: first.source, size: a.Size, offset: a.Off, end: endOf(a)}
 	r.ctx, r.cancel = context.WithCancel(ctx)
+	context.AfterFunc(r.ctx, release) // Its reader may be stuck on a hanging disk, and never close it.
 	r.use(first)
 	a.Body = r
 	return a

@@ -85,6 +85,7 @@ func (c *Cleaner) Run(ctx context.Context, scrubRate int64) {
 			return
 		}
 	}
+	c.pins.CheckSizes(ctx)
 	var pruning sync.WaitGroup
 	defer pruning.Wait()
 	pruning.Go(func() { c.keepPruned(ctx) }) // a scrub can take days

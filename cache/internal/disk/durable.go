@@ -55,15 +55,16 @@ func (d *Store) SyncNames(digests []content.Digest) error {
 // system. It needs a file that is open from the start to the stop, as LOCK is, because the kernel reports a failed write only to
 // files that were open when it happened.
 func (d *Store) syncAll() error {
-	if d.lock == nil {
+	lock := d.lock.Load()
+	if lock == nil {
 		return errors.ErrUnsupported
 	}
-	return d.FS.SyncFS(d.lock)
+	return d.FS.SyncFS(lock)
 }
 
 // SyncDir syncs the entries of dir. Some file servers do not support that, which is not an error.
 func (d *Store) SyncDir(dir string) error {
-	defer d.writing()()
+	defer d.syncing()()
 	f, err := d.FS.OpenFile(dir, os.O_RDONLY|system.Directory, 0)
 	if err != nil {
 		return err

@@ -2,10 +2,8 @@ package disk
 
 import (
 	"cmp"
-	"container/list"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -17,16 +15,6 @@ const (
 	// CheckInterval is how often the free space is checked, and whether a failed disk can be written again. After an
 	// operator has freed space, it is used within this time. A statfs call costs almost nothing.
 	CheckInterval = 10 * time.Second
-	// defaultShare is the disk budget if none is configured, in percent of the file system.
-	defaultShare = 80
-	// minFreeShare is the part of the file system that stays free, whatever the budget is. A full file system harms
-	// other programs too.
-	minFreeShare = 20 // a twentieth: 5 %
-	// leastUsable is the part of the budget below which the disk counts as full, because other files take the space.
-	leastUsable = 100 // a hundredth
-	// reclaimTime is how long a file system may take to free the space of removed files. Some do so only at their next
-	// commit. Until then the budget is not reduced again.
-	reclaimTime = time.Minute
 	// reserveName is a file whose space is given up when the disk is full, because deleting needs a little space too.
 	reserveName = "reserve"
 	reserveSize = 1 << 20
@@ -47,49 +35,26 @@ func (d *Store) checkInterval() time.Duration {
 	return CheckInterval
 }
 
-// adjustBudget adjusts the budget to the free space of the file system, of which the last 5 % are never used. It records whether
-// other files leave nearly nothing. Before the scan has finished, the store's own files count as others.
-func (d *Store) adjustBudget() {
-	free, total, err := d.FS.Space(d.Root)
-	if err != nil {
-		return
-	}
-	wanted := d.configured
-	if wanted <= 0 {
-		wanted = total / 100 * defaultShare
-	}
-	more, now := free-total/minFreeShare, d.Sums()
-	mayChange := !time.Now().Before(d.reclaimUntil) || now.Used+more > now.Budget
-	if mayChange && d.Index.setBudget(wanted, more) {
-		d.reclaimUntil = time.Now().Add(reclaimTime)
-	}
-	wanted = min(wanted, total)
-	var full error
-	if usable := d.Sums().Budget; d.Scanned.Load() && (usable < wanted/leastUsable || free < total/leastUsable || d.Index.isShortOfSpace()) {
-		full = fmt.Errorf("the disk is full: other files leave only %d MiB of %d MiB for images; "+
-			"remove some of them, or use a larger disk for %s", usable>>20, wanted>>20, d.Root)
-	}
-	switch changed := d.record(&d.full, full); {
-	case changed && full != nil:
-		d.Log.Warn("new content is served without being stored", zap.Error(full))
-	case changed:
-		d.Log.Info("there is space for images again")
-	}
-}
-
-// record sets d.full, d.displaced or d.writeError. It reports whether there was an error before and is none now, or the reverse.
+// record sets one of the problems that Health reports. It reports whether there was an error before and is none now, or the reverse.
 func (d *Store) record(problem *atomic.Pointer[error], err error) (changed bool) {
 	now := &err
 	if err == nil {
 		now = nil
 	}
 	changed = (problem.Swap(now) == nil) != (now == nil)
-	if d.writeError.Load() == nil && d.full.Load() == nil && d.displaced.Load() == nil {
+	if d.Health() == nil {
 		d.failedSince.Store(nil)
 	} else {
 		d.failedSince.CompareAndSwap(nil, new(time.Now()))
 	}
 	return changed
+}
+
+func load(problem *atomic.Pointer[error]) error {
+	if err := problem.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // FailedSince returns since when Health reports an error; zero: it does not.
@@ -114,13 +79,18 @@ func (d *Store) Failed(err error) error {
 
 // probe tries to write to a disk that has failed, so that no client request has to.
 func (d *Store) probe() {
-	if d.CheckPlace() == nil && !d.Writable() && d.record(&d.writeError, d.tryWrite()) {
+	if d.CheckPlace() == nil && d.writeError.Load() != nil && d.record(&d.writeError, d.tryWrite()) {
 		d.Log.Info("the data directory is writable again")
 	}
 }
 
 // tryWrite does the steps that are necessary to store a file.
 func (d *Store) tryWrite() error {
+	if d.lock.Load() == nil { // the file system was read-only at the start
+		if err := d.acquire(); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(d.makeDirs(), d.FS.Remove(d.In("CLEAN"))); err != nil {
 		return err
 	}
@@ -138,45 +108,6 @@ func (d *Store) tryWrite() error {
 // Full reports whether other files leave nearly no space.
 func (d *Store) Full() bool { return d.full.Load() != nil }
 
-// stallTime is how long a write may take before the disk counts as hanging.
-const stallTime = 20 * time.Second
-
-// writes has the writes that are under way.
-type writes struct {
-	running atomic.Int64
-	mu      sync.Mutex
-	began   list.List // of time.Time, the oldest first
-}
-
-// writing records that a write begins. A frozen file system or a lost network disk returns no error: the write just never ends.
-func (d *Store) writing() (done func()) {
-	w := &d.writes
-	w.running.Add(1)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	write := w.began.PushBack(time.Now())
-	return func() {
-		w.running.Add(-1)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.began.Remove(write)
-	}
-}
-
-// Stalled returns an error while a write has been under way for more than stallTime.
-func (d *Store) Stalled() error {
-	w := &d.writes
-	if w.running.Load() == 0 {
-		return nil
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if oldest := w.began.Front(); oldest != nil && time.Since(oldest.Value.(time.Time)) > stallTime {
-		return fmt.Errorf("the disk is hung: a write to %s has not completed for %v", d.Root, time.Since(oldest.Value.(time.Time)).Round(time.Second))
-	}
-	return nil
-}
-
 // Health returns an error if the disk is full, hangs, is not in its place, or cannot be written.
 func (d *Store) Health() error {
 	if err := cmp.Or(d.Displaced(), d.Stalled()); err != nil {
@@ -185,10 +116,7 @@ func (d *Store) Health() error {
 	if err := d.writeError.Load(); err != nil {
 		return fmt.Errorf("cannot write to the data directory %s: %w", d.Root, *err)
 	}
-	if err := d.full.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return load(&d.full)
 }
 
 // HasRoom reports whether a small pushed image can be stored, without deleting pushed content that nothing uses.
@@ -219,7 +147,7 @@ func (d *Store) KeepReserve() (whole bool) {
 	if have >= reserveSize {
 		return true
 	}
-	free, _, err := d.FS.Space(d.Root)
+	free, _, err := d.space()
 	size := min(reserveSize, free/2)
 	if err != nil || size <= have {
 		return err != nil // then nothing is known of the space, and nothing should be given up for it

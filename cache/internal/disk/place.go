@@ -28,17 +28,12 @@ func (d *Store) CheckPlace() error {
 }
 
 // Displaced returns the last result of CheckPlace.
-func (d *Store) Displaced() error {
-	if err := d.displaced.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (d *Store) Displaced() error { return load(&d.displaced) }
 
 // isInPlace reports whether the lock file is where it was, see CheckPlace. If somebody has deleted it with the directory, the store may
 // begin anew.
 func (d *Store) isInPlace() bool {
-	locked, err := d.lock.Stat()
+	locked, err := d.lock.Load().Stat()
 	if err != nil {
 		return true
 	}

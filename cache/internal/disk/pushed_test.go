@@ -117,11 +117,10 @@ func TestPushedDuringRemoval(t *testing.T) {
 			}
 			done := false
 			during := func(path string) {
-				name := &d.names[g.Head()[0]]
-				if path != d.Path(Key{Digest: g}) || done || !name.TryLock() {
+				isLocked := len(d.names[g.Head()[0]]) > 0
+				if path != d.Path(Key{Digest: g}) || done || isLocked {
 					return
 				}
-				name.Unlock()
 				done = true
 				other()
 			}

@@ -25,14 +25,22 @@ const formatNumber = 1
 // OpenStore opens the store inside dir, or creates it. It fails only if dir cannot be written, belongs to another user,
 // or is used by another process.
 func OpenStore(dir string, budget int64, filesystem FS, log *zap.Logger) (*Store, error) {
+	budget = min(budget, maxBytes)
 	d := &Store{FS: filesystem, Root: filepath.Join(dir, "store"), Log: log, configured: budget, wake: make(chan struct{}, 1)}
+	for i := range d.names {
+		d.names[i] = make(chan struct{}, 1)
+	}
 	d.Documents = inflight.NewBudget(inflight.Share(), time.Second)
 	d.serial.Store(rand.Uint64())
 	d.Index = newDiskIndex(budget, d.wakeCommitter)
-	if err := d.acquire(); err != nil {
+	switch err := d.acquire(); {
+	case errors.Is(err, syscall.EROFS) && d.exists(""):
+		d.Failed(err) // No process can write here, so the lock can wait until a probe finds the file system writable.
+	case err != nil:
 		return nil, fmt.Errorf("data directory: %w", err)
+	default:
+		d.knowsPlace = d.isInPlace()
 	}
-	d.knowsPlace = d.lock != nil && d.isInPlace()
 	known := d.checkFormat()
 	d.Opened, d.Existed = time.Now(), known
 	d.loadFloor()
@@ -51,6 +59,7 @@ func OpenStore(dir string, budget int64, filesystem FS, log *zap.Logger) (*Store
 		}
 	}
 	d.adjustBudget()
+	d.warnIfUnlimited()
 	return d, nil
 }
 
@@ -101,9 +110,6 @@ func (d *Store) acquire() error {
 			return d.acquire()
 		}
 	}
-	if errors.Is(err, syscall.EROFS) {
-		return nil // no process can write here, so no lock is needed
-	}
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: give this user write access, or choose another directory with --data", err)
 	}
@@ -118,7 +124,7 @@ func (d *Store) acquire() error {
 	case err != nil:
 		d.Log.Warn("the data directory cannot be locked: make sure that no other instance uses it", zap.Error(err))
 	}
-	d.lock = f
+	d.lock.Store(f)
 	return nil
 }
 
@@ -184,11 +190,12 @@ func (d *Store) Close() error {
 
 // unlock unlocks the directory.
 func (d *Store) unlock() error {
-	if d.lock == nil {
+	lock := d.lock.Load()
+	if lock == nil {
 		return nil
 	}
-	system.Unlock(d.lock)
-	return d.lock.Close()
+	system.Unlock(lock)
+	return lock.Close()
 }
 
 // AllVerified reports whether all files in the index are verified.

@@ -3,11 +3,8 @@
 package disk
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -22,7 +19,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
-	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -44,6 +40,7 @@ import (
 //	members.json, placements  what a member of a cluster knows of the others
 //	clock       when the store last ran, which may be lost
 //	floor       how much cached content there was at most, which may be lost
+//	owner       which instance uses the directory, which may be lost
 //	reserve     space for deletions when the disk is full
 type Store struct {
 	FS   FS
@@ -56,14 +53,16 @@ type Store struct {
 	MakeRoom func(n int64) bool
 	// BeforeEviction is called when the scan has found all files, before any is evicted to meet a lower budget. Optional.
 	BeforeEviction func()
-	lock           *os.File // nil if the file system is read-only
-	configured     int64    // the configured budget in bytes; 0 means a share of the file system
+	lock           atomic.Pointer[os.File] // nil while the file system is read-only
+	configured     int64                   // the configured budget in bytes; 0 means a share of the file system
 	Opened         time.Time
 	Existed        bool // the directory was a store before this start
 	Clean          bool // the last process has stopped cleanly, so all stored files are verified
 
 	knowsPlace bool  // the file system lets CheckPlace recognize the lock file
 	savedFloor int64 // see floorFile; only the commit loop uses it
+
+	firstTotal, lastTotal atomic.Int64 // the size of the file system at the start, and now
 
 	// reclaimUntil is when the file system has surely freed the space of removed files. Only the commit loop uses it.
 	reclaimUntil time.Time
@@ -77,13 +76,16 @@ type Store struct {
 	committing sync.Mutex    // locked while a file is committed
 	// names has a lock for each first byte of a digest. Under it, new content gets its final path and its record in the index, and
 	// a file is removed only if there is no record. So the removal of an old file never deletes a new one with the same name.
-	names [256]sync.Mutex
+	names [256]chan struct{}
 
 	writeError  atomic.Pointer[error] // the last failed write; nil after a later one has succeeded
 	full        atomic.Pointer[error] // other files leave nearly no space; otherwise nil
 	displaced   atomic.Pointer[error] // see CheckPlace
 	failedSince atomic.Pointer[time.Time]
-	writes      writes
+	intruder    atomic.Pointer[intruder]
+
+	stalledWrites, stalledSyncs, stalledReads stall
+	isProbingReads                            atomic.Bool
 
 	openFailure atomic.Pointer[openFailure] // the last one, see OpenError
 }
@@ -97,8 +99,10 @@ func (d *Store) Path(k Key) string {
 	return filepath.Join(d.Root, "blobs", k.Digest.Algorithm(), text[:2], text)
 }
 
-// Writable reports whether the last write succeeded.
-func (d *Store) Writable() bool { return d.writeError.Load() == nil && d.displaced.Load() == nil }
+// Writable reports whether the last write succeeded, and none is stuck.
+func (d *Store) Writable() bool {
+	return d.writeError.Load() == nil && d.displaced.Load() == nil && d.WriteStall() == nil
+}
 
 // Holds reports whether content is stored. Until the scan at the start has finished, it also looks at the file system. For pinned
 // content it always does: its file may be there although it could not be read.
@@ -109,7 +113,7 @@ func (d *Store) Holds(g content.Digest) bool {
 		return true
 	}
 	pinned := d.Index.Pins(g) > 0
-	if complete && !pinned {
+	if complete && !pinned || d.ReadStall() != nil {
 		return false
 	}
 	defer d.lockName(g)()
@@ -159,7 +163,7 @@ func (d *Store) writeReserved(data []byte) (path string, err error) {
 
 // WriteTemp writes data to a new file in tmp/.
 func (d *Store) WriteTemp(data []byte) (path string, err error) {
-	defer d.writing()()
+	defer d.Writing(nil)()
 	var f File
 	for {
 		path = filepath.Join(d.Root, "tmp", strconv.FormatUint(d.serial.Add(1), 10))
@@ -200,6 +204,9 @@ func (d *Store) wakeCommitter() {
 
 // Commit is the commit loop. It commits new content and removes evicted files until ctx ends.
 func (d *Store) Commit(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { d.watchOwner(ctx) }) // on its own, because this loop is the first to hang with the disk
 	look := time.NewTicker(d.checkInterval())
 	defer look.Stop()
 	for {
@@ -276,14 +283,14 @@ func (d *Store) commit(e *Entry, syncAll func() error) {
 
 // lockName locks the final path of g. The result unlocks it.
 func (d *Store) lockName(g content.Digest) (unlock func()) {
-	name := &d.names[g.Head()[0]]
-	name.Lock()
-	return name.Unlock
+	name := d.names[g.Head()[0]]
+	name <- struct{}{}
+	return func() { <-name }
 }
 
 // SyncFile syncs the data of the file at path.
 func (d *Store) SyncFile(path string) error {
-	defer d.writing()()
+	defer d.syncing()()
 	f, err := d.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -299,7 +306,7 @@ func (d *Store) SyncFile(path string) error {
 // RenameInto renames a file. If that fails, it creates the directory, removes what is in the way, and tries again. It never
 // removes a file that it could replace: that one stays if there is no space.
 func (d *Store) RenameInto(from, to string) error {
-	defer d.writing()()
+	defer d.Writing(nil)()
 	if d.FS.Rename(from, to) == nil {
 		return nil
 	}
@@ -344,118 +351,4 @@ func (d *Store) removeFile(e *Entry) (err error) {
 		err = errors.Join(err, d.FS.Remove(d.Path(e.key)))
 	}
 	return err
-}
-
-// FS has the file system operations of the disk tier. Tests replace it by one that has no space, fails, or crashes at
-// the n-th operation. Names are paths as in package os.
-type FS interface {
-	OpenFile(name string, flag int, perm fs.FileMode) (File, error)
-	Rename(from, to string) error
-	Remove(name string) error // removes a file, or anything else with that name; no error if there is nothing
-	MkdirAll(dir string, perm fs.FileMode) error
-	ReadDir(dir string) ([]fs.DirEntry, error)
-	Lstat(name string) (fs.FileInfo, error)
-	SyncFS(f File) error                             // syncs all data that was written to f's file system
-	Space(dir string) (free, total int64, err error) // in bytes
-}
-
-// File is an open file. If it is an *os.File, its bytes are sent with sendfile.
-type File interface {
-	io.Reader
-	io.Seeker
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-	Stat() (fs.FileInfo, error)
-	Sync() error
-}
-
-// PieceSize is the size of the buffers for data that passes through user space. It is small enough to stay in the
-// CPU cache while it is processed.
-const PieceSize = 128 << 10
-
-// Pieces are shared buffers of PieceSize bytes, or smaller ones while too many are in use.
-var Pieces = inflight.Buffers{Size: PieceSize}
-
-// ReadPieces calls do for n bytes of f from off on, in pieces. If the file cannot be read, the error is a
-// ReadError.
-func ReadPieces(f io.ReaderAt, off, n int64, do func(piece []byte) error) error {
-	piece := Pieces.Get()
-	defer Pieces.Put(piece)
-	buf := *piece
-	for n > 0 {
-		m, err := f.ReadAt(buf[:min(n, int64(len(buf)))], off)
-		if m == 0 {
-			return &ReadError{cmp.Or(err, io.ErrUnexpectedEOF)}
-		}
-		off, n = off+int64(m), n-int64(m)
-		if err := do(buf[:m]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ReadError means that a stored file could not be read to its end, or that its bytes are wrong.
-type ReadError struct{ Err error }
-
-// IsReadError reports whether err is a ReadError.
-func IsReadError(err error) bool {
-	_, ok := errors.AsType[*ReadError](err)
-	return ok
-}
-
-func (r *ReadError) Error() string { return "read from disk: " + r.Err.Error() }
-func (r *ReadError) Unwrap() error { return r.Err }
-
-// OS is the file system of the operating system.
-type OS struct{}
-
-// OpenFile never follows a symbolic link and never waits for the other end of a pipe. The store has only regular files,
-// so anything else was not created by tidepool.
-func (OS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	f, err := os.OpenFile(name, flag|system.NoFollow|system.NonBlock, perm)
-	if err != nil {
-		return nil, err
-	}
-	return f, nil
-}
-
-func (OS) Rename(from, to string) error                { return os.Rename(from, to) }
-func (OS) MkdirAll(dir string, perm fs.FileMode) error { return os.MkdirAll(dir, perm) }
-func (OS) Lstat(name string) (fs.FileInfo, error)      { return os.Lstat(name) }
-
-func (OS) Remove(name string) error {
-	err := os.Remove(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		return nil
-	case errors.Is(err, syscall.ENOTEMPTY), errors.Is(err, syscall.EEXIST):
-		return os.RemoveAll(name)
-	}
-	return err
-}
-
-// ReadDir lists a directory in no particular order. It does not wait if there is a pipe instead of a directory.
-func (OS) ReadDir(dir string) ([]fs.DirEntry, error) {
-	f, err := os.OpenFile(dir, os.O_RDONLY|system.Directory, 0)
-	if err != nil {
-		return nil, err
-	}
-	list, err := f.ReadDir(-1)
-	return list, errors.Join(err, f.Close())
-}
-
-func (OS) SyncFS(f File) error {
-	d, ok := f.(system.Descriptor)
-	if !ok {
-		return fmt.Errorf("syncfs: %w", errors.ErrUnsupported)
-	}
-	return system.SyncFS(d)
-}
-
-func (OS) Space(dir string) (free, total int64, err error) {
-	free, total, err = system.Space(dir)
-	free, total = testmode.DiskSpace(free, total)
-	return free, total, err
 }

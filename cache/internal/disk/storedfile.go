@@ -35,6 +35,9 @@ func (d *Store) Peek(g content.Digest) (*StoredFile, bool) {
 
 // open opens stored content that is in the index. With use, it marks it as used.
 func (d *Store) open(k Key, use bool) (*StoredFile, bool) {
+	if d.ReadStall() != nil {
+		return nil, false
+	}
 	e := d.Index.addReader(k, use)
 	if e == nil {
 		return nil, false
@@ -74,7 +77,7 @@ func (d *Store) OpenError() error {
 	if last := d.openFailure.Load(); last != nil && time.Since(last.at) < 10*time.Second {
 		return last.err
 	}
-	return nil
+	return d.ReadStall()
 }
 
 // dropFile removes content that turned out to be damaged, or that cannot be read. Nobody else may have pinned content, so its file
@@ -162,6 +165,14 @@ func (f *StoredFile) Verify(ctx context.Context) error {
 		return nil
 	}
 	return f.Each(ctx, func([]byte) error { return nil })
+}
+
+// Reverify verifies stored content even if it was verified before, and removes it if it is damaged.
+func (d *Store) Reverify(ctx context.Context, g content.Digest) {
+	if f, ok := d.Peek(g); ok {
+		_ = f.Each(ctx, func([]byte) error { return nil }) // It logs any damage.
+		_ = f.Close()
+	}
 }
 
 // Each is Verify, whatever was done before. It calls do for the pieces of the file in order, and for the last piece only after

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"crypto/rand"
+	"fmt"
 	"os"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -15,6 +16,9 @@ type TempFile struct {
 
 // NewTempFile creates a temporary file. Write each of its bytes once, and close it.
 func (d *Store) NewTempFile() (*TempFile, error) {
+	if err := d.WriteStall(); err != nil {
+		return nil, fmt.Errorf("%w: %w", content.ErrNoRoom, err)
+	}
 	part, _, _, err := d.StartPartial(Key{Digest: content.Sum([]byte(rand.Text())), Partial: RegistryMark("")})
 	if err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ func (u *Upload) SaveTarget(target []byte) error {
 
 // Open opens the file for writing, and creates it if necessary. SaveTarget has made the directory.
 func (u *Upload) Open() (File, error) {
-	defer u.disk.writing()()
+	defer u.disk.Writing(nil)()
 	f, err := u.disk.FS.OpenFile(u.path, os.O_CREATE|os.O_RDWR, 0o600)
 	return f, u.disk.Failed(err)
 }
@@ -93,11 +93,11 @@ func (u *Upload) Write(f File, p []byte, off int64) error {
 	end := off + int64(len(p))
 	if need := end - u.reserved; need > 0 {
 		if !u.disk.ReservePushed(need) {
-			return content.ErrNoRoom
+			return u.disk.OverBudget()
 		}
 		u.reserved = end
 	}
-	defer u.disk.writing()()
+	defer u.disk.syncing()() // StartWriting may wait for the disk
 	if _, err := f.WriteAt(p, off); err != nil {
 		u.disk.Failed(err)
 		if NoRoom(err) {
@@ -166,7 +166,7 @@ func (d *Store) RemoveNow(digests []content.Digest) (freed int64) {
 func (d *Store) StoreDurably(g content.Digest, data []byte) error {
 	n := int64(len(data))
 	if !d.ReservePushed(n) {
-		return content.ErrNoRoom
+		return d.OverBudget()
 	}
 	path, err := d.writeReserved(data)
 	if err != nil {

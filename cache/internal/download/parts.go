@@ -108,11 +108,10 @@ func (f *download) copyPart(r *request, body io.Reader) error {
 	}
 	answer := content.Answer{Desc: content.Desc{Size: -1}, Off: r.pos, Body: io.NopCloser(body)}
 	_, _, err := f.copyBody(r, &response{Answer: answer, pos: r.pos, end: r.end})
-	f.flushRecord(r)
 	if err == nil || errors.Is(err, errEnough) {
-		return r.file.Close()
+		return f.closeFile(r)
 	}
-	return errors.Join(err, r.file.Close())
+	return errors.Join(err, f.closeFile(r))
 }
 
 // missing returns the ranges that have not arrived. See content.Request.

@@ -47,6 +47,9 @@ var errCannotVerify = fmt.Errorf("too large to be verified before it is sent, an
 func (b *Blob) passThrough(ctx context.Context) error {
 	switch {
 	case b.reader.urgency >= content.Warming:
+		if stall := b.all.Disk.WriteStall(); stall != nil {
+			return fmt.Errorf("%s: %w: %w", b.req.Ref, content.ErrNoRoom, stall)
+		}
 		return fmt.Errorf("%s: %w", b.req.Ref, content.ErrNoRoom)
 	case !b.reader.whole && b.all.ProvenRanges:
 		return fmt.Errorf("%s: %w", b.req.Ref, errCannotVerify)

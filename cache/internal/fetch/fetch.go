@@ -17,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -37,6 +38,7 @@ const BriefWait = 2 * time.Second
 type Options struct {
 	Policy      *policy.Policy
 	Store       *store.Store
+	Pins        *hosted.Store
 	Permissions *permission.Permissions
 	Source      content.Source
 	Log         *zap.Logger
@@ -59,6 +61,7 @@ type Fetcher struct {
 
 	policy        *policy.Policy
 	store         *store.Store
+	pins          *hosted.Store
 	permissions   *permission.Permissions
 	source        content.Source
 	log           *zap.Logger
@@ -79,13 +82,14 @@ type Fetcher struct {
 // New returns a Fetcher.
 func New(o Options) *Fetcher {
 	f := &Fetcher{
-		policy: o.Policy, store: o.Store, permissions: o.Permissions, source: o.Source, log: o.Log, reportCorrupt: o.ReportCorrupt,
-		turns:      newTurns(),
-		manifests:  NewMerger(),
-		missing:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
-		denied:     bounded.NewLRU[content.RequestKey, denial](bounded.DefaultSize),
-		backoff:    bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
-		prefetched: bounded.NewLRU[Digest, struct{}](bounded.DefaultSize),
+		policy: o.Policy, store: o.Store, pins: o.Pins, permissions: o.Permissions, source: o.Source, log: o.Log,
+		reportCorrupt: o.ReportCorrupt,
+		turns:         newTurns(),
+		manifests:     NewMerger(),
+		missing:       bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
+		denied:        bounded.NewLRU[content.RequestKey, denial](bounded.DefaultSize),
+		backoff:       bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
+		prefetched:    bounded.NewLRU[Digest, struct{}](bounded.DefaultSize),
 	}
 	f.heads.CallTimeout = LongestRequest
 	f.samples.CallTimeout = LongestRequest
@@ -186,7 +190,7 @@ func (f *Fetcher) FromStore(ctx context.Context, req Request) (*Blob, error) {
 		return f.Serve(req, store.ResultOf(doc, from)), nil
 	case file == nil:
 		return nil, content.ErrNotHeld
-	case !f.hasProvenSize(req.Ref, file):
+	case !f.hasProvenSize(req.Ref, file) || !f.pins.CheckSize(ctx, req.Ref, file):
 		return nil, errors.Join(content.ErrNotHeld, file.Close())
 	}
 	if err := f.authorize(ctx, req, stored(file.Size)); err != nil {

@@ -33,8 +33,9 @@ type Pins struct {
 	changes  atomic.Uint64 // see Changes
 	saved    uint64        // the changes that the saved index has
 
-	early  atomic.Pointer[savedPins] // answers pulls until all pins are in memory; then nil
-	loaded chan struct{}             // closed when all pins are in memory
+	early           atomic.Pointer[savedPins] // answers pulls until all pins are in memory; then nil
+	areSizesChecked atomic.Bool               // see CheckSizes
+	loaded          chan struct{}             // closed when all pins are in memory
 
 	mu    sync.Mutex // guards index after the start; locked only briefly
 	index *index

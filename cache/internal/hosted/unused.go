@@ -34,6 +34,9 @@ func (s *Store) KeepForPush(ctx context.Context, blob content.Ref) error {
 	if used || s.Now().Sub(last) < s.UnusedFor(Waiting)/8 || !s.disk.Holds(blob.Digest) {
 		return nil
 	}
+	if stall := s.disk.WriteStall(); stall != nil {
+		return &DoubtError{stall}
+	}
 	p := unusedPin(blob, content.Desc{Digest: blob.Digest, Size: s.disk.SizeOf(disk.Key{Digest: blob.Digest})})
 	if last.IsZero() {
 		return noRoom(s.Pin(ctx, p)) // it was only cached
@@ -60,7 +63,7 @@ func (s *Store) KeepPulled(ctx context.Context, ref content.Ref) {
 		if p.Unused.class() != Replaced {
 			continue
 		}
-		if err := s.keepUnused(context.WithoutCancel(ctx), p); err != nil {
+		if err := s.disk.WriteUnlessStalled(func() error { return s.keepUnused(context.WithoutCancel(ctx), p) }); err != nil {
 			s.log.Warn("cannot extend the retention of an image that was pulled by digest", zap.Stringer("image", ref), zap.Error(err))
 		}
 	}

@@ -36,7 +36,7 @@ const (
 var advice = map[Reason]string{
 	Pending:       "wait: its missing parts are about to be fetched",
 	CompletionOff: "set in_use.complete: always, or run tidepool warm",
-	NoRoom:        "raise disk, or unpin or purge other images",
+	NoRoom:        "or unpin or purge other images", // follows the disk's remedy
 	RateLimit:     "wait until half of the pull rate limit is left, or configure credentials with a higher one",
 	Lazy:          "run tidepool pin if it has to start without its registry",
 	Unavailable:   "wait: it is retried at least every hour",
@@ -183,6 +183,11 @@ func (u *Tracker) Report(ctx context.Context, maxAge time.Duration) (r Report, o
 			all.Add(u.assess(ctx, records))
 			if ctx.Err() != nil {
 				return all, ctx.Err()
+			}
+		}
+		for i, risk := range all.AtRisk {
+			if risk.Reason == NoRoom {
+				all.AtRisk[i].Advice = u.disk.Remedy() + ", " + risk.Advice
 			}
 		}
 		u.reports.last.Store(&datedReport{all, time.Now(), time.Since(began), ring})

@@ -28,6 +28,9 @@ import (
 // DB is an open store. It answers from memory and writes to disk in the background. Each record has a checksum, and a damaged
 // one is treated as missing. A database that cannot be read is moved aside and replaced by an empty one.
 type DB struct {
+	// Unreadable returns an error while a read of the file would hang. Only the records in memory exist then. Optional.
+	Unreadable func() error
+
 	path   string
 	log    *zap.Logger
 	handle atomic.Pointer[dbHandle] // nil if there is only memory
@@ -205,6 +208,7 @@ func (t *DB) Flush() bool {
 	if len(batch) == 0 {
 		return true
 	}
+	t.closeIfWritableAgain()
 	if t.handle.Load() == nil {
 		t.open()
 	}
@@ -277,6 +281,9 @@ func (t *DB) Close() {
 
 // view calls fn in a read transaction and returns its result.
 func view[T any](t *DB, fn func(*bbolt.Bucket) T) (v T, err error) {
+	if t.Unreadable != nil && t.Unreadable() != nil {
+		return v, errNoDatabase
+	}
 	answer := make(chan T, 1)
 	err = t.withDB(func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
@@ -329,7 +336,7 @@ func recoverPanic(fn func() error) (err error) {
 func damaged(err error) bool {
 	switch {
 	case err == nil, errors.Is(err, errNoDatabase), errors.Is(err, berrors.ErrTimeout),
-		errors.Is(err, berrors.ErrDatabaseReadOnly):
+		errors.Is(err, berrors.ErrDatabaseReadOnly), errors.Is(err, berrors.ErrDatabaseNotOpen):
 		return false
 	default:
 		return !errors.As(err, new(syscall.Errno)) || errors.Is(err, syscall.EACCES)

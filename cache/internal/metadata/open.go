@@ -52,6 +52,18 @@ func (t *DB) open() {
 	}
 }
 
+// closeIfWritableAgain closes a database that was opened on a read-only file system, once that has been remounted.
+func (t *DB) closeIfWritableAgain() {
+	open := t.handle.Load()
+	if open == nil || !open.db.IsReadOnly() {
+		return
+	}
+	file, err := os.OpenFile(t.path, os.O_RDWR, 0)
+	if err == nil && file.Close() == nil && t.handle.CompareAndSwap(open, nil) {
+		_ = recoverPanic(open.db.Close) // Nothing was written to it.
+	}
+}
+
 // setAside renames a database that cannot be used.
 func (t *DB) setAside(err error) {
 	t.resets++

@@ -65,7 +65,7 @@ func (c *Callers) wasFound(req Request) bool {
 	return ids == nil || c.Saved.Latest(req.Ref, ids).IsAllowed()
 }
 
-// endGrant records a denial. If that ends a grant, it returns only when the denial is on the disk.
+// endGrant records a denial. If that ends a grant, it returns only when the denial is on the disk, unless that hangs.
 func (c *Callers) endGrant(req Request) {
 	repo := req.Ref.Repository()
 	now := c.policy.Now()
@@ -77,7 +77,7 @@ func (c *Callers) endGrant(req Request) {
 	last := c.Saved.Latest(repo, ids)
 	c.add(req, ids, Denial(repo, later(now, last.Allowed))) // the granting member's clock may be ahead
 	if ids == nil || last.IsAllowed() {
-		c.Flush()
+		_ = c.disk.WriteUnlessStalled(c.Saved.Shared.Save) // keepSaved repeats it, and logs any error
 	}
 }
 

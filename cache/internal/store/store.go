@@ -72,6 +72,7 @@ func Open(p *policy.Policy, o Options) (*Store, error) {
 		Memory: memory, Disk: d, Metadata: metadata.Open(d.In("facts.db"), o.Log),
 		policy: p, log: o.Log, landed: o.Landed, received: bounded.NewLRU[bounded.Fingerprint, time.Time](maxReceived),
 	}
+	s.Metadata.Unreadable = d.ReadStall
 	s.Catalog = catalog.New(s.Metadata, p.Now, s.PeekManifest)
 	return s, nil
 }
@@ -238,7 +239,7 @@ func (s *Store) Retain(ref Ref, d content.Desc, data []byte) {
 }
 
 func (s *Store) write(ref Ref, d content.Desc, data []byte, keeping disk.Keeping) {
-	if err := s.Disk.StoreBytes(d.Digest, data, keeping); err != nil {
+	if err := s.Disk.WriteUnlessStalled(func() error { return s.Disk.StoreBytes(d.Digest, data, keeping) }); err != nil {
 		s.log.Debug("stored in memory only", zap.Stringer("ref", ref), zap.Error(err))
 		return
 	}

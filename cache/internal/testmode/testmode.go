@@ -7,7 +7,7 @@ var CheapHashes bool
 // SmallDisk, unless it is empty, makes large file systems appear to have at most maxDiskSize bytes. It is a string so that the linker
 // can set it in the binary that tests build; tunetest sets it in the test process. Releases leave it empty.
 //
-// The store leaves the last 5 % of a file system free, so it would store nothing on a 1 TB disk with 40 GB available, although that
+// The store leaves up to 10 GiB of a file system free, so it would store nothing on a large disk with 8 GiB available, although that
 // is plenty for any test.
 var SmallDisk string
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -55,6 +56,7 @@ func pinsFill(store *cache.Cache) error {
 			more += fmt.Sprintf("; %s of that are %s", humanize.IBytes(uint64(x.bytes)), x.what)
 		}
 	}
-	return fmt.Errorf("pinned images take %s of %s, which leaves little for others: raise --disk, or unpin some%s",
-		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))), more)
+	return fmt.Errorf("pinned images take %s of %s, which leaves little for others: %s, or unpin some%s",
+		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))),
+		store.Wiring().(feature.StoreWiring).DiskRemedy(), more)
 }

@@ -21,6 +21,7 @@ type StoreWiring interface {
 	ReplaceList(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int)
 	ListDigests(list string, digests []content.Digest, isComplete bool)
 	RepositorySizes() map[string]int64
+	DiskRemedy() string
 	CheckPeers(peers any) error
 	CheckWarmStore(store any) error
 }

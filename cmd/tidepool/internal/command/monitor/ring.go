@@ -151,7 +151,7 @@ func (p page) pushes(s *server.PushStatus, now time.Time) {
 		p.row(bad, "Until then, pushes, deletions and pulls of tags that may have moved are rejected, except in repositories whose replicas are all "+
 			"reachable.")
 	case len(s.Missing) > 0:
-		p.row(fair, "Pushes and pulls are not affected.")
+		p.row(fair, "Pushes and pulls continue with the other members.")
 	case s.Upgrading:
 		p.row(fair, "Some members run an earlier version. Until all are upgraded, pushed images have only as many replicas as cached content.")
 	case s.Least < s.Replicas:
@@ -203,7 +203,7 @@ func (p page) membersOf(self string, members []server.MemberStatus) {
 		if m.Name == self {
 			name += " (this one)"
 		}
-		if m.State != cluster.Ready.String() {
+		if m.State != cluster.Ready.String() || m.DiskError != "" {
 			mood = bad
 		}
 		busy, stored, budget := "not reported", "", ""
@@ -218,5 +218,10 @@ func (p page) membersOf(self string, members []server.MemberStatus) {
 			}
 		}
 		p.row(mood, name, m.Addr, percent(m.Share, 1), strconv.Itoa(m.Weight), busy, stored, budget, m.Zone, m.Version, state)
+	}
+	for _, m := range members {
+		if m.DiskError != "" {
+			p.row(bad, m.Name+" stores nothing new, so repeated pulls may go to the registries: "+m.DiskError)
+		}
 	}
 }

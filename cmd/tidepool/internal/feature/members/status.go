@@ -67,7 +67,8 @@ type MemberStatus struct {
 	Offline string  `json:"offline,omitempty"`      // which upstreams are offline: all, or their names
 	Silent  uint64  `json:"silent,omitempty"`       // how often this member has paused requests to it, because it did not answer
 
-	ClockAhead int64 `json:"clock_ahead_seconds,omitempty"` // of this member's clock, if the difference is large; negative: it is behind
+	DiskError  string `json:"disk_error,omitempty"`          // why it stores nothing new
+	ClockAhead int64  `json:"clock_ahead_seconds,omitempty"` // of this member's clock, if the difference is large; negative: it is behind
 }
 
 // largeSkew is far more than NTP leaves, and begins to matter for the TTLs of tags.
@@ -76,8 +77,12 @@ const largeSkew = 10 * time.Second
 // load returns what this member does, for the status at any member.
 func (s *service) load() cluster.Doing {
 	stored := s.Store.Stats()
-	return cluster.Doing{Busy: s.Cluster.Traffic.Busy.Load(), Disk: stored.DiskBytes, Budget: stored.DiskBudget, Offline: s.offline(),
+	doing := cluster.Doing{Busy: s.Cluster.Traffic.Busy.Load(), Disk: stored.DiskBytes, Budget: stored.DiskBudget, Offline: s.offline(),
 		Now: s.Now(), Rollouts: s.Cluster.Router.Sharing.Rollouts()}
+	if err := s.Store.Health(); err != nil && stored.DiskFailed {
+		doing.DiskError = err.Error()
+	}
+	return doing
 }
 
 // offline returns which upstreams are offline at this member: all, or their names.
@@ -123,6 +128,7 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 		}
 		if d, ok := doing[name]; ok {
 			one.Busy, one.Disk, one.Budget, one.Offline = &d.Busy, d.Disk, d.Budget, d.Offline
+			one.DiskError = content.OneLine(d.DiskError)
 			for _, r := range d.Rollouts {
 				doc.Rollouts = append(doc.Rollouts, RolloutStatus{r.Registry + "/" + r.Repo, r.Digest, r.Size, r.Complete, r.Receiving})
 			}

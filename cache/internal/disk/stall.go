@@ -1,0 +1,149 @@
+package disk
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// A frozen file system or a lost network volume returns no error. The system call just never ends, and nothing can interrupt it. So each write
+// has a watchdog, and the stuck call itself tells when the disk is back. Reads have none, because that would cost every hit a timer. They are
+// probed instead, and only while a write is stuck.
+
+const (
+	// writeStallTime is the limit for a write into the page cache. Even an SD card delays that for a few seconds at most.
+	writeStallTime = 10 * time.Second
+	// syncStallTime is the limit for a sync. A slow disk may exceed it for a large file, so it only affects health, and not what is cached.
+	syncStallTime = 20 * time.Second
+	readStallTime = 5 * time.Second
+)
+
+// stall counts the operations of one kind that have exceeded their limit and not ended yet.
+type stall struct {
+	err atomic.Pointer[error] // nil while there are none
+
+	mu    sync.Mutex
+	count int
+}
+
+// watch starts the watchdog of an operation. onStall is optional, and is called after the stall has been recorded.
+func (d *Store) watch(s *stall, operation string, limit time.Duration, onStall func(error)) (done func()) {
+	recorded := make(chan struct{})
+	watchdog := time.AfterFunc(limit, func() {
+		err := fmt.Errorf("the disk is hung: %s %s has not completed within %v", operation, d.Root, limit)
+		d.beginStall(s, err)
+		close(recorded)
+		if onStall != nil {
+			onStall(err)
+		}
+	})
+	return func() {
+		if !watchdog.Stop() {
+			<-recorded
+			d.endStall(s)
+		}
+	}
+}
+
+func (d *Store) beginStall(s *stall, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count++
+	if !d.record(&s.err, err) {
+		return
+	}
+	switch s {
+	case &d.stalledWrites:
+		d.Log.Warn("new content is served without being stored", zap.Error(err))
+	case &d.stalledReads:
+		d.Log.Warn("stored content is fetched again", zap.Error(err))
+	}
+	if d.isProbingReads.CompareAndSwap(false, true) {
+		go d.probeReads()
+	}
+}
+
+func (d *Store) endStall(s *stall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count--
+	if s.count == 0 && d.record(&s.err, nil) && s != &d.stalledSyncs {
+		d.Log.Info("the disk responds again")
+	}
+}
+
+// Writing starts the watchdog of a write that does not wait for a sync. onStall is optional. It runs on another goroutine if the write is stuck.
+func (d *Store) Writing(onStall func(error)) (done func()) {
+	return d.watch(&d.stalledWrites, "a write to", writeStallTime, onStall)
+}
+
+func (d *Store) syncing() (done func()) {
+	return d.watch(&d.stalledSyncs, "a sync of", syncStallTime, nil)
+}
+
+// WriteUnlessStalled is for writes that a client waits for, but can do without. It skips them if the disk is stalled, and otherwise waits
+// until a stall would have been noticed.
+func (d *Store) WriteUnlessStalled(write func() error) error {
+	if err := d.WriteStall(); err != nil {
+		return err
+	}
+	result := make(chan error, 1)
+	go func() { result <- write() }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(writeStallTime + 100*time.Millisecond):
+		return cmp.Or(d.Stalled(), os.ErrDeadlineExceeded)
+	}
+}
+
+// WriteStall returns an error while a write or a read is stuck. Nothing new is stored meanwhile.
+func (d *Store) WriteStall() error { return cmp.Or(d.ReadStall(), load(&d.stalledWrites.err)) }
+
+// ReadStall returns an error while a read is stuck. No stored file is opened meanwhile.
+func (d *Store) ReadStall() error { return load(&d.stalledReads.err) }
+
+// Stalled returns an error while any operation is stuck, including a sync.
+func (d *Store) Stalled() error { return cmp.Or(d.WriteStall(), load(&d.stalledSyncs.err)) }
+
+// probeReads finds out whether reads hang too, for as long as anything else does.
+func (d *Store) probeReads() {
+	defer d.isProbingReads.Store(false)
+	for d.Stalled() != nil {
+		done := d.watch(&d.stalledReads, "a read from", readStallTime, nil)
+		d.readRandomByte()
+		done()
+		time.Sleep(time.Second)
+	}
+}
+
+// readRandomByte reads from a stored file as a client would. The same byte of the same file would always come from the page cache.
+func (d *Store) readRandomByte() {
+	key, size, ok := d.Index.randomFile()
+	if !ok {
+		return
+	}
+	if f, err := d.FS.OpenFile(d.Path(key), os.O_RDONLY, 0); err == nil {
+		_, _ = f.ReadAt(make([]byte, 1), rand.Int64N(size+1)) // Any result is a response.
+		_ = f.Close()
+	}
+}
+
+// randomFile returns stored content, unless a few attempts find none.
+func (b *Index) randomFile() (key Key, size int64, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for attempt := 0; attempt < 16 && b.last >= id(lists); attempt++ {
+		i := id(lists) + rand.N(b.last-id(lists)+1)
+		if r := b.at(i); r.exists() {
+			return b.key(i), r.size, true
+		}
+	}
+	return Key{}, 0, false
+}
