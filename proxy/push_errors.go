@@ -20,6 +20,12 @@ var (
 	noRoom = errorKind{403, "DENIED", "tidepool; detail=disk"}
 )
 
+// remediableError is a content.ErrNoRoom that knows what would make room.
+type remediableError interface {
+	error
+	Remedy() string
+}
+
 // pushError returns the response for an error of a PushStore.
 func pushError(err error) error {
 	var missing *cache.MissingError
@@ -40,7 +46,11 @@ func pushError(err error) error {
 		if cause, ok := errors.AsType[syscall.Errno](err); ok && cause != syscall.ENOSPC && cause != syscall.EDQUOT {
 			return refuse(noRoom, "this registry cannot write to its disk (%v), so it accepts no pushes: its log has the path", cause)
 		}
-		return refuse(noRoom, "the disk of this registry is full, so it accepts no pushes: free space or raise disk (--disk)")
+		remedy := "free space on the data volume or enlarge it"
+		if budget, ok := errors.AsType[remediableError](err); ok {
+			remedy = "delete images, or " + budget.Remedy()
+		}
+		return refuse(noRoom, "the disk of this registry is full, so it accepts no pushes: %s", remedy)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -40,8 +41,18 @@ func (p *pushHandler) putManifest(ctx context.Context, resp *response) error {
 	if err != nil {
 		return err
 	}
-	pushed, err := p.pushWithParts(ctx, sources, cache.Push{Ref: ref, Tags: tags, MediaType: r.Header.Get("Content-Type"), Data: data,
-		Gaps: p.Gaps(ref.Registry), Sparse: p.Sparse, Over: expected, Import: r.Header.Get(content.ImportHeader) != ""})
+	push := cache.Push{Ref: ref, Tags: tags, MediaType: r.Header.Get("Content-Type"), Data: data,
+		Gaps: p.Gaps(ref.Registry), Sparse: p.Sparse, Over: expected, Import: r.Header.Get(content.ImportHeader) != ""}
+	var pushed cache.Pushed
+	store := func(ctx context.Context) (err error) {
+		pushed, err = p.pushWithParts(ctx, sources, push)
+		return err
+	}
+	if hasHeaderTimeout(r.UserAgent()) && p.isInBucket(ref.Registry) { // It repeats the request while the bucket receives the layers.
+		err = new(waiting.Scope).Answer(ctx, resp.began.Add(retryPrompt), store)
+	} else {
+		err = store(ctx)
+	}
 	if err != nil {
 		return pushError(err)
 	}

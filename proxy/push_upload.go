@@ -185,6 +185,9 @@ func (p *pushHandler) finishUpload(ctx context.Context, resp *response, u *cache
 	body := newBody(resp)
 	defer body.done()
 	if err := u.Finish(ctx, body, at, d, body.stop); err != nil {
+		if errors.Is(err, content.ErrUnavailable) && body.HasHeaderTimeout() {
+			resp.set("Connection", "close") // This connection's buffers have grown so large that they would swallow a repeated body.
+		}
 		return p.uploadError(err, u, base)
 	}
 	if err := p.replicationFor(u.Repo().Registry).BlobStored(ctx, u.Repo().At(d)); err != nil {
@@ -262,6 +265,9 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	return b.resp.r.Body.Read(p)
 }
+
+// HasHeaderTimeout makes an upload keep pace with a slow bucket.
+func (b *body) HasHeaderTimeout() bool { return hasHeaderTimeout(b.resp.r.UserAgent()) }
 
 var errInterrupted = refuse(uploadInvalid, "another request continues this upload")
 
