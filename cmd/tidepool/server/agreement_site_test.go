@@ -151,7 +151,7 @@ func (s *wholeSite) connect(p *plan) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		p.environment.Gossip = transport
+		p.environment.gossip = transport
 	}
 }
 

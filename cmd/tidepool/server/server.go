@@ -39,8 +39,8 @@ type Environment struct {
 	// at the next start. nil: the request is rejected.
 	Reload func(context.Context) (restart, warnings []string, err error)
 
-	// Gossip carries the gossip of a cluster in memory, whose members then also use Dial to reach each other. nil: UDP and TCP.
-	Gossip node.Transport
+	// gossip carries the gossip of a cluster in memory, whose members then also use Dial to reach each other. nil: UDP and TCP.
+	gossip node.Transport
 
 	more []feature.New // features of tests, before the others
 }
@@ -49,6 +49,9 @@ type Environment struct {
 func (w Environment) complete(ctx context.Context) Environment {
 	if w.Listen == nil {
 		w.Listen = func(network, addr string) (net.Listener, error) { return proxy.Listen(ctx, network, addr) }
+	}
+	if w.gossip == nil {
+		w.gossip = node.TransportOf(ctx)
 	}
 	if w.Now == nil {
 		w.Now = time.Now

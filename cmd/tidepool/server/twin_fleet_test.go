@@ -112,7 +112,7 @@ func (f *fleet) connect(p *plan) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	p.environment.Gossip = transport
+	p.environment.gossip = transport
 }
 
 func (f *fleet) awaitReady(members ...*pool) {

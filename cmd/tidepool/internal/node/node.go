@@ -75,6 +75,20 @@ type Options struct {
 // Transport carries gossip.
 type Transport = memberlist.Transport
 
+type transportKey struct{}
+
+// WithTransport returns a context in which a server starts with an in-memory transport. It lets simulations outside of package server set one
+// without making that part of the released API.
+func WithTransport(ctx context.Context, t Transport) context.Context {
+	return context.WithValue(ctx, transportKey{}, t)
+}
+
+// TransportOf returns the transport that WithTransport has set, or nil.
+func TransportOf(ctx context.Context) Transport {
+	t, _ := ctx.Value(transportKey{}).(Transport)
+	return t
+}
+
 // Join makes this process a member. It is not ready yet, so it owns nothing.
 func Join(ctx context.Context, cfg config.Config, o Options) (*Node, error) {
 	log := o.Log.Named("cluster")
