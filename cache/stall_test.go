@@ -18,7 +18,7 @@ import (
 )
 
 // longestStall is how long a pull may wait for a disk that has just begun to hang.
-const longestStall = 11 * time.Second
+const longestStall = 12 * time.Second
 
 // freezer is a file system whose writes, and perhaps reads, hang from some write on.
 type freezer struct {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -169,6 +170,9 @@ func (f *followedFile) retry() {
 }
 
 func readIfChanged(key fileKey, last *version) *version {
+	if testmode.BeforeSecretRead != nil {
+		testmode.BeforeSecretRead(key.name)
+	}
 	state := system.Look(key.name) // This comes first, so that a change during the read is noticed next time.
 	if last != nil && last.isSettled && last.state == state {
 		return last

@@ -39,3 +39,7 @@ func init() {
 	testing.Init() // registers the flags; the command line is parsed later
 	_ = flag.Set("test.parallel", strconv.Itoa(max(minParallelTests, runtime.GOMAXPROCS(0))))
 }
+
+// BeforeSecretRead has each read of a secret file call wait first. That lets a file hang in virtual time, which stands still during a real
+// system call. Call it in TestMain.
+func BeforeSecretRead(wait func(name string)) { testmode.BeforeSecretRead = wait }

@@ -22,6 +22,9 @@ const (
 	// syncStallTime is the limit for a sync. A slow disk may exceed it for a large file, so it only affects health, and not what is cached.
 	syncStallTime = 20 * time.Second
 	readStallTime = 5 * time.Second
+
+	// BriefWrite is how long a client waits for a write that nothing depends on.
+	BriefWrite = 500 * time.Millisecond
 )
 
 // stall counts the operations of one kind that have exceeded their limit and not ended yet.
@@ -87,19 +90,20 @@ func (d *Store) syncing() (done func()) {
 	return d.watch(&d.stalledSyncs, "a sync of", syncStallTime, nil)
 }
 
-// WriteUnlessStalled is for writes that a client waits for, but can do without. It skips them if the disk is stalled, and otherwise waits
-// until a stall would have been noticed.
-func (d *Store) WriteUnlessStalled(write func() error) error {
-	if err := d.WriteStall(); err != nil {
-		return err
+// WriteUnlessStalled is for writes that a client waits for, but can do without. It skips them if the disk is stalled. After the given wait, they
+// continue in the background.
+func (d *Store) WriteUnlessStalled(wait time.Duration, write func()) {
+	if d.WriteStall() != nil {
+		return
 	}
-	result := make(chan error, 1)
-	go func() { result <- write() }()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		write()
+	}()
 	select {
-	case err := <-result:
-		return err
-	case <-time.After(writeStallTime + 100*time.Millisecond):
-		return cmp.Or(d.Stalled(), os.ErrDeadlineExceeded)
+	case <-done:
+	case <-time.After(wait):
 	}
 }
 

@@ -63,9 +63,11 @@ func (s *Store) KeepPulled(ctx context.Context, ref content.Ref) {
 		if p.Unused.class() != Replaced {
 			continue
 		}
-		if err := s.disk.WriteUnlessStalled(func() error { return s.keepUnused(context.WithoutCancel(ctx), p) }); err != nil {
-			s.log.Warn("cannot extend the retention of an image that was pulled by digest", zap.Stringer("image", ref), zap.Error(err))
-		}
+		s.disk.WriteUnlessStalled(disk.BriefWrite, func() {
+			if err := s.keepUnused(context.WithoutCancel(ctx), p); err != nil {
+				s.log.Warn("cannot extend the retention of an image that was pulled by digest", zap.Stringer("image", ref), zap.Error(err))
+			}
+		})
 	}
 }
 

@@ -65,6 +65,9 @@ func (c *Callers) wasFound(req Request) bool {
 	return ids == nil || c.Saved.Latest(req.Ref, ids).IsAllowed()
 }
 
+// denialWait is enough for a sync on a slow disk, and less than clients wait for a response.
+const denialWait = 10 * time.Second
+
 // endGrant records a denial. If that ends a grant, it returns only when the denial is on the disk, unless that hangs.
 func (c *Callers) endGrant(req Request) {
 	repo := req.Ref.Repository()
@@ -77,7 +80,7 @@ func (c *Callers) endGrant(req Request) {
 	last := c.Saved.Latest(repo, ids)
 	c.add(req, ids, Denial(repo, later(now, last.Allowed))) // the granting member's clock may be ahead
 	if ids == nil || last.IsAllowed() {
-		_ = c.disk.WriteUnlessStalled(c.Saved.Shared.Save) // keepSaved repeats it, and logs any error
+		c.disk.WriteUnlessStalled(denialWait, func() { c.Flush() })
 	}
 }
 

@@ -239,11 +239,13 @@ func (s *Store) Retain(ref Ref, d content.Desc, data []byte) {
 }
 
 func (s *Store) write(ref Ref, d content.Desc, data []byte, keeping disk.Keeping) {
-	if err := s.Disk.WriteUnlessStalled(func() error { return s.Disk.StoreBytes(d.Digest, data, keeping) }); err != nil {
-		s.log.Debug("stored in memory only", zap.Stringer("ref", ref), zap.Error(err))
-		return
-	}
-	s.Announce(ref.At(d.Digest), d, keeping)
+	s.Disk.WriteUnlessStalled(disk.BriefWrite, func() {
+		if err := s.Disk.StoreBytes(d.Digest, data, keeping); err != nil {
+			s.log.Debug("stored in memory only", zap.Stringer("ref", ref), zap.Error(err))
+			return
+		}
+		s.Announce(ref.At(d.Digest), d, keeping)
+	})
 }
 
 // Announce calls Options.Landed for a blob or a manifest that was just written to the disk.

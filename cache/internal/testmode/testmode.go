@@ -4,6 +4,9 @@ package testmode
 // CheapHashes makes the cache hash credentials with the least memory that argon2id allows. Only tunetest sets it.
 var CheapHashes bool
 
+// BeforeSecretRead, unless it is nil, is called before a secret file is looked at. Only tunetest sets it.
+var BeforeSecretRead func(name string)
+
 // SmallDisk, unless it is empty, makes large file systems appear to have at most maxDiskSize bytes. It is a string so that the linker
 // can set it in the binary that tests build; tunetest sets it in the test process. Releases leave it empty.
 //

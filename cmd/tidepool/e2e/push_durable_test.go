@@ -191,15 +191,21 @@ func TestMissingMembersBlockOnlyWhatTheyHold(t *testing.T) {
 	}
 }
 
-// TestFrozenFileSystem freezes the file system of a member, which is an image file of this test.
-func TestFrozenFileSystem(t *testing.T) {
-	testenv.NeedsLong(t)
+// ownFileSystem mounts an image file of this test.
+func ownFileSystem(t *testing.T) (mounted string) {
 	needsRoot(t)
 	needs(t, "mkfs.ext4", "mount", "fsfreeze")
 	image, mounted := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	run(t, nil, "mkfs.ext4", "-q", image, "256M")
 	testenv.Arrange(t, "mount", "-o", "loop", image, mounted)
 	t.Cleanup(func() { _, _ = try(nil, "umount", "-l", mounted) })
+	return mounted
+}
+
+// TestFrozenFileSystem freezes the file system of a member while clients push.
+func TestFrozenFileSystem(t *testing.T) {
+	testenv.NeedsLong(t)
+	mounted := ownFileSystem(t)
 	c := durableCluster(t, 3)
 	frozen := c.members[2]
 	frozen.stop(t)

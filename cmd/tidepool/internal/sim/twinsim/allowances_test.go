@@ -20,6 +20,15 @@ func (p pair) dripsBeforeAnythingIsStored() bool {
 	return p.fault.hang == drips && !isStored && p.operation != push
 }
 
+// meetsAnUnnoticedDisk exempts a step that is stuck in a system call until the disk is back. A hit has no watchdog, and a push must not do without
+// its write, so both avoid the disk only once it is known to hang.
+func (p pair) meetsAnUnnoticedDisk() bool {
+	if p.fault.component != disk {
+		return false
+	}
+	return p.fault.hang == hangsOnAnyCall && p.at <= readVerdict || p.operation == push && !p.isReported
+}
+
 // looksLikeANarrowLink exempts a history from the checks of health and of the recovery, for the same reason.
 func (f fault) looksLikeANarrowLink() bool { return f.hang == drips }
 
@@ -46,8 +55,15 @@ func (p pair) waitsInsteadOfFailing() bool {
 // each new name waits for its fallback.
 func (p pair) answerLimit() time.Duration {
 	limit := overdueAfter
-	if p.hasVerdict() {
+	switch {
+	case p.hasVerdict():
 		limit = p.trialLimit()
+	case p.fault.component == disk:
+		return diskStall
+	case p.fault.component == secretFiles:
+		return p.atEachCache(2 * secretWait) // the password and the bucket's key
+	case p.fault.component == bucket && p.setup.topology != cluster: // A member does not see the silence that the owner sees.
+		return 2 * bucketSilence // for hosted and for cached content
 	}
 	if p.operation == listTags || p.operation == listPageOfTags { // A list may merely be long, so only a single page can be overdue.
 		limit += wholeListWait
@@ -61,6 +77,8 @@ func (p pair) answerLimit() time.Duration {
 // failureLimit is how long a request may take that has nothing to fall back to.
 func (p pair) failureLimit() time.Duration {
 	switch {
+	case p.fault.component == bucket:
+		return p.reference.last().longestWait + p.atEachCache(bucketTimeout+trialTimeout)
 	case p.fault.looksLikeAColdNexus(): // Failing fast gives way to registries that take minutes for a layer.
 		return p.atEachCache(requestTimeout)
 	case !p.hasVerdict(): // A verdict takes time.

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 type objectStore struct {
 	mu      sync.Mutex
 	objects map[string]object
+
+	spoil atomic.Pointer[func(http.ResponseWriter, *http.Request)] // handles all requests while it is set
 }
 
 // object has the field names of an entry in a listing.
@@ -40,16 +43,25 @@ type object struct {
 }
 
 // serveBucket serves an empty bucket until the test ends.
-func serveBucket(t *testing.T, l net.Listener) {
+func serveBucket(t *testing.T, l net.Listener) *objectStore {
 	store := &objectStore{objects: map[string]object{}}
 	routes := http.NewServeMux()
 	routes.HandleFunc("GET /"+bucketName+"/{$}", store.list)
 	routes.HandleFunc("GET /"+bucketName+"/{key...}", store.get)
 	routes.HandleFunc("PUT /"+bucketName+"/{key...}", store.put)
 	routes.HandleFunc("DELETE /"+bucketName+"/{key...}", store.delete)
-	server := &http.Server{Handler: routes}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		spoil := store.spoil.Load()
+		if spoil == nil {
+			routes.ServeHTTP(w, r)
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body) // Only then does the server notice that the client has left.
+		(*spoil)(w, r)
+	})}
 	go func() { _ = server.Serve(l) }() // until it is closed
 	t.Cleanup(func() { _ = server.Close() })
+	return store
 }
 
 func refuse(w http.ResponseWriter, status int, code string) {

@@ -18,6 +18,12 @@ const (
 	wholeListWait  = 5 * time.Second
 	requestTimeout = 5 * time.Minute
 
+	diskStall     = 10 * time.Second // of a write
+	readVerdict   = 25 * time.Second // until a disk is known to hang on reads too
+	bucketSilence = time.Second      // if something else can be served
+	bucketTimeout = 20 * time.Second
+	secretWait    = time.Second
+
 	openPerObject = 2  // at one server: the first request and its repeat
 	openRepeats   = 25 // at one server: eight each for blobs, documents and tokens, and a probe
 
@@ -56,7 +62,7 @@ func (c comparison) violations() (all []string) {
 
 // violation says how the twin was worse than the reference run, or returns "".
 func (p pair) violation() string {
-	if p.dripsBeforeAnythingIsStored() {
+	if p.dripsBeforeAnythingIsStored() || p.meetsAnUnnoticedDisk() {
 		return ""
 	}
 	for _, a := range p.twin {
@@ -105,7 +111,8 @@ func (c comparison) checkLoad() (problems []string) {
 
 // checkRun checks what both runs have to do: report the fault, and leave no trace of it.
 func (c comparison) checkRun(name string, r *record) (problems []string) {
-	if r.reported == 0 {
+	hasNoFault := r == c.reference && c.fault.component == secretFiles
+	if r.reported == 0 && !hasNoFault {
 		problems = append(problems, fmt.Sprintf("in %s, health never changed, want it to report the fault", name))
 	}
 	for i, s := range c.after {

@@ -3,6 +3,7 @@ package twinsim
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
@@ -45,10 +46,17 @@ type fault struct {
 	registry string // the one that the component belongs to
 }
 
-func (f fault) String() string { return fmt.Sprintf("the %s of %s %s", f.name, f.registry, f.hang) }
+func (f fault) String() string {
+	if f.isLocal() {
+		return fmt.Sprintf("the %s %s", f.name, f.hang)
+	}
+	return fmt.Sprintf("the %s of %s %s", f.name, f.registry, f.hang)
+}
 
-func allFaults() (all []fault) {
-	for _, c := range components {
+func (f fault) isLocal() bool { return slices.Contains(localComponents, f.component) }
+
+func faultsOf(failing []*component) (all []fault) {
+	for _, c := range failing {
 		for _, hang := range c.hangs {
 			all = append(all, fault{component: c, hang: hang})
 		}

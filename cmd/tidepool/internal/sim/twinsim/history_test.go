@@ -35,6 +35,7 @@ type setup struct {
 	isVirtual         bool // clients use a virtual upstream of corp and then hub
 	hasSecondEndpoint bool
 	hasBucket         bool // with cached: true
+	hostsInBucket     bool // the virtual upstream begins with a hosted registry, which takes the pushes
 	hasCredentials    bool
 	takesPushes       bool // under hub's name
 	isAged            bool // the disks are full of old images
@@ -89,15 +90,21 @@ type author struct {
 }
 
 // newHistory takes the deployments and the faults in turn, so that consecutive seeds cover all their combinations.
-func newHistory(seed uint64) *history {
+func newHistory(seed uint64, failing []*component) *history {
 	a := &author{dice: dice{rand.New(rand.NewPCG(seed, 0))}, history: new(history)}
 	deployments := []setup{{topology: single}, {topology: cluster}, {topology: site}, {topology: single, isVirtual: true}}
 	a.chooseSetup(deployments[seed%uint64(len(deployments))])
-	faults := allFaults()
+	faults := faultsOf(failing)
 	a.fault = faults[seed/uint64(len(deployments))%uint64(len(faults))]
 	a.fault.registry = hub
 	if a.setup.isVirtual && !a.oneIn(3) {
 		a.fault.registry = corp
+	}
+	a.setup.hasCredentials = a.setup.hasCredentials || a.fault.component == secretFiles
+	if a.fault.component == bucket {
+		a.setup.hasBucket = true
+		a.setup.hostsInBucket = a.setup.isVirtual && a.setup.topology != site
+		a.setup.takesPushes = a.setup.takesPushes || a.setup.hostsInBucket
 	}
 	a.chooseImages()
 	a.writeOutage()
@@ -135,6 +142,9 @@ func (a *author) chooseImages() {
 		a.images = append(a.images, a.newImage("app"))
 	}
 	a.images[0].isOnlyInBucket = a.setup.hasBucket
+	if a.setup.hostsInBucket {
+		a.images[1] = image{repo: "team/hosted", registry: hosted}
+	}
 }
 
 // writeBefore caches the images and most of the lookups that the outage has. Then it moves some tags without anybody noticing.
@@ -151,7 +161,7 @@ func (a *author) writeBefore() {
 		}
 	}
 	for _, m := range a.images {
-		if a.oneIn(4) {
+		if a.oneIn(4) && m.registry != hosted {
 			a.before = append(a.before, a.newStep(moveTag, m))
 		}
 	}
@@ -193,11 +203,14 @@ func (a *author) anyStep() step {
 		return a.newStep(pull, known)
 	case n < 9:
 		return a.newStep(anyOf(a.dice, pull, pull, why), a.newImage("new"))
-	case n < 10:
+	case n < 10 && known.registry != hosted:
 		return a.newStep(moveTag, known)
 	case n < 12 && a.setup.takesPushes:
 		m := a.newImage("pushed")
 		m.registry = hub
+		if a.setup.hostsInBucket {
+			m.registry = hosted
+		}
 		return a.newStep(push, m)
 	case n < 16:
 		return a.newStep(anyOf(a.dice, lookups...), known)

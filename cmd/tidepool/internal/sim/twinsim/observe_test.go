@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
@@ -24,7 +25,11 @@ func (w *world) watchOutage(r *record) {
 	for at := sampleEvery; at <= w.length; at += sampleEvery {
 		time.Sleep(time.Until(began.Add(at)))
 		if r.reportedByAll == 0 {
-			r.noteReports(at, len(w.healthReports(w.exits)), len(w.exits))
+			affected := w.exits
+			if w.fault.component == disk {
+				affected = affected[:1]
+			}
+			r.noteReports(at, len(w.healthReports(affected)), len(affected))
 		}
 		r.peak.raiseTo(w.load())
 	}
@@ -51,7 +56,8 @@ func (l *load) raiseTo(other load) {
 func (w *world) healthReports(servers []*instance) (reports []string) {
 	for _, s := range servers {
 		for _, check := range healthz.Failures(string(w.monitor(s, "/healthz?verbose"))) {
-			if check.Name == w.fault.healthCheck(w.fault) {
+			isOfAnotherRun := w.fault.component == secretFiles && !strings.Contains(check.State, w.secrets) // They share the process.
+			if check.Name == w.fault.healthCheck(w.fault) && !isOfAnotherRun {
 				reports = append(reports, s.host+": "+check.State)
 			}
 		}

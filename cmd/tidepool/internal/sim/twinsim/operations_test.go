@@ -92,7 +92,7 @@ func (s *session) pullManifest(d content.Digest) error {
 // push first asks whether each part exists, which makes the server ask the registry whose name the push uses.
 func (s *session) push() error {
 	built := build(image{repo: s.image.repo}, 0)
-	base := "/v2/" + hub + "/" + s.image.repo
+	base := "/v2/" + s.image.registry + "/" + s.image.repo
 	for _, blob := range built.Blobs {
 		if _, err := s.expect(http.StatusNotFound, http.MethodHead, base+"/blobs/"+blob.Digest.String(), nil); err != nil {
 			return err

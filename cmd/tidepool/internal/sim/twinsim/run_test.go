@@ -90,6 +90,9 @@ func (w *world) prepare() {
 	if w.setup.isAged {
 		w.age()
 	}
+	if m := w.images[1]; m.registry == hosted {
+		w.must(w.perform(step{operation: push, image: m, client: patientContainerd})[0].err)
+	}
 	if m := w.images[0]; m.isOnlyInBucket {
 		w.fillBucket(m)
 	}

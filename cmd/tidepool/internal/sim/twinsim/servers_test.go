@@ -19,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/agingtest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -68,6 +69,10 @@ func (w *world) newInstance(number int) *instance {
 	host := fmt.Sprint("127.0.1.", number)
 	upstreams := settings{corp: w.registrySettings(corp), hub: w.registrySettings(hub)}
 	upstreams[virtual] = settings{"type": "virtual", "of": []string{corp, hub}}
+	if w.setup.hostsInBucket {
+		upstreams[hosted] = settings{"type": "hosted"}
+		upstreams[virtual] = settings{"type": "virtual", "of": []string{hosted, corp, hub}}
+	}
 	s := &instance{host: host, settings: settings{
 		"listen": host + ":5000", "admin": host + ":5001", "data": w.t.TempDir(), "disk": "2GiB", "scrub": "off", "well_known": false,
 		"access": settings{"open": true}, "default_upstream": w.upstream(), "upstreams": upstreams,
@@ -147,11 +152,16 @@ func (w *world) start(servers ...*instance) {
 			Dial:   w.dialFrom(s.host),
 			Listen: func(_, addr string) (net.Listener, error) { return w.network.Listen(addr) },
 		}
-		if loaded.Cluster.On() {
-			env.Gossip, err = gossip.Listen(netip.MustParseAddrPort(s.gossipAddress()))
-			w.must(err)
+		if w.fault.component == disk && s == w.exits[0] {
+			env.FS = &w.volume
 		}
-		s.running, err = server.Start(w.t.Context(), loaded.Config, zap.NewNop(), env)
+		ctx := w.t.Context()
+		if loaded.Cluster.On() {
+			transport, err := gossip.Listen(netip.MustParseAddrPort(s.gossipAddress()))
+			w.must(err)
+			ctx = node.WithTransport(ctx, transport)
+		}
+		s.running, err = server.Start(ctx, loaded.Config, zap.NewNop(), env)
 		w.must(err)
 	}
 	for _, s := range servers {

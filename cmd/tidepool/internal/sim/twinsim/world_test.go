@@ -22,6 +22,7 @@ const (
 	corp    = "corp.example"
 	hub     = "hub.example"
 	virtual = "all"
+	hosted  = "apps.example"
 )
 
 const (
@@ -37,6 +38,8 @@ type world struct {
 	internet  *habits.Internet
 	endpoints map[string][]*registry // by upstream
 	secrets   string                 // the directory of the secret files
+	objects   *objectStore           // nil without a bucket
+	volume    volume                 // of the first exit, if the disk fails
 
 	servers []*instance // all of them
 	entries []*instance // the ones that clients use
@@ -72,7 +75,7 @@ func newWorld(t *testing.T, h *history) *world {
 		}
 	}
 	if h.setup.hasBucket {
-		serveBucket(t, w.listen(bucketHost+":80"))
+		w.objects = serveBucket(t, w.listen(bucketHost+":80"))
 	}
 	w.deploy()
 	return w
