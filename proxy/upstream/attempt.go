@@ -141,6 +141,9 @@ func (a *attempt) end(err error) {
 	if a.ref.Kind == content.KindBlob && fault.slow {
 		e.blobs.stall(err)
 	}
+	if fault.foreign && fault.silent { // Its circuit stays closed, so each further blob would wait for the same connection.
+		e.demote()
+	}
 	a.call.Done(result)
 }
 

@@ -250,6 +250,28 @@ func TestUnreachableTokenServerDoesNotOpenTheCircuitAtOnce(t *testing.T) {
 	})
 }
 
+func TestEndpointWithAnUnreachableCDNIsAskedLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network origintest.Net
+		first, second := origintest.New(), origintest.New()
+		first.RedirectBlobs("http://cdn.test", time.Hour)
+		origintest.ServeIn(t, &network, "first.test:80", first)
+		origintest.ServeIn(t, &network, "second.test:80", second)
+		dial := func(ctx context.Context, kind, addr string) (net.Conn, error) {
+			if addr == "cdn.test:80" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return network.DialContext(ctx, kind, addr)
+		}
+		h := registries(t, upstream.Options{Dial: dial}, upstream.Config{Endpoints: []string{"http://first.test", "http://second.test"}})
+		for i, want := range []time.Duration{5 * time.Second, 0, 0} {
+			blob := second.PutBlob(repo, first.PutBlob(repo, origintest.Synthetic(uint64(i), 100)))
+			mustTake(t, want, fmt.Sprint("download ", i+1), fetchBlob(t.Context(), h, blob))
+		}
+	})
+}
+
 func TestUnreachableCDNDoesNotOpenTheCircuit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, o, h := overPit(t)
