@@ -33,13 +33,6 @@ func (s Subcommands) Main() {
 	s[name](args)
 }
 
-// Moved is the main function of a program that has become a subcommand. It prints the new command line and exits.
-func Moved(command string) {
-	line := append([]string{"go run", command}, os.Args[1:]...)
-	fmt.Fprintln(os.Stderr, "this benchmark has moved:", strings.Join(line, " "))
-	os.Exit(2)
-}
-
 // RunOnHost runs a benchmark with a temporary directory, and exits if it fails. Unlike netns.Bench, it stays in the host's network.
 func RunOnHost(name string, run func(ctx context.Context, dir string) error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
