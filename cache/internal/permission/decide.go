@@ -6,8 +6,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
-// This file has all rules for access to stored content. It does no I/O and reads no clock. The table in docs/reference-behavior.md describes the
-// same rules for operators, and is run as a test.
+// This file has the rules for access to stored content by digest. It does no I/O and reads no clock. The table in docs/reference-behavior.md
+// describes the same rules for operators, and is run as a test.
 
 // Facts is what is known about one request for a digest.
 type Facts struct {
@@ -62,7 +62,12 @@ type Decision struct {
 	IfDown bool // the content is served even if the step fails because the upstream is unreachable
 }
 
-// Decide says whether stored content may be served, and what to ask its registry first. The first matching case applies.
+// Decide says what must happen before a stored blob or manifest is served by its digest, and whether it is served anyway if its registry
+// turns out to be unreachable. It never denies a request: only the registry's response to the step does. The first matching case applies,
+// unless a trusted member has already found the registry down.
+//
+// It does not decide about tags and lists. Their permissions are MayUseTag and MayServeTagIfDown, which package tags combines with a
+// record's age in freshnessOf. Recalls and admit rules are in package resolver, and clients' access rules in proxy/access.
 func Decide(f Facts) Decision {
 	var d Decision
 	switch {

@@ -5,8 +5,8 @@
 // confirmed that it is there, and has proven once that it has these bytes. Otherwise anybody who runs a registry could claim the digest
 // of somebody's private image and read it from this cache.
 //
-// decide.go has the rules, as pure functions of the facts that facts.go gathers from four kinds of records: Access, Callers, Tags and
-// Refusals.
+// decide.go has the rules for digests, as pure functions of the facts that facts.go gathers from four kinds of records: Access, Callers, Tags
+// and Refusals. The rules for tags and lists are in facts.go.
 package permission
 
 import (
