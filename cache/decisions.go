@@ -12,9 +12,27 @@ import (
 // Admit rules, recalls and vanished tags are decided in the internal packages. This file has the names under which other packages use them.
 
 type (
-	// AdmitRule says which images of a repository clients get.
+	// AdmitRule says which images of a repository clients get. Its fields are:
+	//
+	//	Name          string             // for messages
+	//	Age           time.Duration      // how long a new digest is quarantined
+	//	Refuse        bool               // deny a tag that has no digest of that age, instead of serving its longest-standing one
+	//	RefuseNewTags bool               // do so only for tags that appeared after the repository was first seen
+	//	DryRun        bool               // only report what would be different
+	//	SignedBy      []signature.Signer // if not empty, one of them must have signed the image
+	//	SignaturesIn  Ref                // another repository that may have the signatures
+	//	HasExceptions bool               // some clients are exempt: see content.WithExempt
+	//
+	// The first five belong to an embedded struct, so assign them instead of naming them in a literal.
 	AdmitRule = resolver.AdmitRule
-	// HeldTag is a tag that resolves to an earlier digest than at its registry, or to none.
+	// HeldTag is a tag that resolves to an earlier digest than at its registry, or to none. Its fields are:
+	//
+	//	Ref    Ref
+	//	Newest Digest    // the registry's digest
+	//	Served Digest    // zero if clients are denied
+	//	From   time.Time // when clients get Newest; zero if not automatically
+	//	Rule   string    // the AdmitRule's name
+	//	DryRun bool      // clients get Newest anyway
 	HeldTag = resolver.HeldTag
 	// Explanation says what a client gets that pulls an image.
 	Explanation = resolver.Explanation
@@ -142,8 +160,14 @@ func (c *Cache) RecordPull(ref Ref, p Pull) { c.tags.Vanished.RecordPull(ref, p)
 // RefusalList returns what registries have refused, for other members.
 func (c *Cache) RefusalList() *KeyedList[Refusal] { return c.permissions.Refusals.List }
 
-// The types by which a server configures, connects and queries what is done for images in use.
+// These types connect tidepool's server and cluster to the tracking of images in use.
 type (
+	// InUseOptions configures how images in use are kept ready for an outage. Its fields are:
+	//
+	//	Complete func() bool                // reports whether to fetch their missing parts
+	//	Prefetch func() bool                // reports whether to fetch the new image when a tag in use moves
+	//	HasPulls func(registry string) bool // reports whether enough of a pull rate limit is left for that
+	//	Peers                               // the cluster; nil on a single server
 	InUseOptions  = inuse.Options
 	InUseReport   = inuse.Report
 	InUseQuestion = inuse.Question

@@ -13,7 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/delta/sender"
 )
 
-// A delta describes a layer by its difference from older layers. Package delta explains these types and functions.
+// A delta describes a layer by its difference from older layers. These types serve tidepool's own commands and server.
 type (
 	DeltaLayer    = delta.Layer
 	DeltaTarget   = delta.Target
@@ -48,7 +48,7 @@ func OfferOldLayers(layer Digest, image DeltaImage, candidates []DeltaImage) con
 	return earlier.Offers(layer, image, candidates)
 }
 
-// The two ends of a line that deltas are sent over. Their packages explain them.
+// The two ends of a link that carries deltas. They serve tidepool's own server.
 type (
 	DeltaSender          = sender.Sender
 	DeltaReceiver        = receiver.Receiver

@@ -12,7 +12,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
-// Options configures a Cache. Only Dir is required.
+// Options configures a Cache. Only Dir is required. Most programs also set Disk, Aging and Log. Set Private if the Source uses credentials,
+// and Hosted to accept pushes. The callbacks are called concurrently.
 type Options struct {
 	Dir    string // the data directory; created with mode 0700 if it is missing
 	Disk   int64  // budget of the disk tier in bytes; 0 means 80 % of the file system
@@ -28,11 +29,11 @@ type Options struct {
 	// LimitsPulls reports whether a registry counts GET requests for manifests against a limit. Default: none does.
 	LimitsPulls func(registry string) bool
 	// Keep returns whether content is stored after its last reader has finished. Default: all content is.
-	Keep func(Ref) disk.Keeping
+	Keep func(Ref) Keeping
 	// Owns reports whether the other members of the cluster request this content from this member. Default: none.
 	Owns func(Ref) bool
 	// Landed is called as soon as new content is stored, unless it is Passing. Optional.
-	Landed func(Ref, Desc, disk.Keeping)
+	Landed func(Ref, Desc, Keeping)
 	// ReportCorrupt is called when a member of the cluster sent bytes that do not match their digest. Optional.
 	ReportCorrupt func(ref Ref, member string)
 	// Lied is the earlier name of ReportCorrupt.
@@ -113,7 +114,7 @@ type Options struct {
 	// this off.
 	ScrubRate int64
 
-	FS  disk.FS          // default: the file system of the operating system
+	FS  FS               // default: the file system of the operating system
 	Now func() time.Time // the wall clock; default: time.Now
 	Log *zap.Logger      // default: no log
 }

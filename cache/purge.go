@@ -24,7 +24,12 @@ func PinnedError(p Pin) error {
 	return fmt.Errorf("%w, as %s by %s: unpin it first", ErrPinned, p.Ref, p.Owner)
 }
 
-// Purged says what a purge has deleted, or would delete.
+// Purged says what a purge has deleted, or would delete. Its fields are:
+//
+//	Names   int      // tags and lists
+//	Things  int      // stored manifests, lists and blobs
+//	Bytes   int64    // their total size
+//	Digests []Digest // all content to delete, including what only other members store
 type Purged = cleanup.Purged
 
 // Purge deletes a tag, a digest or, if scope has neither, a complete repository. It deletes only what was known up to

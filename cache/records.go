@@ -18,12 +18,21 @@ import (
 // Forever is longer than any process runs.
 const Forever = policy.Forever
 
-// Aging says how long a tag or a list may be served without asking the source. With the zero value the source is always
-// asked, and no stale record is served.
+// Aging says how long a tag or a list may be served without asking the source. With the zero value, the source is always asked, and
+// nothing stale is served. Its fields are:
+//
+//	Fresh      time.Duration // how long it is served without asking; see Forever
+//	Grace      time.Duration // how much longer it is served immediately, while the source is asked in the background
+//	Stale      time.Duration // how long after Fresh it is served if the source is unreachable
+//	Keep       bool          // serve it even if the source reports it as deleted
+//	BuildCache bool          // apply Fresh to BuildKit's cache manifests too, which are otherwise always revalidated
+//	NoFallback bool          // never resolve a tag to an earlier image if the source cannot supply its current one
 type Aging = policy.Aging
 
-// TagVersion is an earlier digest of a tag. Since is when the registry first reported it to this cache. The tag may have
-// changed before that.
+// TagVersion is an earlier digest of a tag. Its fields are:
+//
+//	Digest Digest
+//	Since  time.Time // when the source first reported it; the tag may have moved before that
 type TagVersion = catalog.Version
 
 // HeldBackTag is a tag that has moved upstream, and whose stored image clients get in order to save a pull.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // TestHotBlob checks that copies spread the load of a popular blob.
@@ -64,7 +65,7 @@ func TestHotCopyOutlives(t *testing.T) {
 			})
 		}
 		dead, n := c.owner(ref, 0), c.owner(ref, 4)
-		b, err := n.store.Open(cache.WithKeep(t.Context()), ref, cache.Whole)
+		b, err := n.store.Open(content.WithKeep(t.Context()), ref, cache.Whole)
 		if err == nil {
 			err = errors.Join(b.Prove(t.Context()), b.Close())
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
@@ -258,7 +259,7 @@ func TestPinnedHere(t *testing.T) {
 		c := newTown(t, w, 5)
 		c.pullAll(c.nodes, refs)
 		n := c.nodes[0]
-		ahead := cache.WithKeep(cache.WithUrgency(t.Context(), cache.Warming))
+		ahead := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming))
 		for i := 0; i < len(refs); i += 4 { // an image and its layers
 			b, err := n.store.Open(ahead, refs[i], cache.Whole)
 			if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -22,7 +23,7 @@ func (n *node) push(t *testing.T, w *world, repo string, layers ...cache.Ref) ca
 	t.Helper()
 	tag := w.image(repo, "1", layers...)
 	for _, layer := range layers {
-		if err := n.pull(cache.WithKeep(t.Context()), w, layer); err != nil {
+		if err := n.pull(content.WithKeep(t.Context()), w, layer); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -292,7 +293,7 @@ func TestShareWithCallersLogins(t *testing.T) {
 				c.add()
 			}
 			c.agree()
-			as := func(who cache.Caller) context.Context { return cache.WithCaller(t.Context(), who) }
+			as := func(who cache.Caller) context.Context { return content.WithCaller(t.Context(), who) }
 			var all sync.WaitGroup
 			first := c.without(c.owner(ref, 0))[0]
 			pull := func(n *node) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
@@ -27,7 +28,7 @@ func TestLyingOffer(t *testing.T) {
 		for seed := uint64(0); ref.Repo == "" || liar.view.Load().Ring.Owners(KeyOf(ref), 1)[0].Name != liar.Name; seed++ {
 			ref = w.blob(300<<10, seed)
 		}
-		ctx := cache.WithKeep(t.Context())
+		ctx := content.WithKeep(t.Context())
 		b, err := liar.store.Open(ctx, ref, cache.Whole)
 		if err == nil {
 			err = errors.Join(b.Prove(ctx), b.Close())

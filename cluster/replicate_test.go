@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -251,7 +252,7 @@ func TestPinsElsewhere(t *testing.T) {
 // pin pins an image, given with its layers.
 func (n *node) pin(t *testing.T, refs []cache.Ref) {
 	t.Helper()
-	ctx := cache.WithKeep(cache.WithUrgency(t.Context(), cache.Warming))
+	ctx := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming))
 	p := cache.Pin{Ref: refs[0], Owner: "test"}
 	for _, ref := range refs {
 		b, err := n.store.Open(ctx, ref, cache.Whole)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -25,7 +26,7 @@ type guard struct {
 func (g *guard) admit(ctx context.Context, ref cache.Ref) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	caller := cache.CallerOf(ctx)
+	caller := content.CallerOf(ctx)
 	g.seen[caller]++
 	if !g.may[caller] {
 		return fmt.Errorf("%s: %q: %w", ref, caller, cache.ErrDenied)
@@ -60,7 +61,7 @@ func TestCallersOfMembers(t *testing.T) {
 			c.add()
 		}
 		c.agree()
-		as := func(who cache.Caller) context.Context { return cache.WithCaller(t.Context(), who) }
+		as := func(who cache.Caller) context.Context { return content.WithCaller(t.Context(), who) }
 		outside := func(when string) {
 			t.Helper()
 			for _, n := range c.nodes {
@@ -156,7 +157,7 @@ func TestCallersAskFew(t *testing.T) {
 		for _, m := range order {
 			n := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.Name == m.Name })]
 			before := n.router.Stats().Asked
-			a, err := n.router.Open(cache.WithCaller(t.Context(), "alice"), ref, cache.Whole)
+			a, err := n.router.Open(content.WithCaller(t.Context(), "alice"), ref, cache.Whole)
 			if err != nil {
 				t.Fatal(err)
 			}

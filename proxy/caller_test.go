@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
@@ -21,7 +22,7 @@ type curious struct {
 }
 
 func (c *curious) Stat(ctx context.Context, _ cache.Ref) (cache.Found, error) {
-	c.caller, c.login = cache.CallerOf(ctx), cache.LoginOf(ctx)
+	c.caller, c.login = content.CallerOf(ctx), content.LoginOf(ctx)
 	return cache.Found{}, c.err
 }
 

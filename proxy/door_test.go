@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
@@ -188,7 +189,7 @@ func TestRequestID(t *testing.T) {
 
 func TestLoops(t *testing.T) {
 	var passed string
-	h := &proxy.Handler{ID: "pool-1", Names: names, Store: spy{func(ctx context.Context) { passed = cache.HopsOf(ctx) }}}
+	h := &proxy.Handler{ID: "pool-1", Names: names, Store: spy{func(ctx context.Context) { passed = content.HopsOf(ctx) }}}
 	for _, c := range []struct {
 		via    []string
 		status int

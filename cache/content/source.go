@@ -27,7 +27,7 @@ type Want struct {
 	After string
 }
 
-// Whole requests the complete content.
+// Whole requests the complete content. The zero Want does not: its range is empty.
 var Whole = Want{N: -1}
 
 // Answer is the response of a Source.
@@ -75,14 +75,14 @@ type Parts interface {
 	Close() error
 }
 
-// Source is anything that serves content: a registry, a cluster member, or the router between them.
+// Source is anything that serves content: a registry, a cluster member, or the router between them. Package cache explains how to write one.
 //
-// Resolve returns the digest of a tag, or checks whether a digest exists. It makes a HEAD request. It returns a Body
-// only where a GET was necessary, as for lists. Open returns content. KindTags and KindReferrers refs are mutable, even
-// if Digest is set. Their Body is the complete list, unless Want.Page is set. ctx also applies to reading the Body. If a Body
-// ends early or fails, reading it returns an error other than io.EOF, provided that the source can detect it.
+// Resolve returns the digest of a tag, or checks whether a digest exists, as a HEAD request does. It returns a Body only where a GET was
+// necessary, as for lists. Open returns content. KindTags and KindReferrers refs are mutable, even if Digest is set. Their Body is the
+// complete list, unless Want.Page is set. ctx also applies to reading the Body. If a Body ends early or fails, reading it returns an error
+// other than io.EOF, provided that the source can detect it.
 //
-// Errors match one of the kinds in errors.go by errors.Is.
+// Errors must wrap ErrNotFound, ErrDenied, ErrUnavailable or another of the kinds that are declared with them.
 type Source interface {
 	Resolve(ctx context.Context, ref Ref, want Want) (Answer, error)
 	Open(ctx context.Context, ref Ref, want Want) (Answer, error)

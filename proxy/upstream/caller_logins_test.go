@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -16,9 +17,9 @@ import (
 // visit is ctx for one who shows a login; none for "".
 func visit(ctx context.Context, user, password string) context.Context {
 	if user == "" {
-		return cache.WithCaller(ctx, "nobody")
+		return content.WithCaller(ctx, "nobody")
 	}
-	return cache.WithLogin(cache.WithCaller(ctx, cache.Caller(user+"'s"+password)), cache.Login{Username: user, Password: password})
+	return content.WithLogin(content.WithCaller(ctx, cache.Caller(user+"'s"+password)), cache.Login{Username: user, Password: password})
 }
 
 // visited is a registry with alice, who may have everything, and bob, who may not, and the source that asks it in their
@@ -57,7 +58,7 @@ func TestGuests(t *testing.T) {
 					}
 				}
 			}
-			_, _, err := slurp(cache.WithLogin(t.Context(), cache.Login{Username: "alice", Password: canary}), h, tagRef("latest"), cache.Whole)
+			_, _, err := slurp(content.WithLogin(t.Context(), cache.Login{Username: "alice", Password: canary}), h, tagRef("latest"), cache.Whole)
 			wantErr(t, err, cache.ErrDenied) // a login that is nobody's is shown to nobody
 			s := h.Stats()[0]
 			if !s.Endpoints[0].Up || len(s.Refused) > 0 || s.Failures > 0 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -114,7 +115,7 @@ func TestTrialHoldsUpNobodyForLong(t *testing.T) {
 		time.Sleep(time.Second)
 		go together(t.Context(), h, 1)
 		synctest.Wait()
-		if took, failed := together(cache.WithSpare(t.Context()), h, 10); took != 0 || failed != 10 {
+		if took, failed := together(content.WithSpare(t.Context()), h, 10); took != 0 || failed != 10 {
 			t.Errorf("with something that will do: up to %v", took)
 		}
 		if took, failed := together(t.Context(), h, 10); took != time.Second || failed != 10 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -122,7 +123,7 @@ func TestReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
 		l.RateLimit(20, 6*time.Hour, "192.0.2.7")
-		spare := cache.WithSpare(t.Context())
+		spare := content.WithSpare(t.Context())
 		h := l.registries(t, nil)
 		for range 18 {
 			if _, _, err := slurp(spare, h, tagRef("latest"), cache.Whole); err != nil {

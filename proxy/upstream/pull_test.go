@@ -461,7 +461,7 @@ func TestHopsArePassedOn(t *testing.T) {
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})
 	h := registries(t, upstream.Options{ID: "edge-7"}, at(origintest.Serve(t, o)))
-	ctx := cache.WithHops(t.Context(), "1.1 branch-3")
+	ctx := content.WithHops(t.Context(), "1.1 branch-3")
 	if _, err := h.Resolve(ctx, tagRef("latest"), cache.Whole); err != nil {
 		t.Fatal(err)
 	}

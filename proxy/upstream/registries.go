@@ -1,8 +1,20 @@
-// Package upstream is the client for upstream registries.
+// Package upstream is the client for upstream registries, with authentication, retries, failover and rate limits.
 //
-// A request is made from a Ref and the configuration alone, never from what a client sent. A secret is sent only to the
-// host it is for. Whatever a registry does, the result is content or one of the errors of package cache, in bounded
-// time and memory.
+// [New] takes a [Config] for each registry, and returns the content.Source to put behind a cache:
+//
+//	source, err := upstream.New([]upstream.Config{
+//		{Name: "docker.io"},
+//		{Name: "registry.corp", Credentials: []upstream.Credential{{Username: "ci", PasswordFile: "/run/secrets/ci"}}},
+//	}, upstream.Options{})
+//
+// Config.Name is matched against Ref.Registry. Name the registries that have credentials in cache.Options.Private too, or the cache treats
+// their content as public. Close the cache first, and then the source.
+//
+// Most programs need only [Registries.Resolve], [Registries.Open], [Registries.Stats], [Registries.SetOffline] and [Registries.Close].
+// Most other methods serve tidepool's own cluster and commands.
+//
+// A request is made from a Ref and the configuration alone, never from what a client sent. A secret is sent only to the host it is for.
+// Whatever a registry does, the result is content or one of the errors of package content, in bounded time and memory.
 package upstream
 
 import (

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -39,7 +40,7 @@ func TestPaceIsKept(t *testing.T) {
 		for i := range 40 {
 			all.Go(func() {
 				rng := rand.New(rand.NewPCG(uint64(i), 1))
-				ctx := cache.WithUrgency(t.Context(), cache.Urgency(i%4))
+				ctx := content.WithUrgency(t.Context(), cache.Urgency(i%4))
 				for range 30 {
 					time.Sleep(rand.N(10 * time.Second))
 					for _, err := range everyPath(ctx, h, l.img.Blobs[rng.IntN(2)].Digest) {
@@ -77,7 +78,7 @@ func TestPaceByUrgency(t *testing.T) {
 		var all sync.WaitGroup
 		ask := func(ctx context.Context, u cache.Urgency) {
 			all.Go(func() {
-				if _, err := h.Resolve(cache.WithUrgency(ctx, u), tagRef("latest"), cache.Whole); err == nil {
+				if _, err := h.Resolve(content.WithUrgency(ctx, u), tagRef("latest"), cache.Whole); err == nil {
 					mu.Lock()
 					defer mu.Unlock()
 					order = append(order, u)

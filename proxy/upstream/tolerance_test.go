@@ -160,7 +160,7 @@ func TestLockedAccountAffectsOnlyItself(t *testing.T) {
 		o, options := lockedHub(t)
 		h := registries(t, options, upstream.Config{Endpoints: []string{"http://hub.test"}, Guests: time.Minute})
 		as := func(user string) context.Context {
-			return cache.WithLogin(cache.WithCaller(asCache(t.Context()), cache.Caller(user)), cache.Login{Username: user, Password: canary})
+			return content.WithLogin(content.WithCaller(asCache(t.Context()), cache.Caller(user)), cache.Login{Username: user, Password: canary})
 		}
 		for range 20 {
 			wantErr(t, second(h.Resolve(as("locked"), tagRef("latest"), cache.Whole)), cache.ErrDenied, "rejected")
