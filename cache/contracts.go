@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
@@ -27,10 +26,4 @@ func (wiring) CheckWarmStore(store any) error {
 		return fmt.Errorf("%T does not implement hosted.DistributedStore: this is a bug, please report it", store)
 	}
 	return nil
-}
-
-// IsStoreInDoubt reports whether err means that the store may have pushed content that it cannot see.
-func (wiring) IsStoreInDoubt(err error) bool {
-	_, is := errors.AsType[*hosted.DoubtError](err)
-	return is
 }

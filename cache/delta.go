@@ -118,7 +118,7 @@ func (c cacheForDeltas) OpenBase(ctx context.Context, d content.Delta, old Diges
 	if err != nil {
 		return DeltaLayer{}, nil, err
 	}
-	return c.layerOf(b)
+	return c.layerOf((*Blob)(b))
 }
 
 // baseRequest returns the client's request for an old layer. What it was granted for the new layer's repository does not carry over to

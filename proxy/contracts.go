@@ -48,10 +48,6 @@ var _ interface {
 	repositoryPager
 } = (*cache.Cache)(nil)
 
-// isStoreInDoubt reports whether an error means that the store may have pushed content that it cannot see. The type of that error is
-// internal to the cache. If the method is missing, the program panics when it starts.
-var isStoreInDoubt = (*cache.Cache)(nil).Wiring().(interface{ IsStoreInDoubt(error) bool }).IsStoreInDoubt
-
 // freeDocumentSize is the size up to which a document is not charged to the budget.
 var freeDocumentSize = (*cache.Cache)(nil).Wiring().(interface{ FreeDocumentSize() int }).FreeDocumentSize()
 

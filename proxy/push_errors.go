@@ -104,6 +104,15 @@ func usesCraneLibrary(r *http.Request) bool {
 	return clientKindOf(r.UserAgent()).library == goContainerRegistryLibrary
 }
 
+// isStoreInDoubt reports whether an error means that the store may have pushed content that it cannot see.
+func isStoreInDoubt(err error) bool {
+	_, ok := errors.AsType[interface {
+		error
+		StoreInDoubt()
+	}](err)
+	return ok
+}
+
 // errStoreInDoubt returns the response for an error that isStoreInDoubt recognizes. Nothing was changed.
 func errStoreInDoubt(err error) error {
 	return refuse(errorKind{503, "UNAVAILABLE", "tidepool; detail=store"}, "%s", sentence(err.Error(), "")).with("Retry-After", "30")
