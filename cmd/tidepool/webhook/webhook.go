@@ -6,12 +6,15 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -58,8 +61,9 @@ type Sender struct {
 
 type queue struct {
 	Target
-	events chan Event
-	full   *sync.Once // so that the log has one line for it
+	events  chan Event
+	full    *sync.Once             // so that the log has one line for it
+	failure *atomic.Pointer[error] // of the last attempt; nil: it has succeeded
 }
 
 // New returns a sender; source is the name of this server. With no targets it returns nil.
@@ -69,7 +73,7 @@ func New(source string, targets []Target, transport http.RoundTripper, log *zap.
 	}
 	s := &Sender{source: "/tidepool/" + source, log: log, client: NewClient(transport)}
 	for _, t := range targets {
-		s.queues = append(s.queues, queue{t, make(chan Event, maxQueue), new(sync.Once)})
+		s.queues = append(s.queues, queue{t, make(chan Event, maxQueue), new(sync.Once), new(atomic.Pointer[error])})
 	}
 	return s
 }
@@ -112,7 +116,7 @@ func (s *Sender) Run(ctx context.Context) {
 				case <-ctx.Done():
 					return
 				case e := <-q.events:
-					s.deliver(ctx, q.Target, e)
+					s.deliver(ctx, q, e)
 				}
 			}
 		})
@@ -120,8 +124,26 @@ func (s *Sender) Run(ctx context.Context) {
 	all.Wait()
 }
 
+// Failures returns why the last attempt failed for each target, in their order; nil for one that works. The errors leave out the URL, which
+// may contain a secret.
+func (s *Sender) Failures() []error {
+	if s == nil {
+		return nil
+	}
+	all := make([]error, len(s.queues))
+	for i, q := range s.queues {
+		if failure := q.failure.Load(); failure != nil {
+			all[i] = *failure
+		}
+		if withURL, ok := errors.AsType[*url.Error](all[i]); ok {
+			all[i] = withURL.Err
+		}
+	}
+	return all
+}
+
 // deliver sends an event, again if that fails.
-func (s *Sender) deliver(ctx context.Context, t Target, e Event) {
+func (s *Sender) deliver(ctx context.Context, t queue, e Event) {
 	body, err := json.Marshal(map[string]any{
 		"specversion": "1.0", "id": rand.Text(), "source": s.source, "type": typePrefix + e.Type, "subject": e.Subject,
 		"time": e.Time.UTC().Format(time.RFC3339Nano), "datacontenttype": "application/json", "data": e.Data,
@@ -129,7 +151,11 @@ func (s *Sender) deliver(ctx context.Context, t Target, e Event) {
 	if err == nil {
 		for range retry.After(ctx, slices.Values(pauses)) {
 			if err = Post(ctx, s.client, t.URL, t.TokenFile, "application/cloudevents+json; charset=utf-8", body); err == nil {
+				t.failure.Store(nil)
 				return
+			}
+			if failure := err; ctx.Err() == nil && t.failure.Swap(&failure) == nil {
+				s.log.Warn("cannot deliver events to a webhook: retrying", zap.String("url", t.URL), zap.Error(err))
 			}
 		}
 	}

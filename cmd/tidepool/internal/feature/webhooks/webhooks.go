@@ -3,6 +3,7 @@ package webhooks
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 type service struct {
@@ -39,6 +41,17 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 		r.Observe(func(x proxy.Exchange) { notify(l, x) })
 	}
 	return nil
+}
+
+// Health returns a check for each webhook. One that fails does not make tidepool unhealthy, because pulls do not depend on it.
+func (s *service) Health() (checks []admin.Check) {
+	for i, err := range s.Live().Webhooks.Failures() {
+		if err != nil {
+			err = fmt.Errorf("events are not being delivered: %w", err)
+		}
+		checks = append(checks, admin.Check{Name: fmt.Sprintf("webhooks[%d]", i), Err: err, Mild: true})
+	}
+	return checks
 }
 
 // notify sends the events that follow from a request.
