@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/admit"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
@@ -46,6 +47,7 @@ type Cache struct {
 	fetcher     *fetch.Fetcher          // content by digest, and all requests to the source
 	inUse       *inuse.Tracker          // the images that clients run; nil without Options.InUse
 	tags        *tags.Tags              // what registries name
+	admission   *admit.Controller       // admit rules and recalls
 	resolver    *resolver.Resolver      // which digest a client gets
 	cleanup     *cleanup.Cleaner        // purges and pruning
 
@@ -108,10 +110,14 @@ func (c *Cache) openLayers() {
 		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
 		Planner: planner, Named: o.Named, Moved: o.Moved, Replaced: o.Replaced, PulledElsewhere: o.PulledElsewhere,
 	})
-	c.resolver = resolver.New(resolver.Options{
-		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
+	c.admission = admit.New(admit.Options{
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, Log: c.log,
 		Tags: c.tags, Admit: o.Admit, Held: o.Held,
 		UserElsewhere: o.UserElsewhere, AdmittedElsewhere: o.AdmittedElsewhere, WithheldElsewhere: o.WithheldElsewhere,
+	})
+	c.resolver = resolver.New(resolver.Options{
+		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
+		Tags: c.tags, Admission: c.admission,
 	})
 	c.cleanup = cleanup.New(cleanup.Options{
 		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Fetcher: c.fetcher, InUse: c.inUse, Log: c.log,
@@ -120,7 +126,8 @@ func (c *Cache) openLayers() {
 	c.permissions.Connect(c.tags.Vanished)
 	c.fetcher.Evidence = tags.NewEvidence(c.permissions, c.inUse)
 	c.fetcher.Interrupted = c.inUse.Failed
-	c.tags.Connect(c.resolver)
+	c.tags.Connect(c.admission)
+	c.admission.Connect(c.resolver)
 }
 
 // start starts the background work. The layers that protect content come first, before anything can be evicted.
@@ -132,6 +139,7 @@ func (c *Cache) start(ctx context.Context) {
 	if c.inUse != nil {
 		c.inUse.Start(ctx, c.resolver, &c.background)
 	}
+	c.admission.Start(ctx, &c.background)
 	c.resolver.Start(ctx, &c.background)
 	c.permissions.Start(ctx, &c.background)
 	c.background.Go(func() { c.disk.Commit(ctx) })
@@ -151,7 +159,7 @@ func (c *Cache) Close() error {
 		return nil
 	}
 	c.fetcher.Downloads.Stop()
-	c.resolver.Close()
+	c.admission.Close()
 	c.inUse.Close()
 	c.tags.Close()
 	c.fetcher.Close()

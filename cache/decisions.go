@@ -3,10 +3,13 @@ package cache
 import (
 	"context"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/admit"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/resolver"
 	"github.com/tidepool-oci/tidepool/cache/internal/tags"
+	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 )
 
 // Admit rules, recalls and vanished tags are decided in the internal packages. This file has the names under which other packages use them.
@@ -24,7 +27,7 @@ type (
 	//	HasExceptions bool               // some clients are exempt: see content.WithExempt
 	//
 	// The first five belong to an embedded struct, so assign them instead of naming them in a literal.
-	AdmitRule = resolver.AdmitRule
+	AdmitRule = admit.AdmitRule
 	// HeldTag is a tag that resolves to an earlier digest than at its registry, or to none. Its fields are:
 	//
 	//	Ref    Ref
@@ -33,19 +36,19 @@ type (
 	//	From   time.Time // when clients get Newest; zero if not automatically
 	//	Rule   string    // the AdmitRule's name
 	//	DryRun bool      // clients get Newest anyway
-	HeldTag = resolver.HeldTag
+	HeldTag = admit.HeldTag
 	// Explanation says what a client gets that pulls an image.
 	Explanation = resolver.Explanation
 	// AdmissionRecord says since when a tag had its digests, since when a digest is known, or that an operator has admitted it.
-	AdmissionRecord = resolver.AdmissionRecord
+	AdmissionRecord = admit.AdmissionRecord
 	// AdmissionVisit says from when to when a tag had a digest.
-	AdmissionVisit = resolver.AdmissionVisit
+	AdmissionVisit = admit.AdmissionVisit
 	// AdmissionException says who has admitted an image, and why.
-	AdmissionException = resolver.AdmissionException
+	AdmissionException = admit.AdmissionException
 	// Recall is a record that an image was recalled, or that this was undone.
-	Recall = resolver.Recall
+	Recall = admit.Recall
 	// RecalledTag is a tag that points to a recalled image.
-	RecalledTag = resolver.RecalledTag
+	RecalledTag = admit.RecalledTag
 	// VanishedRecord says that a registry has deleted a tag.
 	VanishedRecord = tags.VanishedRecord
 	// VanishedTag is a tag that its registry has deleted.
@@ -67,11 +70,11 @@ const (
 
 // HasAdmissions reports whether records have all that others say.
 func HasAdmissions(records, others []AdmissionRecord) bool {
-	return resolver.HasAdmissions(records, others)
+	return admit.HasAdmissions(records, others)
 }
 
 // Admits reports whether this member serves some content to its clients for a reason that holds for others too.
-func (c *Cache) Admits(ref Ref) bool { return c.resolver.Admits(ref) }
+func (c *Cache) Admits(ref Ref) bool { return c.admission.Admits(ref) }
 
 // Explain finds out what a client gets that pulls an image. The error says that its registry has no such image, or cannot be asked.
 func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error) {
@@ -79,74 +82,90 @@ func (c *Cache) Explain(ctx context.Context, ref Ref) (x Explanation, err error)
 }
 
 // Withholds reports whether this member knows a blob only as a part of images that are too new.
-func (c *Cache) Withholds(ctx context.Context, blob Ref) bool { return c.resolver.Withholds(ctx, blob) }
+func (c *Cache) Withholds(ctx context.Context, blob Ref) bool {
+	return c.admission.Withholds(ctx, blob)
+}
 
 // HeldTag returns what is known of a tag that does not give what its registry names; zero: it does. All members say the same.
-func (c *Cache) HeldTag(tag Ref) HeldTag { return c.resolver.HeldTag(tag) }
+func (c *Cache) HeldTag(tag Ref) HeldTag { return c.admission.HeldTag(tag) }
 
 // WaitingTags returns HeldTag for all tags in use that have one, sorted by name.
-func (c *Cache) WaitingTags() (all []HeldTag) { return c.resolver.WaitingTags() }
+func (c *Cache) WaitingTags() (all []HeldTag) { return c.admission.WaitingTags() }
 
 // HeldTags returns the tags that this member has held back when they were last asked for, sorted by name.
-func (c *Cache) HeldTags() []HeldTag { return c.resolver.HeldTags() }
+func (c *Cache) HeldTags() []HeldTag { return c.admission.HeldTags() }
 
 // BeginRules counts what was served before as old, for rules that this cache has not had before. names is another text for others.
 func (c *Cache) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
-	c.resolver.BeginRules(names, rules)
+	c.admission.BeginRules(names, rules)
 }
 
 // Admit serves an image by its digest, however new it is. It counts at once, even if there is an error because it cannot be saved.
-func (c *Cache) Admit(ref Ref, x AdmissionException) error { return c.resolver.Admit(ref, x) }
+func (c *Cache) Admit(ref Ref, x AdmissionException) error {
+	return c.admission.Admit(ref, x)
+}
 
 // AdmitOrdered is AddAdmissions for what an operator has ordered. It returns when that is on disk.
 func (c *Cache) AdmitOrdered(records ...AdmissionRecord) error {
-	return c.resolver.AdmitOrdered(records...)
+	return c.admission.AdmitOrdered(records...)
 }
 
 // AdmissionOf returns what is known of a tag or a digest.
-func (c *Cache) AdmissionOf(ref Ref) (r AdmissionRecord) { return c.resolver.AdmissionOf(ref) }
+func (c *Cache) AdmissionOf(ref Ref) (r AdmissionRecord) {
+	return c.admission.AdmissionOf(ref)
+}
 
 // AdmissionList returns the records, for other members and for the bucket.
-func (c *Cache) AdmissionList() *KeyedList[AdmissionRecord] { return c.resolver.AdmissionList() }
+func (c *Cache) AdmissionList() *KeyedList[AdmissionRecord] {
+	return c.admission.AdmissionList()
+}
 
 // AdmissionsSince returns what has changed after an earlier change, and the number of the last one.
 func (c *Cache) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
-	return c.resolver.AdmissionsSince(change)
+	return c.admission.AdmissionsSince(change)
 }
 
 // AddAdmissions merges records. Those that are not valid are left out.
-func (c *Cache) AddAdmissions(records ...AdmissionRecord) { c.resolver.AddAdmissions(records...) }
+func (c *Cache) AddAdmissions(records ...AdmissionRecord) {
+	c.admission.AddAdmissions(records...)
+}
 
 // Recalls returns all records of recalled images, the newest first.
-func (c *Cache) Recalls() []Recall { return c.resolver.Recalls() }
+func (c *Cache) Recalls() []Recall { return c.admission.Recalls.List.Records() }
 
 // RecallList returns the list of recalled images, for other members and for the bucket.
-func (c *Cache) RecallList() *KeyedList[Recall] { return c.resolver.RecallList() }
+func (c *Cache) RecallList() *KeyedList[Recall] { return c.admission.Recalls.List.List }
 
 // AddRecalls merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
 // whether anything is new.
 func (c *Cache) AddRecalls(records ...Recall) (changed bool, err error) {
-	return c.resolver.AddRecalls(records...)
+	return c.admission.Recalls.Add(records...)
 }
 
 // Recalled returns an error if the list names the digest of a Ref, as an image or as a platform of one. It needs no content.
-func (c *Cache) Recalled(ref Ref) error { return c.resolver.Recalled(ref) }
+func (c *Cache) Recalled(ref Ref) error { return c.admission.Recalled(ref) }
 
 // UserOf returns an image that needs a blob and is not recalled, as far as this member knows; zero: none.
-func (c *Cache) UserOf(blob Digest) (image Digest) { return c.resolver.UserOf(blob) }
+func (c *Cache) UserOf(blob Digest) (image Digest) {
+	return c.admission.Recalls.UserOf(blob)
+}
 
 // WithParts returns the records with what is known here of the images: their platforms, their blobs, and which of their platforms an
 // earlier digest of the same tag has too. It makes no request.
-func (c *Cache) WithParts(records []Recall) []Recall { return c.resolver.WithParts(records) }
+func (c *Cache) WithParts(records []Recall) []Recall {
+	return c.admission.Recalls.WithParts(records)
+}
 
 // RecalledTags returns the tags that stand for something that is refused because of these records, whether they are in the list or
 // not.
 func (c *Cache) RecalledTags(records ...Recall) (tags []RecalledTag) {
-	return c.resolver.RecalledTags(records...)
+	return c.admission.RecalledTags(records...)
 }
 
 // LearnRecalled fetches the manifest of an image that no member has, so that it is known which platforms it has.
-func (c *Cache) LearnRecalled(ctx context.Context, ref Ref) { c.resolver.LearnRecalled(ctx, ref) }
+func (c *Cache) LearnRecalled(ctx context.Context, ref Ref) {
+	_, _ = c.resolver.Find(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
+}
 
 // VanishedList returns the records, for other members.
 func (c *Cache) VanishedList() *KeyedList[VanishedRecord] { return c.tags.Vanished.List }
@@ -196,4 +215,22 @@ func (c wiring) ListDigests(list string, digests []Digest, isComplete bool) {
 
 // Restricts reports whether a recall or an admit rule could decide what clients get for ref. A recall names digests, which any repository
 // may have.
-func (c *Cache) Restricts(ref Ref) bool { return c.resolver.Restricts(ref) }
+func (c *Cache) Restricts(ref Ref) bool { return c.admission.Restricts(ref) }
+
+// FollowScans has denials, warnings and dry runs include the reports of vulnerability scanners.
+func (c wiring) FollowScans(scans admit.Scans) { c.admission.FollowScans(scans) }
+
+// RejectedButServed returns a scanner's rejection of an image that neither a rule nor a recall blocks; "": there is none.
+func (c wiring) RejectedButServed(image Ref) string {
+	return c.admission.RejectedButServed(image)
+}
+
+// CheckAdmission returns an error if an image is unsigned, or if admitting it now would take a working tag down.
+func (c wiring) CheckAdmission(ctx context.Context, image Ref) error {
+	return waiting.Answer(ctx, func(ctx context.Context) error { return c.resolver.CheckAdmission(ctx, image) })
+}
+
+// SupposeRecalls returns ctx for dry runs that predict what clients get once some images are recalled.
+func (c wiring) SupposeRecalls(ctx context.Context, records []Recall) context.Context {
+	return c.admission.Recalls.Suppose(ctx, records)
+}

@@ -123,7 +123,7 @@ func (c *Cache) Upload(id string) *Upload { return c.hosted.Upload(id) }
 // Push has returned nil, neither a crash nor a power failure loses any of it. If the manifest is not valid, the error is
 // ErrUnsupported; if its digest is wrong, it is ErrCorrupt.
 func (c *Cache) Push(ctx context.Context, p Push) (Pushed, error) {
-	if err := c.resolver.CheckPush(p); err != nil {
+	if err := c.admission.Recalls.CheckPush(p); err != nil {
 		return Pushed{}, err
 	}
 	return wiring{c}.PushRecalled(ctx, p)
@@ -156,7 +156,7 @@ func (c *Cache) DeletePushed(ctx context.Context, ref Ref) error {
 // Mount makes a stored blob of another repository a part of the repository to. The caller must be allowed to read it there.
 // The error is ErrNotHeld if it is not stored.
 func (c *Cache) Mount(ctx context.Context, from, to Ref) error {
-	if err := c.resolver.CheckMount(ctx, content.RequestOf(ctx, from)); err != nil {
+	if err := c.admission.CheckMount(ctx, content.RequestOf(ctx, from)); err != nil {
 		return err
 	}
 	if c.policy.InBucket(to.Registry) {

@@ -16,7 +16,7 @@ type UpstreamRecall = recall.Inherited
 
 // UpstreamRecallList returns what upstreams have recalled.
 func (c *Cache) UpstreamRecallList() *KeyedList[UpstreamRecall] {
-	return c.resolver.UpstreamRecallList()
+	return c.admission.Recalls.List.Inherited
 }
 
 // AddHistory completes the history of a tag, from which a recall chooses its fallback. The newest version comes first.

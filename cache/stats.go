@@ -29,8 +29,8 @@ func (c *Cache) Stats() Stats {
 	for i := range s.Opened {
 		s.Opened[i] = c.opened[i].Load()
 	}
-	s.RefusedNew, s.RefusedUnsigned = c.resolver.CountRefused()
-	s.HeldTags, s.RefusedTags = c.resolver.CountWithheld()
+	s.RefusedNew, s.RefusedUnsigned = c.admission.CountRefused()
+	s.HeldTags, s.RefusedTags = c.admission.CountWithheld()
 	d := c.disk.Sums()
 	s.DiskBytes, s.DiskBudget, s.DiskEntries, s.Evicted = d.Used, d.Budget, d.Entries, d.Evicted
 	s.PinnedBytes, s.HotCopyBytes = d.Pinned, d.HotCopies

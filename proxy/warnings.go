@@ -12,7 +12,7 @@ import (
 
 const (
 	warningBegin, warningEnd = `299 - "`, `"`
-	// maxWarning keeps the three warnings that an answer can have below the specification's 4096 bytes.
+	// maxWarning keeps the four warnings that an answer can have below the specification's 4096 bytes.
 	maxWarning = 1000
 	// minuteUTC is the form of times in messages.
 	minuteUTC = "2006-01-02 15:04 UTC"
@@ -28,6 +28,10 @@ func (a *response) warn(f cache.Found) {
 	}
 	if text := explain(ref, f.Reason); text != "" {
 		add(text)
+	}
+	if f.Reason != nil && f.Reason.Rejected != "" {
+		add(ref.String() + " is still served although it was " + f.Reason.Rejected + "; an operator can block it with tidepool recall " +
+			ref.At(f.Digest).String())
 	}
 	if f.Reason.Is(content.NewerUnavailable) {
 		a.reuse = neverStored // it is for this client only
@@ -61,6 +65,8 @@ func explain(tag content.Ref, r *content.Reason) string {
 		return name + " is an earlier image: a newer one waits until " + at + scan
 	case r.Cause == content.NewerRecalled:
 		return name + " is an earlier image: the newer one was recalled: " + r.Detail
+	case r.Cause == content.NewerUnsigned:
+		return name + " is an earlier image: the newer one is admitted, but not signed"
 	case r.Cause == content.NewerUnavailable:
 		return name + " is an earlier image: " + tag.Registry + " cannot supply the newer one at present"
 	case r.Cause == content.TagDeleted:

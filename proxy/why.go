@@ -140,14 +140,19 @@ func (h *Handler) explainAnswer(pull *response) []string {
 	}
 	seconds, _ := strconv.Atoi(header.Get("Age")) // without it, the registry was asked just now
 	asked := "It was last checked at " + time.Now().Add(-time.Duration(seconds)*time.Second).UTC().Format(minuteUTC) + "."
+	if pull.reason != nil && pull.reason.Early {
+		lines = append(lines, "It is not quarantined although it is new, because the tag has no older image to serve. An earlier image counts "+
+			"only if the tag pointed to it for 12 hours.")
+	}
+	isAsNamed := pull.reason == nil || pull.reason.Cause == ""
 	switch {
 	case ref.Tag == "":
 		return append(lines, "A digest always names the same image.")
-	case pull.reason.Is(content.TagSetHere), h.pushes().isHosted(ref.Registry), pull.reason == nil && h.wasImported(pull):
+	case pull.reason.Is(content.TagSetHere), h.pushes().isHosted(ref.Registry), isAsNamed && h.wasImported(pull):
 		return append(lines, ref.String()+" was pushed or imported here, or set by tidepool tag.")
 	case h.isHeldBack(ref):
 		return append(lines, "But the tag has moved, and is held back to save pulls at "+ref.Registry+": clients may get the stored, older image.")
-	case pull.reason == nil:
+	case isAsNamed:
 		return append(lines, "That is the digest that "+h.sourceOf(ref)+" reports for "+ref.String()+". "+asked)
 	case !pull.reason.Newest.IsZero():
 		return append(lines, ref.Registry+" names "+pull.reason.Newest.String()+". "+asked)

@@ -8,6 +8,10 @@ type Reason struct {
 	Newest Digest    `json:"newest,omitzero"`  // which the registry names, if the tag gives an earlier one
 	Time   time.Time `json:"time,omitzero"`    // see the causes
 	Detail string    `json:"detail,omitempty"` // an operator's text
+
+	// These are about the image that is served. A Reason that has only them has no Cause.
+	Rejected string `json:"rejected,omitempty"` // a scanner's report that rejects it
+	Early    bool   `json:"early,omitempty"`    // a rule's age would hold it back if the tag had an older image; only dry runs tell
 }
 
 // Cause is the kind of a Reason.
@@ -17,6 +21,7 @@ type Cause string
 const (
 	NewerWaits       Cause = "waits"       // until Time; zero: until it is admitted
 	NewerRecalled    Cause = "recalled"    // because of Detail
+	NewerUnsigned    Cause = "unsigned"    // it is admitted, but lacks the signature that a rule requires
 	NewerUnavailable Cause = "unavailable" // it is not stored completely, and its registry does not supply it
 	TagDeleted       Cause = "deleted"     // at its registry, as is known since Time; zero: since now
 	TagRefused       Cause = "refused"     // the same, but the registry says it by a refusal, as Docker Hub does

@@ -691,6 +691,7 @@ components:
               last_pull: {type: string, format: date-time, description: "When the tag was last requested, to the minute."}
               state: {$ref: "#/components/schemas/ImageState"}
               fails: {type: boolean, description: "Pulls of the tag fail. Otherwise, digest is what a new node gets."}
+              rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
     ImageState:
       type: string
       enum: [recalled, quarantined, deleted_upstream, unavailable, unsigned, denied]
@@ -762,6 +763,7 @@ components:
                     served: {type: boolean, description: Whether clients get this digest although the upstream reports another.}
                     from: {type: string, format: date-time, description: When the quarantine of this digest ends.}
                     admitted: {type: string, description: The reason that an operator gave for admitting it.}
+                    rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
     Ring:
       type: object
       additionalProperties: false

@@ -88,6 +88,23 @@ func (h *History) visits(ref content.Ref) visits {
 	return cmp.Or(h.repo(ref).names[keyOf(ref)], &name{}).visits
 }
 
+// Newest returns the digest that a tag's registry named last; zero: that is not known.
+func (h *History) Newest(tag content.Ref) content.Digest {
+	return visits(h.Visits(tag)).newest().Digest
+}
+
+// TagsOf returns the tags that have or had a digest.
+func (h *History) TagsOf(image content.Ref) (tags []content.Ref) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for _, n := range h.repo(image).byDigest[image.Digest.Short()] {
+		if n.tag != "" {
+			tags = append(tags, image.Repository().Tagged(n.tag))
+		}
+	}
+	return tags
+}
+
 // Names yields all tags and digests, and when they were last named. The loop may use the history.
 func (h *History) Names() iter.Seq2[content.Ref, time.Time] {
 	return func(yield func(content.Ref, time.Time) bool) {

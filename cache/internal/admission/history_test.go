@@ -25,6 +25,13 @@ func newHistory() *History {
 
 func digest(n int) content.Digest { return content.Sum(fmt.Append(nil, n)) }
 
+func digestsOf(c Choice) (all []content.Digest) {
+	for _, x := range c.Candidates {
+		all = append(all, x.Digest)
+	}
+	return all
+}
+
 // TestAnswers checks which digests a tag may give after its registry named these ones, one each day.
 func TestAnswers(t *testing.T) {
 	for _, one := range []struct {
@@ -43,7 +50,7 @@ func TestAnswers(t *testing.T) {
 			h.Name(tag, digest(n), now.Add(Settled))
 			now = now.Add(24 * time.Hour)
 		}
-		got := h.Choose(tag, Rule{Age: rule.Age, Refuse: true}, now.Add(-time.Minute)).Digests
+		got := digestsOf(h.Choose(tag, Rule{Age: rule.Age, Refuse: true}, now.Add(-time.Minute)))
 		var want []content.Digest
 		for _, n := range one.want {
 			want = append(want, digest(n))
@@ -93,7 +100,7 @@ func TestLongHistory(t *testing.T) {
 		now = now.Add(time.Hour)
 		h.Name(tag, digest(1+n), now.Add(Settled))
 	}
-	if got := h.Choose(tag, rule, now).Digests; !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Visits) != maxVisits {
+	if got := digestsOf(h.Choose(tag, rule, now)); !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Visits) != maxVisits {
 		t.Errorf("%v of %d", got, len(h.Of(tag).Visits))
 	}
 }
@@ -127,7 +134,7 @@ func TestOldVisitsKeepTheirOrder(t *testing.T) {
 		for _, visits := range parts {
 			h.Old(tag, visits...)
 		}
-		if got := h.Choose(tag, rule, start).Digests; !slices.Equal(got, []content.Digest{digest(3), digest(2), digest(1)}) {
+		if got := digestsOf(h.Choose(tag, rule, start)); !slices.Equal(got, []content.Digest{digest(3), digest(2), digest(1)}) {
 			t.Errorf("%v", h.Of(tag).Visits)
 		}
 	}

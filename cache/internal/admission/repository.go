@@ -114,24 +114,31 @@ func (r *repository) isAdmitted(repo content.Ref, d content.Digest) bool {
 
 // Choice says what a tag gives by a rule.
 type Choice struct {
-	Newest  content.Digest   // as its registry named it last; zero: that is not known
-	Digests []content.Digest // it gives the first one of these that can be served
-	Refuse  bool             // if there is none; otherwise it then gives what its registry names
-	From    time.Time        // when it gives the newest one, if it does not yet; zero: never by itself
+	Newest     content.Digest // as its registry named it last; zero: that is not known
+	Candidates []Candidate    // it gives the first one of these that can be served
+	Refuse     bool           // if there is none; otherwise it then gives what its registry names
+	From       time.Time      // when it gives the newest one, if it does not yet; zero: never by itself
 }
 
 // choose prefers the newest digest that is old enough. If there is none it takes the one known longest, and not the newest: the tag would
 // go back from that when an earlier one gets old enough.
 func (r *repository) choose(tag content.Ref, n visits, rule Rule, now time.Time) Choice {
 	c := Choice{Newest: n.newest().Digest, Refuse: rule.Refuse}
-	var young []content.Digest
+	var young []Candidate
 	for i, v := range slices.Backward(n) {
-		switch {
-		case n.tookBack(i) || slices.Contains(c.Digests, v.Digest):
-		case r.isAdmitted(tag, v.Digest), v.settled() && r.isOld(v, rule, now):
-			c.Digests = append(c.Digests, v.Digest)
-		case v.settled():
-			young = slices.Insert(young, 0, v.Digest)
+		old := Candidate{Digest: v.Digest, Age: OldEnough}
+		if n.tookBack(i) || slices.Contains(c.Candidates, old) {
+			continue
+		}
+		if v.settled() && r.isOld(v, rule, now) {
+			c.Candidates = append(c.Candidates, old)
+			continue
+		}
+		if r.isAdmitted(tag, v.Digest) {
+			c.Candidates = append(c.Candidates, Candidate{Digest: v.Digest, Age: Admitted})
+		}
+		if v.settled() { // an admitted image keeps this place too, so that passing it over is the same as never admitting it
+			young = slices.Insert(young, 0, Candidate{Digest: v.Digest, Age: LastResort})
 		}
 	}
 	if rule.Age != Forever {
@@ -139,14 +146,16 @@ func (r *repository) choose(tag content.Ref, n visits, rule Rule, now time.Time)
 	}
 	if until := r.newUntil(tag, rule, now); !c.Refuse && now.Before(until) {
 		c.Refuse, c.From = true, until
-		if v, from := r.judge(tag.At(c.Newest), rule, now); v == Allowed { // clients get it under another name
-			c.Digests = slices.Insert(c.Digests, 0, c.Newest)
-		} else if from.Before(until) {
+		switch v, from := r.judge(tag.At(c.Newest), rule, now); {
+		case r.isAdmitted(tag, c.Newest):
+		case v == Allowed: // clients get it under another name
+			c.Candidates = slices.Insert(c.Candidates, 0, Candidate{Digest: c.Newest, Age: OldEnough})
+		case from.Before(until):
 			c.From = from
 		}
 	}
 	if !c.Refuse {
-		c.Digests = append(c.Digests, young...)
+		c.Candidates = append(c.Candidates, young...)
 	}
 	return c
 }
@@ -218,7 +227,7 @@ func (r *repository) wasServed(at content.Ref, rule Rule, now time.Time) bool {
 			if v.Digest == at.Digest {
 				return true
 			}
-			if v.settled() {
+			if v.settled() || r.isAdmitted(at, v.Digest) {
 				break
 			}
 		}

@@ -128,7 +128,7 @@ func (u *Tracker) locateDigest(ctx context.Context, places []Ref, d Digest) (*Re
 func (u *Tracker) follow(ctx context.Context, next, was *Record) error {
 	a, err := u.client.Find(ctx, background(next.Ref()))
 	if newest := was.Newest(); err == nil && a.Digest != newest.Digest && !a.Reason.Is(content.TagSetHere) {
-		next.Versions = []Version{{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Chosen: a.Reason != nil}}
+		next.Versions = []Version{{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Chosen: isChosen(a.Reason)}}
 		if v := &next.Versions[0]; v.Chosen || newest.Chosen || v.Named.IsZero() { // the registry's times do not order what a rule has chosen
 			v.Named = later(u.now().UTC(), newest.Named.Add(1))
 		}

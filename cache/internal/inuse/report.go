@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +42,7 @@ var advice = map[Reason]string{
 	Lazy:          "run tidepool pin if it has to start without its registry",
 	Unavailable:   "wait: it is retried at least every hour",
 	Withdrawn:     "check the credentials, or move to another image",
-	Blocked:       "it is recalled, quarantined, unsigned or denied by a rule: see tidepool why",
+	Blocked:       "see tidepool why",
 	Moved:         "run tidepool warm, or set in_use.prefetch: true",
 	Expired:       "raise stale_if_error under tags, or access_if_down of its upstream",
 	MemberSilent:  "see tidepool ring",
@@ -144,7 +145,15 @@ func (r *Report) count(x *Record, c class, problem Problem) {
 	if c.isImportant() {
 		r.ImportantAtRisk[problem.Reason]++
 	}
-	r.AtRisk = append(r.AtRisk, Risk{x.Key(), x.Used, c.String(), problem, advice[problem.Reason]})
+	r.AtRisk = append(r.AtRisk, Risk{x.Key(), x.Used, c.String(), problem, problem.advice()})
+}
+
+// advice returns what to do. For a blocked image it starts with the denial, without the image's name that precedes it.
+func (p Problem) advice() string {
+	if _, denial, ok := strings.Cut(p.Detail, ": "); ok && p.Reason == Blocked {
+		return "pulls are denied (" + denial + "): " + advice[Blocked]
+	}
+	return advice[p.Reason]
 }
 
 // reports has the last report.

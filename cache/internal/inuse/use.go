@@ -94,7 +94,8 @@ func (u *Tracker) recordUse(req Request, a store.Found, guess string, isBulk boo
 		return
 	}
 	newest, i := was.Newest(), was.IndexOf(a.Digest)
-	v := Version{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Used: now, Chosen: a.Reason != nil, OnlyBuilt: req.Builder}
+	v := Version{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Used: now,
+		Chosen: isChosen(a.Reason), OnlyBuilt: req.Builder}
 	isFallback := a.Reason.Is(content.NewerUnavailable)
 	isOutdated := !v.Chosen && !newest.Chosen && v.Named.Before(newest.Named) // this member has not heard yet that the tag has moved
 	keepsOrder := i == 0 || i > 0 && (isFallback || isOutdated)
@@ -248,3 +249,6 @@ func (u *Tracker) ClusterRecords() []*Record {
 	}
 	return u.records.All()
 }
+
+// isChosen reports whether a reason says that a tag gives something other than what its registry names.
+func isChosen(r *content.Reason) bool { return r != nil && r.Cause != "" }

@@ -65,7 +65,11 @@ func (l *List) With(records ...Record) *Set {
 		}
 		all[r.Digest] = r
 	}
-	return newSet(all, l.now())
+	inherited := map[string]Inherited{}
+	for _, x := range l.Inherited.All() {
+		inherited[x.Key()] = x
+	}
+	return combine(all, inherited, l.now())
 }
 
 // Records returns all records, those that were undone too, the newest first.

@@ -21,9 +21,9 @@ func (r *Resolver) Preview(ctx context.Context, req Request) (a store.Result, er
 		return a, err
 	}
 	if req.Ref.Tag != "" {
-		return a, r.checkNotRecalled(ctx, req.At(a.Digest))
+		return a, r.admission.Recalls.Check(ctx, req.At(a.Digest))
 	}
-	return a, r.Check(ctx, req)
+	return r.admission.WithRejection(req, a), r.Check(ctx, req)
 }
 
 // PreviewPull is Preview, and also checks that the rest of the pull would succeed. Listings (content.AsLastSeen) do without that.
@@ -54,9 +54,9 @@ func (r *Resolver) PreviewPull(ctx context.Context, req Request) (store.Found, e
 	return found, r.inUse.CheckRest(ctx, req, chosen.Found)
 }
 
-// manifestOf returns the manifest that a tag resolves to in place of the named one. A dry run settles for its digest, because another
+// ManifestOf returns the manifest that a tag resolves to in place of the named one. A dry run settles for its digest, because another
 // member may have the content.
-func (r *Resolver) manifestOf(ctx context.Context, req Request, d Digest) (store.Result, error) {
+func (r *Resolver) ManifestOf(ctx context.Context, req Request, d Digest) (store.Result, error) {
 	a, err := r.Find(ctx, req.At(d))
 	if req.DryRun != 0 && errors.Is(err, content.ErrNotHeld) {
 		a.Digest = cmp.Or(a.Digest, d)

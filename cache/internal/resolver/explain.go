@@ -2,6 +2,7 @@ package resolver
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -36,17 +37,33 @@ func (r *Resolver) Explain(ctx context.Context, ref Ref, stat func(context.Conte
 	} else {
 		x.Refused = err
 	}
-	rule := r.admitRule(ref)
+	rule := r.admission.RuleOf(ref)
 	if rule == nil {
 		return x, nil
 	}
 	x.Rule = rule.Name
-	switch {
-	case x.Served == x.Newest || rule.Age == 0:
-	case ref.Tag == "":
-		_, x.From = r.judgeNew(ref, rule)
-	default:
-		x.From = r.choose(ctx, req, rule, newest).From
+	if x.Served != x.Newest && rule.Age > 0 {
+		x.From = r.admission.ReleaseTime(ctx, req, rule, newest)
 	}
 	return x, nil
+}
+
+// CheckAdmission returns an error if an image must not be admitted now: it is unsigned, or one of its tags works and would then resolve to
+// an image that can be neither served from the cache nor fetched.
+func (r *Resolver) CheckAdmission(ctx context.Context, image Ref) error {
+	req := Request{Ref: image, Asking: true, DryRun: content.Probing}
+	if err := r.admission.CheckSignature(ctx, Request{Ref: image, DryRun: content.Probing}); errors.Is(err, content.ErrUnsigned) {
+		return err
+	}
+	for _, tag := range r.admission.TagsOf(image) {
+		current, err := r.Preview(ctx, req.For(tag))
+		if err != nil || current.Digest == image.Digest {
+			continue
+		}
+		current.Digest = image.Digest
+		if err := r.inUse.CheckRest(ctx, req.For(tag), current.Found); err != nil {
+			return err
+		}
+	}
+	return nil
 }

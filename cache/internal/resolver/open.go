@@ -18,9 +18,8 @@ func (r *Resolver) Open(ctx context.Context, req Request) (*fetch.Blob, error) {
 		return nil, err
 	}
 	if policy.IsForClient(req) {
-		r.recordChildren(req.Ref, result.Doc)
-		recalls := r.recalls.Current.Load().For(req.Ref.Registry)
-		if err := recalled(req.Ref, r.judge(recalls, result.Doc)); err != nil { // only the content shows whether a part is recalled
+		r.admission.RecordChildren(req.Ref, result.Doc)
+		if err := r.admission.Recalls.CheckManifest(req.Ref, result); err != nil {
 			return nil, err
 		}
 	}
@@ -28,12 +27,14 @@ func (r *Resolver) Open(ctx context.Context, req Request) (*fetch.Blob, error) {
 }
 
 func (r *Resolver) findAdmitted(ctx context.Context, req Request) (store.Result, error) {
-	if policy.IsForClient(req) && !req.Ref.Mutable() { // for a tag, Resolve chooses a digest that is admitted
-		if err := r.checkRules(ctx, req); err != nil {
-			return store.Result{}, err
-		}
+	if !policy.IsForClient(req) || req.Ref.Mutable() { // for a tag, Resolve chooses a digest that is admitted
+		return r.findManifest(ctx, req)
 	}
-	return r.findManifest(ctx, req)
+	if err := r.admission.Check(ctx, req); err != nil {
+		return store.Result{}, err
+	}
+	result, err := r.findManifest(ctx, req)
+	return r.admission.WithRejection(req, result), err
 }
 
 // findManifest returns the manifest of a tag or a digest, with its content.
@@ -59,14 +60,6 @@ func (r *Resolver) resolveAndFetch(ctx context.Context, req Request) (store.Resu
 	return resolved.WithContent(fetched), err
 }
 
-// recordChildren makes sure that an admit rule finds the image of a blob, even after the metadata was lost.
-func (r *Resolver) recordChildren(ref Ref, doc *store.Document) {
-	isPending := r.o.Admit != nil && !doc.IsRecorded.Load()
-	if isPending && r.admitRule(ref) != nil && !doc.IsRecorded.Swap(true) {
-		r.catalog.RecordParts(&doc.Document)
-	}
-}
-
 // Stat returns what a tag or a list resolves to, without fetching a manifest that is not needed for that.
 func (r *Resolver) Stat(ctx context.Context, req Request) (store.Found, error) {
 	req.Reads = false
@@ -79,7 +72,7 @@ func (r *Resolver) Stat(ctx context.Context, req Request) (store.Found, error) {
 		result, err = r.describe(ctx, req)
 	}
 	if err == nil && isTag && policy.IsForClient(req) {
-		err = r.checkNotRecalled(ctx, req.At(result.Digest))
+		err = r.admission.Recalls.Check(ctx, req.At(result.Digest))
 	}
 	return result.Found, err
 }

@@ -35,7 +35,7 @@ const (
 // changes returns a number that grows with every change that could alter a result.
 func (r *Resolver) changes() uint64 {
 	below := r.store.Metadata.Changes() + r.pins.Changes() + r.permissions.Changes() + r.tags.Changes()
-	return below + r.recalls.Change() + r.admissions.history.Change()
+	return below + r.admission.Changes()
 }
 
 // reuse returns the recent result of an equal request, or else that of find. reads says that the result has the manifest's content.

@@ -123,7 +123,7 @@ func (r *Resolver) needsRoute(h *RouteHint) bool {
 		return r.permissions.Access.HasServed(place) || len(r.pins.NamedTags(place)) > 0
 	}
 	d := r.LastNamed(place)
-	return r.inUse.HasServed(place) && r.inUse.IsActive(place) || !d.IsZero() && !r.isEvicted(place.At(d))
+	return r.inUse.HasServed(place) && r.inUse.IsActive(place) || !d.IsZero() && !r.IsEvicted(place.At(d))
 }
 
 // Route returns the route through the places of a name, as a client without credentials of its own takes it.
@@ -144,4 +144,15 @@ func (r *Resolver) IsKnownToExist(req Request) bool {
 	}
 	_, isInManifest := r.fetcher.SizeOf(req)
 	return isInManifest
+}
+
+// IsEvicted reports whether an image has lost its manifest or a layer. Manifests are small, and outlive their layers by far.
+func (r *Resolver) IsEvicted(image Ref) bool {
+	if !r.disk.Holds(image.Digest) {
+		return true
+	}
+	_, blobs := r.catalog.Contents(image.Digest)
+	return slices.ContainsFunc(blobs, func(d Digest) bool {
+		return !r.disk.Holds(d) && r.policy.Keeps(image.Blob(d)) && r.permissions.Access.IsConfirmed(Request{Ref: image.Blob(d)})
+	})
 }

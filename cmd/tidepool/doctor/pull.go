@@ -56,6 +56,9 @@ func (e Examination) pull(ctx context.Context) []Finding {
 				return []Finding{failed}
 			}
 		}
+		if len(s.warnings) > 0 {
+			return []Finding{mild(problem(part, "the pull succeeds; see tidepool why", "%s", strings.Join(s.warnings, "; ")))}
+		}
 		return []Finding{well(part)}
 	}
 }
@@ -83,6 +86,11 @@ func (s *session) step(ctx context.Context, part, what, address string) ([]byte,
 	case res.StatusCode >= http.StatusBadRequest:
 		return nil, problem(part, "the server's log has this request under the ID "+res.Header.Get("X-Request-Id"),
 			"%s is not served (%d): %s", what, res.StatusCode, message(body))
+	}
+	for _, warning := range res.Header.Values("Warning") {
+		if text := strings.Trim(strings.TrimPrefix(warning, "299 - "), `"`); !slices.Contains(s.warnings, text) {
+			s.warnings = append(s.warnings, text)
+		}
 	}
 	return body, well(part)
 }

@@ -40,7 +40,8 @@ type session struct {
 	guessed   string // a HOST:PORT that nobody has announced, so the certificate need not cover it
 	transport *http.Transport
 	token     string
-	untrusted string // a host whose CA this host does not know; clients may have it installed
+	untrusted string   // a host whose CA this host does not know; clients may have it installed
+	warnings  []string // of the responses to a pull
 }
 
 // obstacle is why a client cannot continue.

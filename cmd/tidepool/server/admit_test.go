@@ -28,7 +28,7 @@ func policies(t *testing.T, paths ...string) (all []string) {
 	for _, m := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(page), -1) {
 		all = append(all, strings.NewReplacer(paths...).Replace(m[1]))
 	}
-	if len(all) != 4 {
+	if len(all) != 5 {
 		t.Fatalf("%d policies", len(all))
 	}
 	return all

@@ -27,6 +27,8 @@ type siteSetup struct {
 	prefetch bool
 	pushes   bool // anybody may push under the name of docker.io
 	full     bool // the disks are full of old one-offs
+
+	allowlist bool // only admitted images are served, as with a scanner
 }
 
 func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
@@ -134,6 +136,9 @@ func (s *wholeSite) configuration() string {
 	rule := ""
 	if s.setup.aged {
 		rule += ", age: 3d"
+	}
+	if s.setup.allowlist {
+		rule += ", age: forever, if_none: refuse"
 	}
 	if s.setup.signed {
 		rule += ", signed_by: [{key_file: " + s.signer.file + "}]"

@@ -34,7 +34,7 @@ type agreement struct {
 }
 
 // TestViewsAgreeWithPulls searches for a history after which status, why, /why, ls or the web UI say something else than a real pull gets
-// at some member, or a client gets what it was denied.
+// at some member, a prediction of admit or recall does not come true, or a client gets what it was denied.
 func TestViewsAgreeWithPulls(t *testing.T) {
 	testenv.Slow(t)
 	for i, seed := range tunetest.Seeds(t, 40, agreementRegressions...) {
@@ -43,6 +43,14 @@ func TestViewsAgreeWithPulls(t *testing.T) {
 				testenv.Extended(t)
 			}
 			checkAgreement(t, rand.New(rand.NewPCG(seed, 0)))
+		})
+	}
+	for i, seed := range tunetest.Seeds(t, 100, blockingRegressions...) {
+		bubble(t, fmt.Sprint("blocking=", seed), func(t *testing.T) {
+			if i > 1 {
+				testenv.Extended(t)
+			}
+			checkBlocking(t, rand.New(rand.NewPCG(seed, 1)))
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
@@ -18,23 +19,24 @@ import (
 type Status struct {
 	Schema int `json:"schema"`
 	admin.Build
-	Now       time.Time          `json:"now"`
-	Started   time.Time          `json:"started"`
-	Hits      Hits               `json:"hits"`
-	Saved     SavedStatus        `json:"saved"`
-	Downloads int                `json:"downloads"` // running downloads
-	Disk      TierStatus         `json:"disk"`
-	Memory    TierStatus         `json:"memory"`
-	Bucket    *BucketStatus      `json:"bucket,omitempty"`
-	Deltas    *metrics.Deltas    `json:"deltas,omitempty"`
-	Upstreams []UpstreamStatus   `json:"upstreams"`
-	Pulls     *shares.Pulls      `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
-	Logins    *LoginStatus       `json:"logins,omitempty"` // what has to be done about them
-	Cluster   *ClusterStatus     `json:"cluster,omitempty"`
-	Waiting   []WaitingImage     `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
-	Vanished  *VanishedImages    `json:"vanished,omitempty"` // images that their registries have deleted
-	Outage    *cache.InUseReport `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
-	Nodes     *nodes.Report      `json:"nodes,omitempty"`    // whether a new Kubernetes node could start in one
+	Now       time.Time                 `json:"now"`
+	Started   time.Time                 `json:"started"`
+	Hits      Hits                      `json:"hits"`
+	Saved     SavedStatus               `json:"saved"`
+	Downloads int                       `json:"downloads"` // running downloads
+	Disk      TierStatus                `json:"disk"`
+	Memory    TierStatus                `json:"memory"`
+	Bucket    *BucketStatus             `json:"bucket,omitempty"`
+	Deltas    *metrics.Deltas           `json:"deltas,omitempty"`
+	Upstreams []UpstreamStatus          `json:"upstreams"`
+	Pulls     *shares.Pulls             `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
+	Logins    *LoginStatus              `json:"logins,omitempty"` // what has to be done about them
+	Cluster   *ClusterStatus            `json:"cluster,omitempty"`
+	Waiting   []WaitingImage            `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
+	Rejected  []newimages.RejectedImage `json:"rejected,omitempty"` // by a scanner, but still served
+	Vanished  *VanishedImages           `json:"vanished,omitempty"` // images that their registries have deleted
+	Outage    *cache.InUseReport        `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
+	Nodes     *nodes.Report             `json:"nodes,omitempty"`    // whether a new Kubernetes node could start in one
 
 	Lost      []pins.LostImage `json:"lost,omitempty"`      // pinned and pushed images that this server cannot restore
 	Decisions string           `json:"decisions,omitempty"` // why it may lack some, now or after a restart
@@ -100,8 +102,9 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Logins = part
 		case *ClusterStatus:
 			s.Cluster = part
-		case []WaitingImage:
-			s.Waiting = part
+		case newimages.Status:
+			s.Waiting = part.Waiting
+			s.Rejected = part.Rejected
 		case *VanishedImages:
 			s.Vanished = part
 		case *cache.InUseReport:

@@ -137,3 +137,15 @@ func TestTagMovedFollowsWhatClientsGet(t *testing.T) {
 		heard(apps+"/a:2 true", apps+"/a:3 true")
 	})
 }
+
+func TestHealthReportsAFailingWebhook(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		o.PutImage(repo, "1", origintest.Spec{})
+		w := inBubble(t, o, plan{file: quarantineAll + "\nwebhooks: [{url: 'http://hooks.test/', events: [image.held]}]"})
+		w.get(manifestPath("1")).is(t, http.StatusForbidden)
+		health := w.admin("/healthz?verbose")
+		health.is(t, http.StatusOK)
+		health.includes(t, "[~] webhooks[0]: events are not being delivered")
+	})
+}

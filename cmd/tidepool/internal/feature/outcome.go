@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ type DryRun struct {
 	Platform string         `json:"platform,omitempty"`
 	// Within limits the wait for each name's upstream. It is optional.
 	Within time.Duration `json:"within,omitempty"`
+	// Recalls are supposed to be in the list already.
+	Recalls []cache.Recall `json:"recalls,omitempty"`
 }
 
 // Outcome is the result of a dry run. All views describe this, and decide nothing themselves.
@@ -39,7 +42,7 @@ type Outcome struct {
 	Message  string          `json:"message,omitempty"`   // of the failure
 }
 
-// The kinds of failure. The first four are also the states of a tag that resolves to an earlier image or to a kept copy.
+// The kinds of failure. The first five are also the states of a tag that resolves to an earlier image or to a kept copy.
 const (
 	Recalled        = "recalled"
 	Quarantined     = "quarantined"
@@ -99,12 +102,30 @@ func (o Outcome) State() string {
 		return Recalled
 	case o.Reason.Is(content.NewerWaits):
 		return Quarantined
+	case o.Reason.Is(content.NewerUnsigned):
+		return Unsigned
 	case o.Reason.Is(content.NewerUnavailable):
 		return Unavailable
 	case o.Reason.IsVanished():
 		return DeletedUpstream
 	}
 	return ""
+}
+
+// Cause returns why a tag does not resolve to its upstream's digest; empty: it does.
+func (o Outcome) Cause() content.Cause { return cmp.Or(o.Reason, &content.Reason{}).Cause }
+
+// Rejection returns a scanner's rejection of the image that clients get; empty: there is none, or the pull fails.
+func (o Outcome) Rejection() string {
+	if o.Reason == nil || o.Failure != "" {
+		return ""
+	}
+	return o.Reason.Rejected
+}
+
+// IsBlocked reports whether a recall or an admit rule denies the pull.
+func (o Outcome) IsBlocked() bool {
+	return o.Failure == Recalled || o.Failure == Quarantined || o.Failure == Unsigned
 }
 
 // Fails reports whether the pull is known to fail.
@@ -122,7 +143,8 @@ func (h *Host) DryRun(ctx context.Context, q DryRun, timeout time.Duration, sile
 	var requests sync.WaitGroup
 	for owner, at := range positions {
 		requests.Go(func() {
-			part := DryRun{Mode: q.Mode, Platform: q.Platform, Within: q.Within}
+			part := q
+			part.Names = nil
 			for _, i := range at {
 				part.Names = append(part.Names, q.Names[i])
 			}
@@ -161,6 +183,9 @@ func (h *Host) AnswerDryRun(ctx context.Context, q DryRun) (all []Outcome, err e
 	}
 	ctx = content.WithRequester(ctx, &content.Requester{Agent: "why", Purpose: content.ToInspect})
 	ctx = content.WithDryRun(content.WithRuntime(ctx), q.Mode, q.Platform)
+	if len(q.Recalls) > 0 {
+		ctx = h.Admission().SupposeRecalls(ctx, q.Recalls)
+	}
 	for _, name := range q.Names {
 		o := OutcomeOf(h.statWithin(ctx, name, q.Within))
 		isThis := func(t cache.HeldBackTag) bool { return t.Image == name.String() }

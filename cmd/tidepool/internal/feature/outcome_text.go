@@ -6,12 +6,32 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// Sentence describes the outcome for a name, without a period. isHosted says that its registry has no upstream.
-func (o Outcome) Sentence(name content.Ref, isHosted bool) string {
+// Sentences describes the outcome for a name, without periods. isHosted says that its registry has no upstream.
+func (o Outcome) Sentences(name content.Ref, isHosted bool) []string {
+	return append([]string{o.summary(name, isHosted)}, o.Caveats(name)...)
+}
+
+// Caveats returns what an operator should know about the image that clients get, as sentences without periods.
+func (o Outcome) Caveats(name content.Ref) (all []string) {
+	if o.Failure == "" && o.Reason != nil && o.Reason.Early {
+		all = append(all, "The image that clients get is not quarantined although it is new, because the tag has no older image to serve. "+
+			"An earlier image counts only if the tag pointed to it for 12 hours")
+	}
+	if o.Rejection() != "" {
+		all = append(all, "The image that clients get is still served although it was "+o.Rejection()+". To block it, run "+
+			RecallCommand(name.At(o.Digest).String()))
+	}
+	return all
+}
+
+// RecallCommand returns the command that blocks an image which a scanner has rejected.
+func RecallCommand(image string) string { return "tidepool recall " + image + " --because REASON" }
+
+func (o Outcome) summary(name content.Ref, isHosted bool) string {
 	switch {
 	case o.Failure == Unknown:
 		return "Only a pull can tell, because the image or its signature has yet to be fetched from " + name.Registry
-	case o.Failure == Recalled, o.Failure == Quarantined, o.Failure == Unsigned:
+	case o.IsBlocked():
 		return "A pull is denied: " + o.Message
 	case o.Fails():
 		return "A pull fails: " + o.Message
@@ -19,7 +39,7 @@ func (o Outcome) Sentence(name content.Ref, isHosted bool) string {
 		return "A digest always refers to the same image"
 	case isHosted && o.State() == "":
 		return "The tag was pushed or imported here, and has no upstream"
-	case o.Reason != nil:
+	case o.Cause() != "":
 		return Describe(name, o.Reason)
 	case o.Moved:
 		return "The tag has moved at " + cmp.Or(o.Endpoint, name.Registry) + ". The next pull fetches the new image if the pull rate limit allows it"
@@ -45,6 +65,8 @@ func Describe(tag content.Ref, r *content.Reason) string {
 		return earlier + "is quarantined until " + r.Time.UTC().Format("2006-01-02 15:04 UTC") + detail
 	case content.NewerRecalled:
 		return earlier + "was recalled" + detail
+	case content.NewerUnsigned:
+		return earlier + "is admitted, but not signed"
 	case content.NewerUnavailable:
 		return earlier + "is not fully cached and " + tag.Registry + " cannot supply it at present"
 	case content.TagDeleted:

@@ -142,12 +142,17 @@ var importRules = []importRule{
 		"cache/internal/policy", "cache/internal/store", "cache/internal/vanished", "cache/system", "cache/internal/waiting",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
 		"it knows what registries name, and the admit rules only as Rules"},
-	{"cache/internal/resolver", []string{
-		"cache/content", "cache/internal/admission", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/disk",
-		"cache/internal/fetch", "cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed", "cache/internal/manifest",
-		"cache/internal/permission", "cache/internal/policy", "cache/internal/recall", "cache/internal/store", "cache/internal/tags",
-		"cache/merge", "cache/signature", "cache/system",
+	{"cache/internal/admit", []string{
+		"cache/content", "cache/internal/admission", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/fetch",
+		"cache/internal/hosted", "cache/internal/keyed", "cache/internal/manifest", "cache/internal/permission", "cache/internal/policy",
+		"cache/internal/recall", "cache/internal/store", "cache/internal/tags", "cache/merge", "cache/signature", "cache/system",
 	}, []string{"github.com/hashicorp/golang-lru/v2", "go.uber.org/zap"},
+		"it applies admit rules and recalls, and knows the resolver only as Manifests"},
+	{"cache/internal/resolver", []string{
+		"cache/content", "cache/internal/admit", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch",
+		"cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed", "cache/internal/permission", "cache/internal/policy",
+		"cache/internal/store", "cache/internal/tags",
+	}, []string{"go.uber.org/zap"},
 		"it decides which digest a client gets, and takes no pushes"},
 	{"cache/internal/cleanup", []string{
 		"cache/content", "cache/internal/catalog", "cache/internal/disk", "cache/internal/fetch", "cache/internal/hosted",
@@ -156,7 +161,7 @@ var importRules = []importRule{
 	}, []string{"go.uber.org/zap"},
 		"it deletes, and decides on no pull"},
 	{"cache", []string{
-		"cache/internal/inflight",
+		"cache/internal/admit", "cache/internal/inflight",
 		"cache/content", "cache/internal/bounded", "cache/internal/catalog", "cache/internal/cleanup", "cache/internal/delta",
 		"cache/internal/delta/earlier", "cache/internal/delta/receiver", "cache/internal/delta/sender", "cache/internal/disk",
 		"cache/internal/download", "cache/internal/fetch", "cache/internal/hosted", "cache/internal/inuse", "cache/internal/keyed",

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,6 +66,9 @@ func showHistory(out io.Writer, doc server.History) error {
 			if was.Admitted != "" {
 				stored += "; admitted: " + was.Admitted
 			}
+			if was.Rejected != "" {
+				stored += "; " + stillServed(p.Image, was.Digest, was.Rejected)
+			}
 			table.Row(name, was.Since.UTC().Format(time.RFC3339), was.Digest, stored)
 		}
 	}
@@ -73,4 +77,10 @@ func showHistory(out io.Writer, doc server.History) error {
 		_, err = fmt.Fprintln(out, "This may be incomplete:", why)
 	}
 	return err
+}
+
+// stillServed is the note on one of a tag's images that a scanner has rejected.
+func stillServed(tag, digest, rejection string) string {
+	repository := tag[:max(0, strings.LastIndexByte(tag, ':'))]
+	return "still served although " + rejection + "; to block it: tidepool recall " + repository + "@" + digest + " --because REASON"
 }

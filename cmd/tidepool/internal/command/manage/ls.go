@@ -85,7 +85,11 @@ func showImages(out io.Writer, list server.Images) error {
 		if !i.Pulled.IsZero() {
 			pulled = i.Pulled
 		}
-		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, noteOn(i.State, i.Fails))
+		note := noteOn(i.State, i.Fails)
+		if i.Rejected != "" {
+			note = strings.TrimPrefix(note+"; "+stillServed(i.Image, i.Digest, i.Rejected), "; ")
+		}
+		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, note)
 	}
 	if err := table.Flush(); err != nil {
 		return err

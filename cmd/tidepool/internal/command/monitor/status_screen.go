@@ -33,6 +33,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.heldBack(s)
 	p.logins(s.Logins, s.Now)
 	p.waiting(s.Waiting)
+	p.rejected(s)
 	p.losses(s)
 	p.vanished(s.Vanished)
 	p.outage(s)
@@ -126,6 +127,16 @@ func (p page) waiting(all []server.WaitingImage) {
 			gives += " (" + x.Scan.String() + ")"
 		}
 		p.values(m, x.Image, from, gives)
+	}
+}
+
+// rejected shows the images that a scanner has rejected but that nothing blocks.
+func (p page) rejected(s server.Status) {
+	if len(s.Rejected) > 0 {
+		p.head("REJECTED BUT STILL SERVED")
+	}
+	for _, x := range s.Rejected {
+		p.row(bad, x.Scan.String()+"; to block it: tidepool recall "+x.Image+" --because REASON")
 	}
 }
 

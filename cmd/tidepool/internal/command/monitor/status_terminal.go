@@ -62,6 +62,7 @@ func (o overview) sections() []section {
 		{func(p page) { p.heldBack(s) }, true},
 		{func(p page) { p.logins(s.Logins, s.Now) }, false},
 		{func(p page) { p.waiting(s.Waiting) }, false},
+		{func(p page) { p.rejected(s) }, false},
 		{func(p page) { p.vanished(s.Vanished) }, false},
 		{func(p page) { p.atRisk(s) }, false},
 		{func(p page) { p.nodes(s.Nodes) }, false},

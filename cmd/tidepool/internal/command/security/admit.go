@@ -23,6 +23,7 @@ func admitCmd() *cobra.Command {
 		Short: "Release a quarantined image early",
 		Long: `Release a quarantined image early, on all cluster members. The rules under admit quarantine images that have not been known for long
 enough. For a tag, the command admits the digest that the upstream reports now, and no later one. A recalled image stays blocked.
+The command fails for an unsigned image, and for one that would replace a working image but cannot be fetched.
 
 With --dry-run, the command explains what a client gets when it pulls the image, and changes nothing.`,
 		Example: "  tidepool admit nginx:1.29.4 --because \"fixes CVE-2026-1234\"\n  tidepool admit nginx:1.29.4 --dry-run",
@@ -79,7 +80,7 @@ func showAdmitted(out io.Writer, doc server.Admitted) error {
 	}
 	switch {
 	case doc.Refused != "":
-		lines = append(lines, "clients are denied: "+cli.Printable(doc.Refused))
+		lines = append(lines, "pulls fail: "+cli.Printable(doc.Refused))
 	case doc.Served != doc.Digest:
 		lines = append(lines, "clients get "+cli.Printable(doc.Served))
 	default:
@@ -87,6 +88,9 @@ func showAdmitted(out io.Writer, doc server.Admitted) error {
 	}
 	if doc.Served != doc.Digest && !doc.From.IsZero() {
 		lines = append(lines, "they get the new image from "+doc.From.UTC().Format(time.DateTime)+" UTC, or after tidepool admit")
+	}
+	for _, reason := range doc.Reasons {
+		lines = append(lines, cli.Printable(reason))
 	}
 	_, err := fmt.Fprintln(out, strings.Join(lines, "\n  "))
 	return err

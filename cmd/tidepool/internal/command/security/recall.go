@@ -25,8 +25,8 @@ func recallCmd() *cobra.Command {
 		Use:   "recall [IMAGE@DIGEST… | IMAGE:TAG… | -f FILE]",
 		Short: "Block a malicious or vulnerable image for all pulls through tidepool",
 		Long: `Stop serving an image, on all cluster members: the manifest with this digest, its platforms, indexes that contain it, and
-layers that no other image needs. Its tags roll back to their most recent earlier digest that is stored. Clients see the reason. Pins and rules
-such as fresh: forever do not override a recall, and the image cannot be pushed or imported.
+layers that no other image needs. Its tags roll back to their most recent earlier digest that is stored and that the admit rules allow.
+Clients see the reason. Pins and rules such as fresh: forever do not override a recall, and the image cannot be pushed or imported.
 
 ` + bypassWarning + `
 
@@ -106,7 +106,7 @@ func recallBy(cmd *cobra.Command, find cli.AdminFinder, o recalls.Order, asJSON 
 	}
 	done := "recalled"
 	if o.Undo {
-		done = "served again"
+		done = "released from their recall"
 	}
 	err = cli.Failures(cmd.ErrOrStderr(), answer.Images, done, func(i server.RecalledImage) (string, string) { return i.Image, i.Error })
 	if err != nil || o.DryRun {
@@ -143,9 +143,9 @@ func showRecalled(out io.Writer, doc server.Recalled, o recalls.Order) error {
 	state := "blocked"
 	switch {
 	case o.Undo && o.DryRun:
-		state = "would be served again"
+		state = "would no longer be recalled"
 	case o.Undo:
-		state = "served again"
+		state = "no longer recalled"
 	case o.DryRun:
 		state = "would be blocked"
 	}
@@ -163,7 +163,7 @@ func showRecalled(out io.Writer, doc server.Recalled, o recalls.Order) error {
 		fmt.Fprintln(out, text)
 	}
 	for _, tag := range doc.Tags {
-		now := "no earlier digest is stored, so pulls are denied unless the upstream has another one"
+		now := "no other image can be served, so pulls fail until the upstream has one"
 		if tag.Now != "" {
 			now = "now resolves to " + tag.Now
 		}

@@ -172,7 +172,7 @@ func (v *viewer) markStored(ctx context.Context, image content.Ref, platforms []
 
 // historyOf returns the digests that a tag has had, as all members know them.
 func (v *viewer) historyOf(ctx context.Context, ref content.Ref) HistoryPlace {
-	doc, err := v.history(func(string) (content.Ref, []content.Ref, error) { return ref, []content.Ref{ref}, nil }, "")
+	doc, err := v.history(ctx, func(string) (content.Ref, []content.Ref, error) { return ref, []content.Ref{ref}, nil }, "")
 	if err != nil { // a digest has no history
 		return HistoryPlace{}
 	}

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,10 +37,11 @@ type HistoryVersion struct {
 	Served   bool      `json:"served,omitempty"`   // in place of what the registry names
 	From     time.Time `json:"from,omitzero"`      // when it is served, because it is new
 	Admitted string    `json:"admitted,omitempty"` // why an operator has admitted it
+	Rejected string    `json:"rejected,omitempty"` // a scanner's rejection of it, if it is still served
 }
 
 // history returns the digests that a tag had, for each of its names.
-func (s *service) history(find feature.Find, text string) (History, error) {
+func (s *service) history(ctx context.Context, find feature.Find, text string) (History, error) {
 	ref, places, err := find(text)
 	if err == nil && ref.Tag == "" {
 		err = fmt.Errorf("%q is not a tag: only tags have a history, such as alpine:3", text)
@@ -52,11 +54,12 @@ func (s *service) history(find feature.Find, text string) (History, error) {
 	answered := -1
 	for i, at := range places {
 		one := HistoryPlace{Image: at.String(), Was: []HistoryVersion{}}
-		waits := s.Store.HeldTag(at)
+		served, newest, until := s.substitution(ctx, at)
 		for _, was := range s.Store.History(at) {
-			v := HistoryVersion{Digest: was.Digest.String(), Since: was.Since.UTC(), Held: s.Store.Holds(was.Digest), Served: was.Digest == waits.Served}
-			if was.Digest == waits.Newest {
-				v.From = waits.From.UTC()
+			v := HistoryVersion{Digest: was.Digest.String(), Since: was.Since.UTC(), Held: s.Store.Holds(was.Digest), Served: was.Digest == served,
+				Rejected: s.Admission().RejectedButServed(at.At(was.Digest))}
+			if was.Digest == newest {
+				v.From = until
 			}
 			if x := s.Store.AdmissionOf(at.At(was.Digest)).Admitted; x != nil {
 				v.Admitted = x.Because
@@ -79,6 +82,20 @@ func (s *service) history(find feature.Find, text string) (History, error) {
 		doc.Places[answered].Answered = true
 	}
 	return doc, nil
+}
+
+// substitution returns the earlier image that a tag resolves to, if any, and the newest one with the end of its quarantine. It asks no other
+// member, because mergeHistory prefers the owner's history.
+func (s *service) substitution(ctx context.Context, tag content.Ref) (served, newest content.Digest, until time.Time) {
+	outcomes, _ := s.AnswerDryRun(ctx, feature.DryRun{Names: []content.Ref{tag}, Mode: content.AsLastSeen}) // the mode is valid
+	o := outcomes[0]
+	if o.Reason == nil || o.Reason.Newest.IsZero() {
+		return served, o.Digest, o.Until
+	}
+	if !o.Fails() {
+		served = o.Digest
+	}
+	return served, o.Reason.Newest, o.Until
 }
 
 // mergeHistory uses the history of the member that has asked the registry last: it owns the tag. Others may know what was before.

@@ -53,9 +53,9 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	find, findImported := feature.Finder(l.Config), feature.ImportedFinder(l.Config)
 	history := func(req *http.Request) (History, error) {
 		image := req.URL.Query().Get("image")
-		doc, err := s.history(find, image)
+		doc, err := s.history(req.Context(), find, image)
 		if err != nil { // a registry that is not configured counts if it has this image, perhaps at another member
-			if imported, e := s.history(findImported, image); e == nil && (s.Cluster != nil || len(imported.Places[0].Was) > 0) {
+			if imported, e := s.history(req.Context(), findImported, image); e == nil && (s.Cluster != nil || len(imported.Places[0].Was) > 0) {
 				return imported, nil
 			}
 		}

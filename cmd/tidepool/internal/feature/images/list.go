@@ -30,8 +30,9 @@ type StoredImage struct {
 	Pinned    bool      `json:"pinned"`
 	Pushed    bool      `json:"pushed"`
 	Pulled    time.Time `json:"last_pull,omitzero"`
-	State     string    `json:"state,omitempty"` // see feature.Outcome.State
-	Fails     bool      `json:"fails,omitempty"` // otherwise, a new node gets Digest
+	State     string    `json:"state,omitempty"`    // see feature.Outcome.State
+	Fails     bool      `json:"fails,omitempty"`    // otherwise, a new node gets Digest
+	Rejected  string    `json:"rejected,omitempty"` // a scanner's rejection of Digest, which is still served
 }
 
 // images returns the first stored images whose names contain a text.

@@ -147,6 +147,7 @@ components:
               last_pull: {type: string, format: date-time}
               state: {$ref: "#/components/schemas/ImageState"}
               fails: {type: boolean, description: "Pulls of the tag fail. Otherwise, digest is what a new node gets."}
+              rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
     ImageDetails:
       type: object
       additionalProperties: false
@@ -222,6 +223,7 @@ components:
               served: {type: boolean}
               from: {type: string, format: date-time}
               admitted: {type: string}
+              rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
         pullers:
           type: array
           description: >-

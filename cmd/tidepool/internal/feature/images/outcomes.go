@@ -3,6 +3,7 @@ package images
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -21,7 +22,7 @@ type serving struct {
 }
 
 func (s *service) servingOf(name content.Ref, o feature.Outcome) serving {
-	x := serving{State: o.State(), Reason: o.Sentence(name, s.Live().Hosted(name.Registry)) + ".", Until: o.Until}
+	x := serving{State: o.State(), Reason: strings.Join(o.Sentences(name, s.Live().Hosted(name.Registry)), ". ") + ".", Until: o.Until}
 	if !o.Fails() {
 		x.Digest = o.Digest.String()
 	}
@@ -49,4 +50,5 @@ func (i *StoredImage) show(o feature.Outcome) {
 	i.Digest = o.Digest.String()
 	i.State = o.State()
 	i.Fails = o.Fails()
+	i.Rejected = o.Rejection()
 }

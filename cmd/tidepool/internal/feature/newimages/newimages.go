@@ -120,11 +120,9 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 			return rule != nil && rule.HasExceptions && exceptions[rule.Name](client)
 		}
 	}
-	if next != nil {
-		r.Proxy.Store = explainedStore{s.Store, s}
-	}
 	r.Begin(func() {
 		if next != nil {
+			s.Admission().FollowScans(s)
 			s.Store.BeginRules(l.Config.AdmitNames(), next)
 		}
 		s.use(next)

@@ -71,6 +71,7 @@ components:
         schema: {$ref: "#/components/schemas/Schema"}
         image: {type: string}
         scan: {$ref: "#/components/schemas/Scan"}
+        served: {type: boolean, description: Clients get the image despite the report.}
     Admitted:
       type: object
       additionalProperties: false
@@ -85,6 +86,7 @@ components:
         refused: {type: string, description: Why pulls are denied.}
         from: {type: string, format: date-time, description: When the quarantine ends automatically.}
         silent: {type: array, items: {type: string}, description: Members that have not been notified yet.}
+        reasons: {type: array, items: {type: string}, description: Explanations for people.}
     Status:
       properties:
         waiting:
@@ -101,4 +103,14 @@ components:
               from: {type: string, format: date-time, description: "When clients will get the newest digest. If absent, only after it is admitted."}
               rule: {type: string}
               dry_run: {type: boolean, description: Clients get the newest digest despite the rule.}
+              scan: {$ref: "#/components/schemas/Scan"}
+        rejected:
+          type: array
+          description: Up to 100 images that a scanner has rejected but that are still served.
+          items:
+            type: object
+            additionalProperties: false
+            required: [image, scan]
+            properties:
+              image: {type: string}
               scan: {$ref: "#/components/schemas/Scan"}

@@ -34,8 +34,9 @@ type Admitted struct {
 	Admitted bool      `json:"admitted"`         // the digest was admitted by this order
 	Served   string    `json:"served,omitempty"` // what clients get; "": nothing
 	Refused  string    `json:"refused,omitempty"`
-	From     time.Time `json:"from,omitzero"`    // when clients get the digest without an order
-	Silent   []string  `json:"silent,omitempty"` // members that were not told yet
+	From     time.Time `json:"from,omitzero"`     // when clients get the digest without an order
+	Silent   []string  `json:"silent,omitempty"`  // members that were not told yet
+	Reasons  []string  `json:"reasons,omitempty"` // sentences for people
 }
 
 // order admits an image for an operator. In a cluster, the member that owns the tag knows what its registry names.
@@ -56,38 +57,71 @@ func (s *service) order(ctx context.Context, o Order, find feature.Find) (Admitt
 		o.Here = true
 		return node.PassOn[Admitted](ctx, s.Cluster, owner, admitPath, o)
 	}
+	dryRun := content.WithDryRun(ctx, content.Probing, "")
 	if o.DryRun {
-		ctx = content.WithDryRun(ctx, content.Probing, "")
+		ctx = dryRun
 	}
 	x, err := s.Store.Explain(ctx, at)
-	if err == nil && !o.DryRun {
-		x, err = s.admit(ctx, at, x, cache.AdmissionException{At: time.Now().UTC(), Because: o.Because, By: o.By})
-	}
 	if err != nil {
 		return Admitted{}, err
 	}
-	doc := Admitted{Schema: feature.Schema, Image: at.String(), Digest: x.Newest.String(), Rule: x.Rule, Admitted: !o.DryRun,
-		Served: x.Served.String(), From: x.From.UTC()}
-	if x.Refused != nil {
-		doc.Refused = x.Refused.Error()
-	}
-	if !o.DryRun {
+	doc := Admitted{Schema: feature.Schema, Image: at.String(), Digest: x.Newest.String(), Rule: x.Rule, Admitted: !o.DryRun}
+	image := at.At(x.Newest)
+	scan := s.scanOf(image)
+	obstacle := s.checkAdmission(ctx, image, x.Rule)
+	switch {
+	case o.DryRun:
+		doc.From = x.From.UTC()
+		if obstacle != nil && x.Rule != "" {
+			doc.Reasons = append(doc.Reasons, obstacle.Error())
+		}
+	case obstacle != nil:
+		return Admitted{}, obstacle
+	default:
+		why := cache.AdmissionException{At: shared.Later(s.Now(), s.lastVerdict(image)), Because: o.Because, By: o.By}
+		if err := s.Store.Admit(image, why); err != nil {
+			return Admitted{}, err
+		}
 		doc.Silent = s.list.Tell(ctx)
+		_, _ = s.Store.Stat(ctx, at) // so that the metrics stop counting it as withheld
 	}
+	doc.describe(at, feature.OutcomeOf(s.Store.Stat(content.WithRuntime(dryRun), at)), scan)
 	return doc, nil
 }
 
-// admit admits the newest digest of x, and returns what clients get then.
-func (s *service) admit(ctx context.Context, at content.Ref, x cache.Explanation, why cache.AdmissionException) (cache.Explanation, error) {
-	if x.Rule == "" {
-		return x, fmt.Errorf("%s: no rule quarantines images of this repository", at)
+// checkAdmission returns why an image cannot be admitted now.
+func (s *service) checkAdmission(ctx context.Context, image content.Ref, rule string) error {
+	if rule == "" {
+		return fmt.Errorf("%s: no rule quarantines images of this repository", image)
 	}
-	if errors.Is(x.Refused, content.ErrUnsigned) {
-		return x, fmt.Errorf("%w. Admitting an image waives its age but not its signature: sign the image, or add a rule for its repository before %s",
-			x.Refused, x.Rule)
+	switch err := s.Admission().CheckAdmission(ctx, image); {
+	case errors.Is(err, content.ErrUnsigned):
+		return fmt.Errorf("%w. Admitting an image waives its age but not its signature: sign the image, or add a rule for its repository before %s",
+			err, rule)
+	case err != nil:
+		return fmt.Errorf("admitting it now would make pulls fail: %w. Clients keep getting the earlier image; try again when the registry is back", err)
 	}
-	if err := s.Store.Admit(at.At(x.Newest), why); err != nil {
-		return x, err
+	return nil
+}
+
+// describe adds the outcome of the next pull, and the last scan of the image unless the outcome has it.
+func (doc *Admitted) describe(name content.Ref, next feature.Outcome, scan *Scan) {
+	doc.Refused = next.Message
+	if next.Failure == "" {
+		doc.Served = next.Digest.String()
 	}
-	return s.Store.Explain(ctx, at)
+	if state := next.State(); state == feature.Recalled || state == feature.Unsigned { // waiting does not help
+		doc.From = time.Time{}
+	}
+	switch {
+	case next.Failure != "":
+	case next.Cause() != "":
+		doc.Reasons = append(doc.Reasons, feature.Describe(name, next.Reason))
+	case doc.Served != doc.Digest:
+		doc.Reasons = append(doc.Reasons, "The tag has moved, but clients get the cached image until its TTL expires")
+	}
+	doc.Reasons = append(doc.Reasons, next.Caveats(name)...)
+	if scan != nil && scan.State == rejected && !strings.Contains(doc.Refused+strings.Join(doc.Reasons, ""), scan.String()) {
+		doc.Reasons = append(doc.Reasons, "It was "+scan.String())
+	}
 }

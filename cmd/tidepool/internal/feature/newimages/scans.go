@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 )
 
 // A scanner reports what has become of a quarantined image, so that the developer who is refused learns whether to wait. A report only
@@ -26,8 +26,10 @@ const (
 	maxBecause      = 500
 )
 
+const rejected = "rejected"
+
 // scanStates has the words for each state that a scanner may report.
-var scanStates = map[string]string{"scanning": "being scanned", "failed": "the scan failed", "rejected": "rejected by the scan"}
+var scanStates = map[string]string{"scanning": "being scanned", "failed": "the scan failed", rejected: "rejected by the scan"}
 
 // Scan is a scanner's last report about an image.
 type Scan struct {
@@ -79,10 +81,10 @@ func (q quarantined) isExpired(now time.Time) bool {
 	return now.Sub(q.Refused) > keepQuarantined && now.Sub(q.Scan.At) > keepQuarantined
 }
 
-// record merges an entry into the list, and drops those that have expired.
+// record merges an entry into the list, and drops those that have expired. A rejection stays for as long as its image is served.
 func (s *service) record(q quarantined) {
 	for _, old := range s.quarantine.All() {
-		if old.isExpired(s.Now()) {
+		if old.isExpired(s.Now()) && !s.isRejectedButServed(old) {
 			s.quarantine.Forget(old.Key())
 		}
 	}
@@ -99,6 +101,37 @@ func (s *service) scanOf(image content.Ref) *Scan {
 	return nil
 }
 
+func (s *service) isRejectedButServed(q quarantined) bool {
+	return q.Scan.State == rejected && s.Admission().RejectedButServed(q.ref()) != ""
+}
+
+// Report implements feature.Scans.
+func (s *service) Report(image content.Ref) (text string, rejectedAt time.Time) {
+	switch scan := s.scanOf(image); {
+	case scan == nil:
+		return "", time.Time{}
+	case scan.State == rejected:
+		return scan.String(), scan.At
+	default:
+		return scan.String(), time.Time{}
+	}
+}
+
+// Change implements feature.Scans.
+func (s *service) Change() uint64 { return s.quarantine.Change() }
+
+// lastVerdict returns when an image was last scanned or admitted. The next verdict must be dated later, although the clock of the member
+// that dated this one may be ahead.
+func (s *service) lastVerdict(image content.Ref) (last time.Time) {
+	if scan := s.scanOf(image); scan != nil {
+		last = scan.At
+	}
+	if admitted := s.Store.AdmissionOf(image).Admitted; admitted != nil && admitted.At.After(last) {
+		last = admitted.At
+	}
+	return last
+}
+
 // ScanOrder is the body of POST /api/v1/scan.
 type ScanOrder struct {
 	Image   string `json:"image"`
@@ -111,6 +144,7 @@ type Scanned struct {
 	Schema int    `json:"schema"`
 	Image  string `json:"image"`
 	Scan   Scan   `json:"scan"`
+	Served bool   `json:"served,omitempty"` // clients get the image regardless, because it was admitted or is old enough
 }
 
 // reportScan records a scanner's report. It waits briefly for the other members; a silent one gets it later.
@@ -124,61 +158,17 @@ func (s *service) reportScan(ctx context.Context, o ScanOrder, find feature.Find
 	case scanStates[o.State] == "":
 		return Scanned{}, fmt.Errorf("%.40q is not a state: write scanning, failed or rejected", o.State)
 	}
-	q := entryOf(places[0])
-	because := strings.ToValidUTF8(o.Because[:min(len(o.Because), maxBecause)], "")
-	q.Scan = Scan{o.State, strings.TrimSpace(content.OneLine(because)), s.Now().UTC()}
-	if last := s.scanOf(places[0]); last != nil && !q.Scan.At.After(last.At) { // another member's clock may be ahead
-		q.Scan.At = last.At.Add(1)
+	image := places[0]
+	q, _ := s.quarantine.Get(entryOf(image).Key())
+	if o.State == rejected || !s.isRejectedButServed(q) { // a rescan without a result must not hide that
+		because := strings.ToValidUTF8(o.Because[:min(len(o.Because), maxBecause)], "")
+		q = entryOf(image)
+		q.Scan = Scan{o.State, strings.TrimSpace(content.OneLine(because)), shared.Later(s.Now(), s.lastVerdict(image))}
+		s.record(q)
+		s.quarantine.Tell(ctx)
 	}
-	s.record(q)
-	s.quarantine.Tell(ctx)
-	return Scanned{feature.Schema, places[0].String(), q.Scan}, nil
-}
-
-// explainedStore is the cache as clients see it: its refusals and warnings include the scanner's report.
-type explainedStore struct {
-	*cache.Cache
-	service *service
-}
-
-func (e explainedStore) Stat(ctx context.Context, ref content.Ref) (cache.Found, error) {
-	found, err := e.Cache.Stat(ctx, ref)
-	found.Reason = e.explainEarlier(ref, found.Reason)
-	return found, e.explainRefusal(ref, err)
-}
-
-func (e explainedStore) Open(ctx context.Context, ref content.Ref, want content.Want) (*cache.Blob, error) {
-	b, err := e.Cache.Open(ctx, ref, want)
-	if err == nil {
-		b.Reason = e.explainEarlier(ref, b.Reason)
-	}
-	return b, e.explainRefusal(ref, err)
-}
-
-func (e explainedStore) explainEarlier(tag content.Ref, r *content.Reason) *content.Reason {
-	if !r.Is(content.NewerWaits) {
-		return r
-	}
-	scan := e.service.scanOf(tag.At(r.Newest))
-	if scan == nil {
-		return r
-	}
-	explained := *r // r is shared
-	explained.Detail = scan.String()
-	return &explained
-}
-
-func (e explainedStore) explainRefusal(ref content.Ref, err error) error {
-	refusal, isNew := errors.AsType[*content.NewError](err)
-	if !isNew {
-		return err
-	}
-	image := ref
-	if ref.Tag != "" {
-		image = ref.At(e.HeldTag(ref).Newest)
-	}
-	if scan := e.service.scanOf(image); scan != nil {
-		return fmt.Errorf("%s: %s; %w", ref, scan, refusal) // the report first, because clients cut the message
-	}
-	return err
+	pull := feature.DryRun{Names: []content.Ref{image}, Mode: content.Probing, Within: shared.Timeout}
+	next := s.DryRun(ctx, pull, 2*shared.Timeout, nil)[0]
+	isServed := next.Failure == "" || !next.IsBlocked() && s.isRejectedButServed(q) // an outage does not hold it back for long
+	return Scanned{feature.Schema, image.String(), q.Scan, isServed}, nil
 }

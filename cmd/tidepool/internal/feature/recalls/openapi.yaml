@@ -91,7 +91,7 @@ components:
             properties:
               image: {type: string}
               was: {type: string, description: The recalled digest.}
-              now: {type: string, description: The digest that clients get instead. Absent if no earlier one is stored.}
+              now: {type: string, description: The digest that clients get instead. Absent if pulls fail.}
     Recalls:
       type: object
       additionalProperties: false

@@ -32,7 +32,7 @@ type Recalled struct {
 	Silent    []string        `json:"silent,omitempty"` // members that have not confirmed it
 	Images    []RecalledImage `json:"images"`
 
-	Tags []cache.RecalledTag `json:"tags,omitempty"` // that stand for one of the images
+	Tags []cache.RecalledTag `json:"tags,omitempty"` // that point or resolve to one of the images
 }
 
 // RecalledImage is an image that is recalled, or is not any more.
@@ -72,6 +72,7 @@ func (s *service) recall(ctx context.Context, o Order, find feature.Find) (Recal
 	if err := x.run(ctx, places); err != nil {
 		return answer, err
 	}
+	x.predict(ctx)
 	answer.Silent, answer.Confirmed, answer.Tags = x.silent, x.confirmed(), x.tags
 	known := map[string]cache.Recall{}
 	for _, record := range x.records {

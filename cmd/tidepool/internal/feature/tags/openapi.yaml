@@ -65,7 +65,7 @@ components:
         cause:
           type: string
           description: The main reason, for scripts. Later versions may add values.
-          enum: [current, digest, hosted, immutable, moved, stale, uncached, missing, withheld, failed, waits, recalled, unavailable, deleted, refused, set]
+          enum: [current, digest, hosted, immutable, moved, stale, uncached, missing, withheld, failed, waits, recalled, unsigned, unavailable, deleted, refused, set]
         checked: {type: string, format: date-time, description: When the upstream last confirmed the tag.}
         next_check: {type: string, format: date-time, description: When the tag's TTL expires.}
         reasons: {type: array, items: {type: string}, description: "The explanation, as sentences."}

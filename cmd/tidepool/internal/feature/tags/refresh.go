@@ -105,7 +105,7 @@ func (s *service) refreshHere(ctx context.Context, tag content.Ref) (attempt, er
 			return attempt{Error: s.whyStale(ctx, tag) + "; clients still get " + manifest.Digest.String()}, nil
 		}
 		doc.Served, doc.Reason = manifest.Digest.String(), feature.Describe(tag, manifest.Reason)
-		if manifest.Reason == nil {
+		if doc.Reason == "" {
 			doc.Digest = doc.Served
 		}
 	}

@@ -67,11 +67,13 @@ func (s *service) why(ctx context.Context, find feature.Find, query url.Values) 
 		}
 	}
 	x := Explanation{Schema: feature.Schema, Image: ref.String(), Cause: causeOf(live, ref, o)}
-	x.add("%s", o.Sentence(ref, live.Hosted(ref.Registry)))
+	for _, sentence := range o.Sentences(ref, live.Hosted(ref.Registry)) {
+		x.add("%s", sentence)
+	}
 	if o.Failure == "" {
 		x.Digest = o.Digest.String()
 	}
-	if o.Reason != nil {
+	if o.Cause() != "" {
 		x.Newest = o.Reason.Newest.String()
 	} else if o.Moved {
 		x.Newest = o.Digest.String()
@@ -140,8 +142,8 @@ func causeOf(live *feature.Live, ref content.Ref, o feature.Outcome) string {
 		return causeDigest
 	case live.Hosted(ref.Registry) && o.State() == "":
 		return causeHosted
-	case o.Reason != nil && !(o.Stale && isByRule):
-		return string(o.Reason.Cause)
+	case o.Cause() != "" && !(o.Stale && isByRule):
+		return string(o.Cause())
 	case o.Moved, o.Stale && o.HeldBack:
 		return causeMoved
 	case o.Stale:

@@ -1,4 +1,4 @@
-package resolver
+package admit
 
 import (
 	"bytes"

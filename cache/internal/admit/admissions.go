@@ -1,4 +1,4 @@
-package resolver
+package admit
 
 import (
 	"context"
@@ -43,10 +43,10 @@ type admissions struct {
 
 type admitRules = func(repo Ref) *AdmitRule
 
-func (r *Resolver) openAdmissions() *admissions {
-	h, err := admission.Open(r.disk.In("admissions.jsonl"))
+func (c *Controller) openAdmissions() *admissions {
+	h, err := admission.Open(c.store.Disk.In("admissions.jsonl"))
 	if err != nil {
-		r.log.Error("cannot read part of the file that records when images were first seen", zap.Error(err))
+		c.log.Error("cannot read part of the file that records when images were first seen", zap.Error(err))
 	}
 	return &admissions{history: h, begun: make(chan admitRules, 1), unlisted: newCooldowns(), withheld: map[Ref]HeldTag{}}
 }
@@ -61,12 +61,12 @@ const (
 )
 
 // saveAdmissions saves the history soon after each change, and when ctx ends.
-func (r *Resolver) saveAdmissions(ctx context.Context) {
-	h := r.admissions.history
+func (c *Controller) saveAdmissions(ctx context.Context) {
+	h := c.admissions.history
 	for {
 		changed, isLast := h.Changed(), ctx.Err() != nil
 		if err := h.Save(); err != nil {
-			r.log.Error("cannot save when images were first seen: after a restart, they may be quarantined again", zap.Error(err))
+			c.log.Error("cannot save when images were first seen: after a restart, they may be quarantined again", zap.Error(err))
 		}
 		if isLast {
 			return
@@ -82,8 +82,8 @@ func (r *Resolver) saveAdmissions(ctx context.Context) {
 
 // listTags records which tags a repository has, if its rule needs that and it is not known. req is for something that the repository has.
 // A long list goes on in the background.
-func (r *Resolver) listTags(ctx context.Context, req Request, rule *AdmitRule) {
-	a, repo := r.admissions, req.Ref.Repository()
+func (c *Controller) listTags(ctx context.Context, req Request, rule *AdmitRule) {
+	a, repo := c.admissions, req.Ref.Repository()
 	list := req.For(repo.TagList())
 	if !rule.RefuseNewTags || rule.Refuse || a.history.KnowsTags(repo) || a.unlisted.IsActive(list.Key()) {
 		return
@@ -91,18 +91,18 @@ func (r *Resolver) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 	list.Asking = true
 	_, _, _ = a.listings.Do(ctx, repo, fetch.BriefWait, func(ctx context.Context) (none struct{}, _ error) {
 		// The source is asked directly, because a refusal of the list says nothing about the images.
-		got, text, err := r.fetcher.ReadList(ctx, list.WithDirect(), content.Whole)
+		got, text, err := c.fetcher.ReadList(ctx, list.WithDirect(), content.Whole)
 		var doc content.TagList
 		if err == nil && !got.Stale {
 			err = json.Unmarshal(text, &doc)
 		}
 		switch {
 		case err == nil && len(doc.Tags) > 0 && (req.Ref.Tag == "" || slices.Contains(doc.Tags, req.Ref.Tag)): // some mirrors list only a part
-			r.AddAdmissions(admission.Listed(repo, doc.Tags, r.policy.Now()))
+			c.AddAdmissions(admission.Listed(repo, doc.Tags, c.policy.Now()))
 		case content.IsUnreachable(err):
 			a.unlisted.Begin(list.Key(), time.Minute)
 		default:
-			r.log.Info("the registry does not list a repository's tags, so new tags are not quarantined", zap.Stringer("repository", repo), zap.Error(err))
+			c.log.Info("the registry does not list a repository's tags, so new tags are not quarantined", zap.Stringer("repository", repo), zap.Error(err))
 			a.unlisted.Begin(list.Key(), askRuledEvery)
 		}
 		return none, nil
@@ -111,36 +111,36 @@ func (r *Resolver) listTags(ctx context.Context, req Request, rule *AdmitRule) {
 
 // Named implements tags.Rules. It records which digest a registry names for a tag, also if only other members have a rule for it so far. Tags
 // of signatures and the like are no versions of an image.
-func (r *Resolver) Named(ref Ref, d Digest) {
+func (c *Controller) Named(ref Ref, d Digest) {
 	if _, attached := content.AttachedTo(ref.Tag); attached || ref.Tag == "" {
 		return
 	}
-	if rule := r.admitRule(ref); rule != nil && rule.Age != 0 || r.admissions.history.Knows(ref) {
-		r.admissions.history.Name(ref, d, r.policy.Now())
+	if rule := c.RuleOf(ref); rule != nil && rule.Age != 0 || c.admissions.history.Knows(ref) {
+		c.admissions.history.Name(ref, d, c.policy.Now())
 	}
 }
 
 // BeginRules counts what was served before as old, for rules that this cache has not had before. names is another text for others.
-func (r *Resolver) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
+func (c *Controller) BeginRules(names string, rules func(repo Ref) *AdmitRule) {
 	hint := "rules\x00" + content.Sum([]byte(names)).Hex()
-	if r.catalog.Hint(hint) == "" {
-		r.recordServed(rules)
+	if c.catalog.Hint(hint) == "" {
+		c.recordServed(rules)
 	}
-	r.catalog.LeaveHint(hint, "begun")
+	c.catalog.LeaveHint(hint, "begun")
 	select {
-	case r.admissions.begun <- rules:
+	case c.admissions.begun <- rules:
 	default: // the next round has them
 	}
 }
 
 // recordServed records what was served, and has a rule now, as old.
-func (r *Resolver) recordServed(rules admitRules) {
-	h := r.admissions.history
+func (c *Controller) recordServed(rules admitRules) {
+	h := c.admissions.history
 	applies := func(ref Ref) bool {
-		rule := r.ruleOf(ref, rules)
+		rule := c.ruleAmong(ref, rules)
 		return rule != nil && rule.Age != 0 && !h.Knows(ref)
 	}
-	r.catalog.EachHistory(func(tag Ref, was []catalog.Version) {
+	c.catalog.EachHistory(func(tag Ref, was []catalog.Version) {
 		if !applies(tag) {
 			return
 		}
@@ -148,59 +148,59 @@ func (r *Resolver) recordServed(rules admitRules) {
 		for _, v := range was { // by times that the registry gave, so that those of members that know more or less fit together
 			visits = append(visits, AdmissionVisit{Digest: v.Digest, Last: v.Since})
 		}
-		if last, asOf := &visits[len(visits)-1], r.records.Known(Request{Ref: tag}).AsOf; asOf.After(last.Last) {
+		if last, asOf := &visits[len(visits)-1], c.permissions.Tags.Known(Request{Ref: tag}).AsOf; asOf.After(last.Last) {
 			last.Last = asOf
 		}
 		h.Old(tag, visits...)
 	})
 	var served []Ref
-	r.permissions.Access.EachManifest(Ref{}, func(c permission.Confirmation) bool {
-		if applies(c.Ref) {
-			served = append(served, c.Ref)
+	c.permissions.Access.EachManifest(Ref{}, func(x permission.Confirmation) bool {
+		if applies(x.Ref) {
+			served = append(served, x.Ref)
 		}
 		return true
 	})
 	for _, ref := range served {
-		if len(r.catalog.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
-			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: r.policy.Now()})
+		if len(c.catalog.ParentsOf(ref.Digest)) == 0 { // otherwise it is as old as those
+			h.Old(ref, AdmissionVisit{Digest: ref.Digest, Last: c.policy.Now()})
 		}
 	}
 }
 
 // Admit serves an image by its digest, however new it is. It counts at once, even if there is an error because it cannot be saved.
-func (r *Resolver) Admit(ref Ref, x AdmissionException) error {
-	return r.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
+func (c *Controller) Admit(ref Ref, x AdmissionException) error {
+	return c.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
 }
 
 // AdmitOrdered is AddAdmissions for what an operator has ordered. It returns when that is on disk.
-func (r *Resolver) AdmitOrdered(records ...AdmissionRecord) error {
-	r.AddAdmissions(records...)
-	if err := r.admissions.history.Save(); err != nil {
+func (c *Controller) AdmitOrdered(records ...AdmissionRecord) error {
+	c.AddAdmissions(records...)
+	if err := c.admissions.history.Save(); err != nil {
 		return fmt.Errorf("it is lost at the next start, because it cannot be saved: %w", err)
 	}
 	return nil
 }
 
 // AdmissionOf returns what is known of a tag or a digest.
-func (r *Resolver) AdmissionOf(ref Ref) (rec AdmissionRecord) {
-	if r.admitRule(ref) == nil {
+func (c *Controller) AdmissionOf(ref Ref) (rec AdmissionRecord) {
+	if c.RuleOf(ref) == nil {
 		return rec
 	}
-	return r.admissions.history.Of(ref)
+	return c.admissions.history.Of(ref)
 }
 
 // AdmissionList returns the records, for other members and for the bucket.
-func (r *Resolver) AdmissionList() *keyed.List[AdmissionRecord] { return r.admissions.history.List }
+func (c *Controller) AdmissionList() *keyed.List[AdmissionRecord] { return c.admissions.history.List }
 
 // AdmissionsSince returns what has changed after an earlier change, and the number of the last one.
-func (r *Resolver) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
-	records, v := r.admissions.history.Since(change)
+func (c *Controller) AdmissionsSince(change uint64) ([]AdmissionRecord, uint64) {
+	records, v := c.admissions.history.Since(change)
 	return records, v.Change
 }
 
 // AddAdmissions merges records. Those that are not valid are left out.
-func (r *Resolver) AddAdmissions(records ...AdmissionRecord) {
-	_, _ = r.admissions.history.Merge(records...)
+func (c *Controller) AddAdmissions(records ...AdmissionRecord) {
+	_, _ = c.admissions.history.Merge(records...)
 }
 
 // HasAdmissions reports whether records have all that others say.

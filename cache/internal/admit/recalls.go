@@ -1,4 +1,4 @@
-package resolver
+package admit
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/internal/recall"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -23,63 +23,70 @@ import (
 // Recall is a record that an image was recalled, or that this was undone.
 type Recall = recall.Record
 
-// openRecalls reads the list of recalled images.
-func (r *Resolver) openRecalls() *recall.List {
-	list, err := recall.Open(r.disk.In("recalls.jsonl"), r.policy.Now, r.reportRecalledTags)
-	if err != nil {
-		r.log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
-	}
-	return list
+// Recalls denies what is recalled.
+type Recalls struct {
+	List *recall.List
+
+	store         *store.Store
+	catalog       *catalog.Catalog
+	userElsewhere func(ctx context.Context, blob Digest) Digest
+	unused        bounded.Cooldowns[content.RequestKey] // blobs that no other member vouches for
 }
 
-// Recalls returns all records of recalled images, the newest first.
-func (r *Resolver) Recalls() []Recall { return r.recalls.Records() }
+func openRecalls(o Options, changed func(before, after *recall.Set)) *Recalls {
+	list, err := recall.Open(o.Store.Disk.In("recalls.jsonl"), o.Policy.Now, changed)
+	if err != nil {
+		o.Log.Error("a part of the list of recalled images cannot be read: recall them again", zap.Error(err))
+	}
+	return &Recalls{List: list, store: o.Store, catalog: o.Store.Catalog, userElsewhere: o.UserElsewhere, unused: newCooldowns()}
+}
 
-// RecallList returns the list of recalled images, for other members and for the bucket.
-func (r *Resolver) RecallList() *keyed.List[Recall] { return r.recalls.List }
+type supposedRecalls struct{}
 
-// UpstreamRecallList returns what upstreams have recalled.
-func (r *Resolver) UpstreamRecallList() *keyed.List[recall.Inherited] { return r.recalls.Inherited }
+// Suppose returns ctx for dry runs that predict what clients get once some records are in the list.
+func (r *Recalls) Suppose(ctx context.Context, records []Recall) context.Context {
+	return context.WithValue(ctx, supposedRecalls{}, r.List.With(records...))
+}
 
-// AddRecalls merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
+// SetFor returns the recalls that apply to a request; nil: there are none.
+func (r *Recalls) SetFor(ctx context.Context, req Request) *recall.Set {
+	if req.DryRun != 0 {
+		if set, ok := ctx.Value(supposedRecalls{}).(*recall.Set); ok {
+			return set
+		}
+	}
+	return r.List.Current.Load()
+}
+
+// Of returns the record by which an image is denied; nil if there is none.
+func (r *Recalls) Of(set *recall.Set, name Ref, image store.Result) *Recall {
+	if image.Doc != nil {
+		return r.ofDocument(set.For(name.Registry), image.Doc)
+	}
+	return r.ofDigest(set, name, image.Digest)
+}
+
+// CheckManifest returns an error if a manifest is recalled. Only its content shows whether a part of it is.
+func (r *Recalls) CheckManifest(ref Ref, manifest store.Result) error {
+	return recalled(ref, r.Of(r.List.Current.Load(), ref, manifest))
+}
+
+// Add merges records into the list. They count at once, even if there is an error because they cannot be saved. It reports
 // whether anything is new.
-func (r *Resolver) AddRecalls(records ...Recall) (changed bool, err error) {
+func (r *Recalls) Add(records ...Recall) (changed bool, err error) {
 	for _, rec := range records {
 		if err := rec.Check(); err != nil {
 			return false, fmt.Errorf("%q cannot be recalled: %w", content.OneLine(rec.Digest), err)
 		}
 	}
-	if changed, err = r.recalls.Add(records...); err != nil {
+	if changed, err = r.List.Add(records...); err != nil {
 		err = fmt.Errorf("the list of recalled images is not saved, so a restart would forget the change: %w", err)
 	}
 	return changed, err
 }
 
-// reportRecalledTags tells which tags give another digest, because an image was recalled or is not any more.
-func (r *Resolver) reportRecalledTags(before, after *recall.Set) {
-	r.catalog.EachHistory(func(tag Ref, history []catalog.Version) {
-		was, now := r.givenBy(before, tag, history), r.givenBy(after, tag, history)
-		if _, isPushed := r.pins.Tag(tag); was != now && !now.IsZero() && (isPushed || r.records.Known(Request{Ref: tag}).Exists()) {
-			r.tags.AnnounceMove(Request{Ref: tag}, was, now, r.policy.Now())
-		}
-	})
-}
-
-// givenBy returns the digest that a tag gives by a list of recalled images, without a request; zero: none.
-func (r *Resolver) givenBy(set *recall.Set, tag Ref, history []catalog.Version) Digest {
-	if x := r.waiting(tag, set); x.Newest != x.Served && !x.DryRun {
-		return x.Served
-	}
-	for i, was := range slices.Backward(history) {
-		if (i == len(history)-1 || r.disk.Holds(was.Digest)) && r.judgeDigest(set, tag, was.Digest) == nil {
-			return was.Digest
-		}
-	}
-	return Digest{}
-}
-
-// judge returns the record by which a manifest is refused: its own, or that of something in it; nil if there is none.
-func (r *Resolver) judge(set *recall.Set, doc *store.Document) *Recall {
+// ofDocument returns the record by which a manifest is refused: its own, or that of something in it; nil if there is none.
+func (r *Recalls) ofDocument(set *recall.Set, doc *store.Document) *Recall {
 	if set == nil {
 		return nil
 	}
@@ -128,8 +135,8 @@ func hasOtherPlatforms(set *recall.Set, doc *store.Document) bool {
 	return others
 }
 
-// judgeDigest is judge for a manifest that may be stored.
-func (r *Resolver) judgeDigest(set *recall.Set, ref Ref, d Digest) *Recall {
+// ofDigest is ofDocument for a manifest that may be stored.
+func (r *Recalls) ofDigest(set *recall.Set, ref Ref, d Digest) *Recall {
 	set = set.For(ref.Registry)
 	if set == nil {
 		return nil
@@ -138,18 +145,22 @@ func (r *Resolver) judgeDigest(set *recall.Set, ref Ref, d Digest) *Recall {
 		return by
 	}
 	if doc := r.store.PeekDocument(content.KindManifest, d); doc != nil {
-		return r.judge(set, doc)
+		return r.ofDocument(set, doc)
 	}
 	return nil
 }
 
-// checkRecalled returns an error if the content of a request's digest is recalled.
-func (r *Resolver) checkRecalled(ctx context.Context, set *recall.Set, req Request) error {
+// Check returns an error if the content of a request's digest is recalled.
+func (r *Recalls) Check(ctx context.Context, req Request) error {
+	set := r.SetFor(ctx, req)
+	if set == nil || req.Ref.Digest.IsZero() {
+		return nil
+	}
 	set = set.For(req.Ref.Registry)
 	d := req.Ref.Digest
 	by := set.Refused(d)
 	if by == nil && req.Ref.Kind == content.KindManifest {
-		by = r.judgeDigest(set, req.Ref, d)
+		by = r.ofDigest(set, req.Ref, d)
 	}
 	if suspect := set.Suspect(d); by == nil && suspect != nil && req.Ref.Kind == content.KindBlob && !r.isUsed(ctx, set, d) {
 		by = suspect
@@ -158,16 +169,16 @@ func (r *Resolver) checkRecalled(ctx context.Context, set *recall.Set, req Reque
 }
 
 // Recalled returns an error if the list names the digest of a Ref, as an image or as a platform of one. It needs no content.
-func (r *Resolver) Recalled(ref Ref) error {
-	if set := r.recalls.Current.Load(); set != nil {
+func (r *Recalls) Recalled(ref Ref) error {
+	if set := r.List.Current.Load(); set != nil {
 		return recalled(ref, set.For(ref.Registry).Refused(ref.Digest))
 	}
 	return nil
 }
 
 // CheckPush returns an error if a manifest that is pushed is recalled, or something in it.
-func (r *Resolver) CheckPush(p hosted.Push) error {
-	set := r.recalls.Current.Load().For(p.Ref.Registry)
+func (r *Recalls) CheckPush(p hosted.Push) error {
+	set := r.List.Current.Load().For(p.Ref.Registry)
 	if set == nil {
 		return nil
 	}
@@ -191,15 +202,15 @@ func recalled(ref Ref, by *Recall) error {
 }
 
 // isUsed reports whether an image needs a blob that is not recalled, as far as this member or another one knows.
-func (r *Resolver) isUsed(ctx context.Context, set *recall.Set, blob Digest) bool {
+func (r *Recalls) isUsed(ctx context.Context, set *recall.Set, blob Digest) bool {
 	if !r.userIn(set, blob).IsZero() {
 		return true
 	}
 	asked := Request{Ref: Ref{Kind: content.KindBlob, Digest: blob}} // at any registry
-	if r.o.UserElsewhere == nil || r.unused.IsActive(asked.Key()) {
+	if r.userElsewhere == nil || r.unused.IsActive(asked.Key()) {
 		return false
 	}
-	user := r.o.UserElsewhere(ctx, blob)
+	user := r.userElsewhere(ctx, blob)
 	if user.IsZero() || set.Refused(user) != nil {
 		r.unused.Begin(asked.Key(), unusedFor)
 		return false
@@ -212,14 +223,14 @@ func (r *Resolver) isUsed(ctx context.Context, set *recall.Set, blob Digest) boo
 const unusedFor = 100 * time.Millisecond
 
 // UserOf returns an image that needs a blob and is not recalled, as far as this member knows; zero: none.
-func (r *Resolver) UserOf(blob Digest) (image Digest) {
-	return r.userIn(r.recalls.Current.Load(), blob)
+func (r *Recalls) UserOf(blob Digest) (image Digest) {
+	return r.userIn(r.List.Current.Load(), blob)
 }
 
 // userIn prefers an image that no upstream has recalled either, because a member that asks does not say for which registry.
-func (r *Resolver) userIn(set *recall.Set, blob Digest) (image Digest) {
+func (r *Recalls) userIn(set *recall.Set, blob Digest) (image Digest) {
 	for _, parent := range r.catalog.ParentsOf(blob) {
-		if r.judgeDigest(set, Ref{Kind: content.KindManifest}, parent) != nil {
+		if r.ofDigest(set, Ref{Kind: content.KindManifest}, parent) != nil {
 			continue
 		}
 		image = parent
@@ -230,16 +241,9 @@ func (r *Resolver) userIn(set *recall.Set, blob Digest) (image Digest) {
 	return image
 }
 
-// RecalledTag is a tag that stands for a recalled image.
-type RecalledTag struct {
-	Image string `json:"image"`
-	Was   string `json:"was"`           // the recalled digest: its own, or that of a platform
-	Now   string `json:"now,omitempty"` // the digest that clients get in place of it; "": none that is stored
-}
-
 // WithParts returns the records with what is known here of the images: their platforms, their blobs, and which of their platforms an
 // earlier digest of the same tag has too. It makes no request.
-func (r *Resolver) WithParts(records []Recall) []Recall {
+func (r *Recalls) WithParts(records []Recall) []Recall {
 	records = slices.Clone(records)
 	at := map[Digest]int{}
 	for i, rec := range records {
@@ -249,7 +253,7 @@ func (r *Resolver) WithParts(records []Recall) []Recall {
 			records[i] = rec.With(texts(manifests), nil, texts(blobs))
 		}
 	}
-	set := r.recalls.Current.Load()
+	set := r.List.Current.Load()
 	r.catalog.EachHistory(func(_ Ref, all []catalog.Version) {
 		for k, was := range all {
 			i, ok := at[was.Digest]
@@ -272,37 +276,4 @@ func texts(digests []Digest) (all []string) {
 		all = append(all, d.String())
 	}
 	return all
-}
-
-// RecalledTags returns the tags that stand for something that is refused because of these records, whether they are in the list or
-// not.
-func (r *Resolver) RecalledTags(records ...Recall) (tags []RecalledTag) {
-	set := r.recalls.With(records...)
-	if set == nil {
-		return nil
-	}
-	asked := map[string]bool{}
-	for _, rec := range records {
-		asked[rec.Digest] = true
-	}
-	r.catalog.EachHistory(func(tag Ref, all []catalog.Version) {
-		by := r.judgeDigest(set, tag, all[len(all)-1].Digest)
-		if by == nil || !asked[by.Digest] {
-			return
-		}
-		one := RecalledTag{Image: tag.String(), Was: by.Digest}
-		for _, was := range slices.Backward(all) {
-			if r.disk.Holds(was.Digest) && r.judgeDigest(set, tag, was.Digest) == nil {
-				one.Now = was.Digest.String()
-				break
-			}
-		}
-		tags = append(tags, one)
-	})
-	return tags
-}
-
-// LearnRecalled fetches the manifest of an image that no member has, so that it is known which platforms it has.
-func (r *Resolver) LearnRecalled(ctx context.Context, ref Ref) {
-	_, _ = r.Find(ctx, content.RequestOf(ctx, ref)) // without it, only the digest itself is refused
 }

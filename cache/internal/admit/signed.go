@@ -1,4 +1,4 @@
-package resolver
+package admit
 
 import (
 	"cmp"
@@ -35,34 +35,53 @@ const (
 )
 
 // checkSigned returns an error if a manifest or a blob has no signature that its rule asks for.
-func (r *Resolver) checkSigned(ctx context.Context, req Request, rule *AdmitRule) error {
-	if len(rule.SignedBy) == 0 || r.pins.IsFromHere(req.Ref) || r.isSigned(req.Ref, req.Ref.Digest, rule) {
+func (c *Controller) checkSigned(ctx context.Context, req Request, rule *AdmitRule) error {
+	if len(rule.SignedBy) == 0 || c.pins.IsFromHere(req.Ref) || c.isSigned(req.Ref, req.Ref.Digest, rule) {
 		return nil
 	}
 	images := []Digest{req.Ref.Digest}
 	if req.Ref.Kind == content.KindBlob {
 		images = nil
 	}
-	parents := r.parentsIn(req)
-	if slices.ContainsFunc(parents, func(d Digest) bool { return r.isSigned(req.Ref, d, rule) }) {
+	parents := c.parentsIn(req)
+	if slices.ContainsFunc(parents, func(d Digest) bool { return c.isSigned(req.Ref, d, rule) }) {
 		return nil
 	}
 	var unknown error
 	for _, d := range append(images, parents...) {
 		image := req.For(req.Ref.Repository().At(d))
-		switch err := r.findSignature(ctx, image, rule); {
+		switch err := c.findSignature(ctx, image, rule); {
 		case errors.Is(err, content.ErrUnsigned):
-		case err == nil, r.isAdmittedElsewhere(ctx, image.Ref): // this member cannot find out, but another one has
+		case err == nil, c.isAdmittedElsewhere(ctx, image.Ref): // this member cannot find out, but another one has
 			return nil
 		default:
 			unknown = cmp.Or(unknown, err)
 			req.DryRun = max(req.DryRun, content.AsLastSeen) // the registry would fail for the other images too
 		}
 	}
-	if r.isAdmittedElsewhere(ctx, req.Ref) {
+	if c.isAdmittedElsewhere(ctx, req.Ref) {
 		return nil
 	}
 	return cmp.Or(unknown, fmt.Errorf("%s: %w", req.Ref, unsignedError(rule)))
+}
+
+// CheckSignature returns an error if an image is unsigned although its rule enforces a signature.
+func (c *Controller) CheckSignature(ctx context.Context, req Request) error {
+	if rule := c.RuleOf(req.Ref); rule != nil && !rule.DryRun {
+		return c.checkSigned(ctx, req, rule)
+	}
+	return nil
+}
+
+// knownUnsigned returns an error if an image lacked the signature for a rule, which may be nil, when this member last looked.
+func (c *Controller) knownUnsigned(image Ref, rule *AdmitRule) error {
+	if rule == nil || len(rule.SignedBy) == 0 || c.isSigned(image, image.Digest, rule) {
+		return nil
+	}
+	if err := fmt.Errorf("%s: %w", image, unsignedError(rule)); c.catalog.Hint(unsignedHint+image.String()) == err.Error() {
+		return err
+	}
+	return nil
 }
 
 func unsignedError(rule *AdmitRule) error {
@@ -78,22 +97,22 @@ func signedKey(d Digest, by signature.Signer) string { return catalog.SignedHint
 
 // isSigned reports whether this member has verified a manifest, or has served it because another one had. The requests of one pull may
 // each go to another member.
-func (r *Resolver) isSigned(repo Ref, d Digest, rule *AdmitRule) bool {
-	if by, _ := r.cleared.Peek(repo.Repository().At(d)); by.rule == rule && by.signed {
+func (c *Controller) isSigned(repo Ref, d Digest, rule *AdmitRule) bool {
+	if by, _ := c.cleared.Peek(repo.Repository().At(d)); by.rule == rule && by.signed {
 		return true
 	}
-	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return r.catalog.Hint(signedKey(d, s)) != "" })
+	return slices.ContainsFunc(rule.SignedBy, func(s signature.Signer) bool { return c.catalog.Hint(signedKey(d, s)) != "" })
 }
 
 // parentsIn returns the manifests of a repository that need a manifest or a blob, those around them too.
-func (r *Resolver) parentsIn(req Request) (all []Digest) {
+func (c *Controller) parentsIn(req Request) (all []Digest) {
 	level := []Digest{req.Ref.Digest}
 	for range manifest.MaxNesting {
 		var next []Digest
 		for _, d := range level {
-			for _, parent := range r.catalog.ParentsOf(d) {
+			for _, parent := range c.catalog.ParentsOf(d) {
 				at := req.Ref.Repository().At(parent)
-				if len(all) < maxParents && !slices.Contains(all, parent) && r.permissions.Access.IsConfirmed(Request{Ref: at}) {
+				if len(all) < maxParents && !slices.Contains(all, parent) && c.permissions.Access.IsConfirmed(Request{Ref: at}) {
 					all, next = append(all, parent), append(next, parent)
 				}
 			}
@@ -104,11 +123,10 @@ func (r *Resolver) parentsIn(req Request) (all []Digest) {
 }
 
 // findSignature looks for the signature of a manifest. The error is ErrUnsigned if there is none.
-func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRule) error {
+func (c *Controller) findSignature(ctx context.Context, req Request, rule *AdmitRule) error {
 	unsigned := fmt.Errorf("%s: %w", req.Ref, unsignedError(rule))
-	verdict := unsignedHint + req.Ref.String()
 	switch {
-	case r.unsigned.IsActive(req.Key()), policy.IsSimulated(req) && r.catalog.Hint(verdict) == unsigned.Error():
+	case c.unsigned.IsActive(req.Key()), policy.IsSimulated(req) && c.knownUnsigned(req.Ref, rule) != nil:
 		return unsigned
 	case policy.IsSimulated(req):
 		return fmt.Errorf("%s: its signature has not been verified yet: %w", req.Ref, content.ErrNotHeld)
@@ -124,28 +142,28 @@ func (r *Resolver) findSignature(ctx context.Context, req Request, rule *AdmitRu
 	}
 	var failed error
 	for _, place := range places {
-		by, err := r.findSigner(ctx, place, rule)
+		by, err := c.findSigner(ctx, place, rule)
 		if by != nil {
-			r.catalog.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
+			c.catalog.LeaveHint(signedKey(req.Ref.Digest, by), "yes")
 			return nil
 		}
-		failed = errors.Join(failed, err)
+		failed = cmp.Or(failed, err)
 	}
 	if failed != nil {
 		return fmt.Errorf("%s: cannot determine whether it is signed: %w", req.Ref, failed)
 	}
-	r.unsigned.Begin(req.Key(), unsignedFor)
-	r.catalog.LeaveHint(verdict, unsigned.Error())
+	c.unsigned.Begin(req.Key(), unsignedFor)
+	c.catalog.LeaveHint(unsignedHint+req.Ref.String(), unsigned.Error())
 	return unsigned
 }
 
 // findSigner returns who has signed a digest, by what one repository has: under the tag of older versions of cosign, or in the list of what
 // refers to the digest, which may be under a tag too.
-func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule) (by signature.Signer, failed error) {
+func (c *Controller) findSigner(ctx context.Context, req Request, rule *AdmitRule) (by signature.Signer, failed error) {
 	req.Asking, req.Reads = true, true // a new image was not signed a moment ago
 	note := func(err error) {
 		if err != nil && !content.IsAbsent(err) && !errors.Is(err, content.ErrUnsupported) {
-			failed = errors.Join(failed, err)
+			failed = cmp.Or(failed, err)
 		}
 	}
 	d := req.Ref.Digest
@@ -157,8 +175,8 @@ func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule)
 			listed = append(listed, listedIn(a.Doc.Data)...)
 		}
 	}
-	list(r.Find(ctx, req.For(req.Ref.Referrers(d))))
-	list(r.Find(ctx, req.For(tag(""))))
+	list(c.manifests.Find(ctx, req.For(req.Ref.Referrers(d))))
+	list(c.manifests.Find(ctx, req.For(tag(""))))
 	found := []Ref{tag(".sig")}
 	for i := 0; i < len(listed) && len(found) < maxSignatures; i++ { // from both ends: a signature is mostly older than all reports, or the newest
 		next := i / 2
@@ -170,9 +188,9 @@ func (r *Resolver) findSigner(ctx context.Context, req Request, rule *AdmitRule)
 		}
 	}
 	for _, at := range found {
-		a, err := r.Find(ctx, req.For(at))
+		a, err := c.manifests.Find(ctx, req.For(at))
 		if err == nil {
-			by, err = r.signerOf(ctx, req, a.Doc, rule)
+			by, err = c.signerOf(ctx, req, a.Doc, rule)
 		}
 		note(err)
 		if by != nil {
@@ -197,7 +215,7 @@ func listedIn(index []byte) (all []Digest) {
 }
 
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
-func (r *Resolver) signerOf(ctx context.Context, req Request, doc *store.Document, rule *AdmitRule) (signature.Signer, error) {
+func (c *Controller) signerOf(ctx context.Context, req Request, doc *store.Document, rule *AdmitRule) (signature.Signer, error) {
 	m := doc.Fields()
 	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
@@ -207,12 +225,12 @@ func (r *Resolver) signerOf(ctx context.Context, req Request, doc *store.Documen
 		if !signature.IsSignature(layer.MediaType) || layer.Size > maxSignature || layer.Digest.IsZero() {
 			continue
 		}
-		data, err := r.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)))
+		data, err := c.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)))
 		if errors.Is(err, errTooLarge) {
 			continue
 		}
 		if err != nil {
-			failed = errors.Join(failed, err)
+			failed = cmp.Or(failed, err)
 			continue
 		}
 		s := signature.Signature{MediaType: layer.MediaType, Data: data, Annotations: layer.Annotations}
@@ -221,7 +239,7 @@ func (r *Resolver) signerOf(ctx context.Context, req Request, doc *store.Documen
 			if err == nil {
 				return by, nil
 			}
-			r.log.Debug("ignoring a signature", zap.Stringer("image", req.Ref), zap.Stringer("signer", by), zap.Error(err))
+			c.log.Debug("ignoring a signature", zap.Stringer("image", req.Ref), zap.Stringer("signer", by), zap.Error(err))
 		}
 	}
 	return nil, failed
@@ -240,8 +258,8 @@ func (t *smallText) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (r *Resolver) readBlob(ctx context.Context, req Request) ([]byte, error) {
-	b, err := r.fetcher.WholeBlob(ctx, req)
+func (c *Controller) readBlob(ctx context.Context, req Request) ([]byte, error) {
+	b, err := c.fetcher.WholeBlob(ctx, req)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,141 @@
+package admission
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+func goodImage(n int, age Standing) Candidate {
+	return Candidate{Digest: digest(n), Age: age, Recall: Passed, Manifest: Passed, Signature: Passed}
+}
+
+// factsOf returns the facts about a tag whose registry names its first candidate.
+func factsOf(candidates ...Candidate) Facts {
+	return Facts{Candidates: candidates, Named: candidates[0].Digest, Newest: candidates[0].Digest}
+}
+
+// TestOrderOfTheChecks runs the manual's table: each row gives its result, whichever of the later rows apply to the image too.
+func TestOrderOfTheChecks(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/new-images.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(page), "| Check | An image that is | Clients get |\n|---|---|---|\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	flaws := map[string]struct {
+		apply    func(*Facts)
+		cause    content.Cause
+		obstacle Obstacle
+	}{
+		"recalled":         {apply: func(f *Facts) { f.Candidates[0].Recall = Failed }, cause: content.NewerRecalled},
+		"too new":          {apply: func(f *Facts) { f.Candidates[0].Age = Quarantined }, cause: content.NewerWaits},
+		"deleted upstream": {apply: func(f *Facts) { f.Candidates[0].Manifest = Failed }, cause: content.NewerWaits},
+		"unavailable":      {apply: func(f *Facts) { f.Candidates[0].Manifest = Undetermined }, obstacle: Unavailable},
+		"unsigned":         {apply: func(f *Facts) { f.Candidates[0].Signature = Failed }, obstacle: Unsigned},
+		"rejected":         {apply: func(f *Facts) { f.Scan = "rejected by the scan" }},
+	}
+	rows := strings.Split(table, "\n")
+	if len(rows) != len(flaws) {
+		t.Fatalf("the manual's table has %d rows, want %d:\n%s", len(rows), len(flaws), table)
+	}
+	f := factsOf(goodImage(2, OldEnough), goodImage(1, OldEnough))
+	for _, row := range slices.Backward(rows) {
+		cells := strings.Split(strings.Trim(row, "| "), " | ")
+		flaw, ok := flaws[cells[1]]
+		if !ok {
+			t.Fatalf("the test does not know the row %q", row)
+		}
+		flaw.apply(&f)
+		d := Decide(f)
+		got := []string{"this image", "the earlier image"}[d.Index]
+		if d.Obstacle != 0 {
+			got = "an error"
+		}
+		if got != cells[2] || d.Obstacle != flaw.obstacle || d.Reason.Is(flaw.cause) != (flaw.cause != "") {
+			t.Errorf("%s: clients get %s (%+v, %+v), want the obstacle %d or the cause %q", row, got, d, d.Reason, flaw.obstacle, flaw.cause)
+		}
+	}
+}
+
+// eachTag calls check with all combinations of findings for a tag with three images, the newest first.
+func eachTag(check func(images []Candidate)) {
+	var kinds []Candidate
+	for _, age := range []Standing{Quarantined, OldEnough, Admitted, LastResort} {
+		for _, recall := range []Finding{Passed, Failed} {
+			for _, manifest := range []Finding{Passed, Failed, Undetermined} {
+				for _, signature := range []Finding{Passed, Failed, Undetermined} {
+					kinds = append(kinds, Candidate{Age: age, Recall: recall, Manifest: manifest, Signature: signature})
+				}
+			}
+		}
+	}
+	digests := []content.Digest{digest(3), digest(2), digest(1)}
+	images := make([]Candidate, len(digests))
+	for n := range len(kinds) * len(kinds) * len(kinds) {
+		for i := range images {
+			images[i] = kinds[n%len(kinds)]
+			images[i].Digest = digests[i]
+			n /= len(kinds)
+		}
+		check(images)
+	}
+}
+
+func TestOnlyImagesThatPassEveryCheckAreServed(t *testing.T) {
+	eachTag(func(images []Candidate) {
+		d := Decide(factsOf(images...))
+		x := images[d.Index]
+		passes := x.Recall == Passed && x.Manifest == Passed && x.Signature == Passed
+		if d.Needs != 0 || d.Obstacle == 0 && (!passes || x.Age == Quarantined) {
+			t.Fatalf("%+v gives %+v, want a final decision that serves no image with a flaw", images, d)
+		}
+	})
+}
+
+func TestAdmissionNeverTakesATagDown(t *testing.T) {
+	eachTag(func(images []Candidate) {
+		if Decide(factsOf(images...)).Obstacle != 0 {
+			return
+		}
+		for _, admitted := range images {
+			admitted.Age = Admitted
+			f := factsOf(images...)
+			f.Candidates = append([]Candidate{admitted}, images...)
+			if d := Decide(f); d.Obstacle != 0 {
+				t.Fatalf("%+v works, but gives %+v once %s is admitted", images, d, admitted.Digest)
+			}
+		}
+	})
+}
+
+func TestRecallFallsBackPastUnsignedImages(t *testing.T) {
+	f := factsOf(goodImage(3, OldEnough), goodImage(2, OldEnough), goodImage(1, OldEnough))
+	f.Candidates[0].Recall = Failed
+	f.Candidates[1].Signature = Failed
+	if d := Decide(f); d.Index != 2 || d.Obstacle != 0 || !d.Reason.Is(content.NewerRecalled) {
+		t.Errorf("got %+v, want the signed image, because of the recall", d)
+	}
+	f.Candidates[2].Age = LastResort
+	if d := Decide(f); d.Obstacle != Recalled {
+		t.Errorf("got %+v, want a denial rather than an image that is too new", d)
+	}
+}
+
+// Checks can cost pulls, so none may be made for an image that an earlier check or a better image rules out.
+func TestChecksAreMadeOnlyWhenNeeded(t *testing.T) {
+	f := factsOf(Candidate{Digest: digest(3)}, Candidate{Digest: digest(2), Age: OldEnough}, Candidate{Digest: digest(1), Age: OldEnough})
+	var asked []Decision
+	for d := Decide(f); d.Needs != 0; d = Decide(f) {
+		asked = append(asked, d)
+		x := &f.Candidates[d.Index]
+		*map[Check]*Finding{CheckRecall: &x.Recall, CheckManifest: &x.Manifest, CheckSignature: &x.Signature}[d.Needs] = Passed
+	}
+	want := []Decision{{Needs: CheckRecall}, {Index: 1, Needs: CheckRecall}, {Index: 1, Needs: CheckManifest}, {Index: 1, Needs: CheckSignature}}
+	if !slices.Equal(asked, want) {
+		t.Errorf("the checks were %+v, want %+v", asked, want)
+	}
+}
