@@ -46,6 +46,7 @@ IMAGE = re.compile(r"([a-z0-9][a-z0-9._:/-]*?)(?::[\w.-]+)?@(sha(?:256|512):[0-9
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 SARIF = "application/sarif+json"
 ATTESTATION = "application/vnd.in-toto+json"
+STILL_SERVED = "is still served"
 FOUND = 10  # Trivy's exit code for findings; it exits with 1 if it cannot scan
 LONGEST_PAUSE = 3600  # seconds between two attempts
 MOST_ATTEMPTS = 30  # after these, an image is only tried again while tidepool lists it as waiting
@@ -55,13 +56,18 @@ Outcome = Literal["admitted", "rejected", "failed"]
 
 
 class RequestError(RuntimeError):
-    def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, what: str, status: int, message: str) -> None:
+        super().__init__(f"{what}: {status} {message}")
         self.status = status
+        self.message = message
 
 
 class NotForScanner(RuntimeError):
     """The scanner may not pull an image: its rule has no exception for the scanner, so no developer waits for a scan."""
+
+
+class NotAdmitted(RuntimeError):
+    """An image has passed its scan, but tidepool has refused to admit it."""
 
 
 @dataclasses.dataclass
@@ -89,7 +95,7 @@ def request(method: str, url: str, body: bytes | None = None, media_type: str = 
         with urllib.request.urlopen(req, timeout=300) as answer:
             return answer.headers["Content-Type"], answer.read()
     except urllib.error.HTTPError as e:
-        raise RequestError(e.code, f"{method} {url}: {e.code} {e.read().decode(errors='replace').strip()}") from None
+        raise RequestError(f"{method} {url}", e.code, e.read().decode(errors="replace").strip()) from None
 
 
 def get(url: str) -> Json:
@@ -97,8 +103,9 @@ def get(url: str) -> Json:
     return document
 
 
-def order(route: str, **fields: str) -> None:
-    request("POST", f"{SERVER}/api/v1/{route}", json.dumps(fields).encode(), "application/json")
+def order(route: str, **fields: str) -> Json:
+    document: Json = json.loads(request("POST", f"{SERVER}/api/v1/{route}", json.dumps(fields).encode(), "application/json")[1])
+    return document
 
 
 def describe(media_type: str, data: bytes) -> Json:
@@ -185,12 +192,13 @@ def attach(name: str, digest: str, reports: dict[str, bytes]) -> str:
     return report
 
 
-def tell(image: str, state: str, because: str = "") -> None:
-    """Lets tidepool show the state of a scan to those who pull the image."""
+def tell(image: str, state: str, because: str = "") -> str:
+    """Lets tidepool show the state of a scan to those who pull the image. Returns in words whether they get it."""
     try:
-        order("scan", image=image, state=state, because=because)
+        return STILL_SERVED if order("scan", image=image, state=state, because=because).get("served") else "stays held back"
     except (RequestError, OSError) as e:  # a scan counts without it
         print(image, f"is {state}, which tidepool was not told: {e}", file=sys.stderr, flush=True)
+        return "is not admitted by this scan"
 
 
 def scan(name: str, digest: str) -> tuple[Outcome, str]:
@@ -206,10 +214,15 @@ def scan(name: str, digest: str) -> tuple[Outcome, str]:
     report = attach(name, digest, reports) if reports else ""
     if objections:
         because = "; ".join(dict.fromkeys(objections)) + (f"; see the report {name}@{report}" if report else "")
-        tell(image, "rejected", because)
-        return "rejected", "stays held back: " + because
-    order("admit", image=image, because=f"Trivy's report {report}")
-    return "admitted", "is admitted"
+        state = tell(image, "rejected", because)
+        if state == STILL_SERVED:
+            return "rejected", f"is rejected but still served: {because}. To block it, run: tidepool recall {image} --because REASON"
+        return "rejected", f"{state}: {because}"
+    try:
+        refused = order("admit", image=image, because=f"Trivy's report {report}").get("refused")
+    except RequestError as e:  # for example, its signature has not arrived yet
+        raise NotAdmitted(f"it has no findings, but was not admitted: {e.message}") from None
+    return "admitted", "is admitted" + (f", but its pulls fail: {refused}" if refused else "")
 
 
 def scan_and_tell(image: str) -> Outcome:
@@ -220,9 +233,8 @@ def scan_and_tell(image: str) -> Outcome:
             raise ValueError("write it as docker.io/library/alpine@sha256:...")
         outcome, result = scan(match[1], match[2])
     except Exception as e:  # one image must not end the service
-        outcome, result = "failed", f"stays held back, because it cannot be scanned: {e}"
-        if not isinstance(e, NotForScanner):
-            tell(image, "failed", str(e))
+        state = "is skipped" if isinstance(e, NotForScanner) else tell(image, "failed", str(e))
+        outcome, result = "failed", f"{state}: {e}" if isinstance(e, NotAdmitted) else f"{state}, and cannot be scanned: {e}"
     print(image, result, flush=True)
     return outcome
 

@@ -373,7 +373,7 @@ func demoServes(t *testing.T, ctx context.Context) {
 	b.goTo("#/", "would survive an outage", "is in quarantine", "is recalled")
 	b.goTo("#/image/docker.io/library/nginx:1.27", "SBOM", "Scan report", "Roll back", "org.opencontainers.image.title")
 	b.isSound("demo-image")
-	b.goTo("#/image/docker.io/library/node:22-alpine", "Newer image quarantined", "Clients do not get")
+	b.goTo("#/image/docker.io/library/node:22-alpine", "Newer image quarantined", "Clients do not get", "describes the image that they get")
 	b.until(`["suggested", "danger"].map(kind => [...document.querySelectorAll(".heading button." + kind)].map(b => b.textContent))
 		.join(" ") === "Admit Recall,Purge"`)
 	b.isSound("demo-quarantined")

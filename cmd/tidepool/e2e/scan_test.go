@@ -155,7 +155,7 @@ func TestScanBeforeUse(t *testing.T) {
 			}
 		}
 	}
-	prints(flaky.Top.Digest.String() + " stays held back, because it cannot be scanned")
+	prints(flaky.Top.Digest.String() + " stays held back, and cannot be scanned")
 
 	// The operator's commands, but for that of oras. The second scan finds nothing.
 	mustWrite(t, filepath.Join(dir, harmful.Variants[1].Manifest.Digest.String()), cleanReport)
@@ -164,6 +164,16 @@ func TestScanBeforeUse(t *testing.T) {
 		t.Errorf("the status does not have the finding:\n%s", out)
 	}
 	get("manifests/harmful", http.StatusOK)
+
+	// A rescan that finds something withdraws nothing, and says so.
+	mustWrite(t, filepath.Join(dir, good.Variants[1].Manifest.Digest.String()), harmfulReport)
+	name := "docker.io/library/app@" + good.Top.Digest.String()
+	out := run(t, env, "sh", "-c", "export TIDEPOOL_TOKEN_FILE="+dir+"/scanner; python3 ../../../deploy/scan/scan.py "+name+
+		"; tidepool status; tidepool ls; tidepool why app:1; tidepool history app:1; tidepool admit app:1 --dry-run")
+	if !strings.Contains(out, "is rejected but still served: Trivy found CVE-2026-1") || strings.Count(out, "tidepool recall "+name) != 6 {
+		t.Errorf("want the script and each of five commands to say that the image is still served, with the recall command:\n%s", out)
+	}
+	get("manifests/1", http.StatusOK)
 
 	res, err := http.Post("http://"+hook, "application/json", nil)
 	must(t, err)

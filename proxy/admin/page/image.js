@@ -14,8 +14,11 @@ const nameOf = i => i.tag ? `${i.repository}:${i.tag}` : `${i.repository}@${i.di
 /** @param {Api.Image} i */
 const isPushed = i => i.pins.includes("push");
 
-/** @param {Api.Image} i */
-function actions(i) {
+/**
+ * @param {Api.Image} i the newest image of the name
+ * @param {Api.Image} shown
+ */
+function actions(i, shown) {
   const name = nameOf(i), exact = `${i.repository}@${i.digest}`, isHeld = i.pins.includes("held tag");
   const isRecalled = i.serving.state === "recalled";
   return [
@@ -24,19 +27,24 @@ function actions(i) {
     i.tag && !isPushed(i) && !isHeld && refresh(name),
     !isPushed(i) && (i.pins.includes("operator") ? unpin(name) : pin(name)),
     isRecalled && undoRecall(exact),
-    h("div.controls.apart", {}, !isRecalled && recall(exact), isPushed(i) ? remove(name) : purge(name)),
+    h("div.controls.apart", {}, (shown !== i || !isRecalled) && recall(`${i.repository}@${shown.digest}`),
+      isPushed(i) ? remove(name) : purge(name)),
   ];
 }
 
-/** @param {Api.Image} i */
-function summary(i) {
+/**
+ * @param {Api.Image} i
+ * @param {Api.Image} shown
+ */
+function summary(i, shown) {
   const name = nameOf(i).replace(/^([^/:]*):/, "$1."); // a path cannot contain a registry's port
   const served = i.serving.digest;
   return h("section.card", {}, facts([
     ["Pull", copyable(`docker pull ${shellWord(`${clientsUrl().replace(/^\w+:\/\//, "")}/${name}`)}`, "the pull command")],
     ["Clients get", served ? copyable(served, "the digest") : badge("An error: pulls fail", "warning")],
-  ]), served !== i.digest && h("p.note.warning", {}, "Clients do not get ", digest(i.digest), ", which this page describes. ",
-    served && h("a", {href: href("image", `${i.repository}@${served}`)}, "Show the image that they get")));
+  ]), served !== i.digest && h("p.note.warning", {}, "Clients do not get ", digest(i.digest),
+    shown === i ? ", which this page describes." : [", so this page describes the image that they get. ",
+      h("a", {href: href("image", `${i.repository}@${i.digest}`)}, "Show the newer image")]));
 }
 
 /**
@@ -154,7 +162,7 @@ function history(i) {
   return tag && versions.length > 0 && card("Tag history", "", table(["Digest|name", "Since", "Actions|actions"], versions.map(v => {
     const exact = `${i.repository}@${v.digest}`;
     return [[v.held ? h("a", {href: href("image", exact)}, digest(v.digest)) : digest(v.digest),
-      v.admitted && h("p.muted", {}, "Admitted: " + v.admitted)],
+      v.rejected ? h("p.note.warning", {}, "Still served although " + v.rejected) : v.admitted && h("p.muted", {}, "Admitted: " + v.admitted)],
       time(v.since), v.digest === i.serving.digest ? badge("Current", "good") : v.digest === i.digest ? stateBadge(i.serving.state)
         : v.held ? rollBack(exact, tag, isPushed(i)) : badge("Not stored")];
   })));
@@ -165,6 +173,18 @@ function pullers({pullers: all = []}) {
   return card("Pulled by", "since the server started", all.length === 0 ? empty("Nobody has pulled this digest", "The audit log has earlier pulls.")
     : table(["Client|name", "Requests|number", "Last pull|number"],
       all.map(p => [p.user ? [p.user, " ", h("span.muted", {}, p.client)] : p.client, count(p.requests), time(p.last_pull)])));
+}
+
+/**
+ * Returns the earlier image that clients get instead of this one, once it has loaded.
+ * @param {Api.Image} i
+ * @returns {Api.Image | undefined}
+ */
+function useSubstitute({repository, digest: newest, serving: {digest: served}}) {
+  if (!served || served === newest) return undefined;
+  /** @type {import("./api.js").Resource<Api.Image>} */
+  const resource = use(withQuery("/api/v1/image", {image: `${repository}@${served}`}), 15);
+  return resource.data;
 }
 
 /**
@@ -185,18 +205,19 @@ export function image({name, params}, isAdmin) {
     return [heading(short(name)), resource.error?.status !== 404 ? loaded(resource, () => "") : empty(sentence(short(resource.error.message)),
       "It may have been evicted, or never pulled. ", h("a", {href: href("images")}, "Browse the stored images"))];
   }
-  const chosen = i.platforms.find(p => p.digest === params.get("platform")) ?? i.platforms.find(p => !p.missing);
+  const shown = useSubstitute(i) ?? i;
+  const chosen = shown.platforms.find(p => p.digest === params.get("platform")) ?? shown.platforms.find(p => !p.missing);
   const badges = [isPushed(i) ? badge("Pushed", "info") : i.pins.includes("held tag") ? badge("Held", "warning")
     : i.pins.length > 0 && badge("Pinned", "good"),
     tagBadge({state: i.serving.state, fails: !i.serving.digest || i.serving.digest === i.digest})];
   return [
     h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images"),
       h("a", {href: href("tags", i.repository)}, i.repository)),
-      heading([short(nameOf(i)), ...badges], "", isAdmin && actions(i))),
-    incomplete(i.silent), summary(i),
+      heading([short(nameOf(i)), ...badges], "", isAdmin && actions(i, shown))),
+    incomplete(i.silent), summary(i, shown),
     h("div.grid.split", {},
-      h("div.stack", {}, i.unreadable ? card("Contents", "", empty("This image cannot be read", sentence(short(i.unreadable))))
-        : [platforms(i, chosen), chosen && layers(chosen), attachments(i)], labels(i, chosen)),
-      h("div.stack", {}, serving(i, isAdmin), isAdmin && [history(i), pullers(i)])),
+      h("div.stack", {}, shown.unreadable ? card("Contents", "", empty("This image cannot be read", sentence(short(shown.unreadable))))
+        : [platforms(shown, chosen), chosen && layers(chosen), attachments(shown)], labels(shown, chosen)),
+      h("div.stack", {}, serving(i, isAdmin), isAdmin && [history(i), pullers(shown)])),
   ];
 }

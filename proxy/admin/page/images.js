@@ -132,7 +132,8 @@ export function tags(route, isAdmin) {
   const {name} = route;
   /** @param {Api.Tag} t */
   const row = t => [
-    [h("a", {href: href("image", t.image)}, t.image.slice(name ? name.length + 1 : 0)), originBadge(t), tagBadge(t)],
+    [h("a", {href: href("image", t.image)}, t.image.slice(name ? name.length + 1 : 0)), originBadge(t), tagBadge(t),
+      t.rejected && badge("Rejected but served", "warning")],
     digest(t.digest), storedParts(t), size(t.size_bytes), time(t.last_pull),
     ...isAdmin ? [!t.pushed && h("div.controls", {"data-key": t.image}, t.pinned ? unpin(t.image) : pin(t.image), purge(t.image))] : [],
   ];

@@ -143,6 +143,31 @@ function quarantine({waiting = []}) {
       first.scan && `Scan: ${[first.scan.state, first.scan.because].filter(Boolean).join(", ")}`]};
 }
 
+/**
+ * @param {Api.Status} status
+ * @returns {Problem | false}
+ */
+function rejectedImages({rejected = []}) {
+  const [first] = rejected;
+  return rejected.length > 0 && {level: "warning", since: earliest(rejected.map(x => x.scan.at)), link: ["Review", href("image", first.image)],
+    title: `${rejected.length > 1 ? rejected.length + " images are" : short(first.image) + " is"} still served despite the scanner's rejection`,
+    text: [rejected.length > 1 ? list(rejected.map(x => short(x.image))) : first.scan.because, "Clients get such an image until you recall it"],
+    command: `tidepool recall ${shellWord(first.image)} --because REASON`};
+}
+
+/**
+ * Images in use that a recall or an admit rule denies to everybody. Those in quarantine have their own entry.
+ * @param {Api.Status} status
+ * @returns {Problem | false}
+ */
+function blockedImages({outage, waiting = []}) {
+  const blocked = (outage?.at_risk ?? []).filter(r => r.reason === "blocked" && !waiting.some(x => x.image === r.image && !x.served));
+  const [first] = blocked;
+  return blocked.length > 0 && {level: "warning", command: "tidepool why " + shellWord(first.image),
+    title: `Pulls of ${blocked.length > 1 ? blocked.length + " images in use" : short(first.image)} are denied`,
+    text: [short(first.detail ?? ""), blocked.length > 1 && `Also denied: ${list(blocked.slice(1).map(r => short(r.image)))}`]};
+}
+
 /** @param {Api.Vanished} x */
 export const lastPullOf = x => x.last_pull ? [relative(x.last_pull), [x.login, x.client].filter(Boolean).join(" at ")].filter(Boolean).join(" by ")
   : "unknown";
@@ -216,7 +241,8 @@ export function useProblems() {
   let failures = (useFailures().data?.failures ?? []).filter(f => isServerError(f) && age(f.time) < recentFailure);
   if (!status) return undefined;
   const causes = [disk(status), members(status), ...seenHere(status, [...outages(status), ...deniedPulls(status), rateLimits(status)]),
-    deletedUpstream(status), quarantine(status), recalls(recalled)].filter(p => p !== false);
+    deletedUpstream(status), blockedImages(status), rejectedImages(status), quarantine(status),
+    recalls(recalled)].filter(p => p !== false);
   for (const cause of causes) {
     const caused = failures.filter(f => cause.explains?.(f)), images = new Set(caused.map(f => short(f.image ?? "")));
     if (caused.length > 0) cause.text.push(`In the last 15 minutes, ${plural(caused.length, "request")} failed, for ${list([...images])}`);

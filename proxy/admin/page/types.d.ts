@@ -20,6 +20,7 @@ declare namespace Api {
     pulls?: { spenders?: Spender[]; held_back?: { image: string; since: string; reason: string }[] };
     cluster?: Cluster;
     waiting?: Waiting[];
+    rejected?: { image: string; scan: Scan }[];
     vanished?: { count: number; images: Vanished[] };
     outage?: { in_use: number; safe: number; redundant?: number; at_risk?: Risk[]; silent?: string[] };
   }
@@ -81,12 +82,13 @@ declare namespace Api {
     image: string; digest: string; whole: boolean; platforms?: string[]; size_bytes: number; pinned: boolean; pushed: boolean; last_pull?: string;
     state?: ImageState;
     fails?: boolean;
+    rejected?: string;
   }
   interface Image {
     repository: string; tag?: string; digest: string; media_type: string; annotations?: Texts; platforms: Platform[]; attached: Attached[];
     pins: string[]; unreadable?: string; silent?: string[];
     serving: { state?: ImageState; digest?: string; reason: string; checked?: string; until?: string };
-    history?: { digest: string; since: string; held: boolean; admitted?: string }[];
+    history?: { digest: string; since: string; held: boolean; admitted?: string; rejected?: string }[];
     pullers?: { client: string; user?: string; requests: number; last_pull: string }[];
   }
   interface Platform {
