@@ -57,8 +57,10 @@ func (c *registryClient) isLoop(header http.Header) bool {
 	return false
 }
 
-// harborPolicy is Harbor's error code for an image that a project's vulnerability or signature policy blocks.
-const harborPolicy = "PROJECTPOLICYVIOLATION"
+const (
+	harborPolicy    = "PROJECTPOLICYVIOLATION"  // Harbor's error code for an image that a vulnerability or signature policy blocks
+	harborNoProject = "invalid repository name" // its message for a name of one component, which it cannot have
+)
 
 // refusal returns the error for an answer without content.
 func (c *registryClient) refusal(r *response) error {
@@ -81,9 +83,15 @@ func (c *registryClient) refusal(r *response) error {
 		q = forImage // a tidepool has said why it refuses
 	}
 	means := meaningOf(r.StatusCode, q)
-	if r.StatusCode == http.StatusPreconditionFailed && code == harborPolicy && q != forWrite {
+	switch {
+	case r.isOutageAs401():
+		means = down
+	case q == forWrite:
+	case r.StatusCode == http.StatusPreconditionFailed && code == harborPolicy:
 		means = denied
 		f.cause = content.ErrWithheld // so that denied_is_missing does not hide the reason
+	case r.StatusCode == http.StatusBadRequest && strings.Contains(text, harborNoProject):
+		means = missing
 	}
 	f.kind = means.kind
 	f.blame = means.blame && f.scope == chain.Endpoint

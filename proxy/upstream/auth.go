@@ -41,7 +41,7 @@ type loginRequest struct {
 	refused Secret        // a stored token that was refused, and is being replaced
 	renewal renewalKey    // of that token
 	tries   int           // requests made
-	guess   bool          // nobody has asked for the login: the endpoint may hide things from requests without one
+	verdict verdict       // on the last 401 or 403
 }
 
 // ask makes the request q to e and returns the answer if it is content.
@@ -138,7 +138,7 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 				return nil, err
 			}
 		case loginRefused:
-			return nil, d.authError(ctx, d.e, d.in.login, d.sent, r)
+			return nil, d.authError(ctx, r)
 		}
 		d.waited(ctx, forAuthentication, began) // a step that did not end the request was a challenge or its answer
 	}
@@ -151,7 +151,7 @@ func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 	}
 	d.shared.signalChange()
 	d.tries++
-	if d.guess && r.StatusCode < 400 {
+	if d.sent.header != "" && r.StatusCode < 400 {
 		d.e.learn(func(l *quirks) { l.login = d.sent.answer })
 	}
 	asked := parseChallenge(r.Header.Values("WWW-Authenticate"))
@@ -162,24 +162,29 @@ func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 	asked.repo = "" // it holds for this repository alone
 	isNewChallenge := r.StatusCode == http.StatusUnauthorized && asked.scheme != open && (asked != d.sent.answer || renamed)
 	mayHide := r.StatusCode == http.StatusNotFound || r.StatusCode == http.StatusForbidden // instead of asking for a login
-	refusesToken := d.refusesToken(r)
 	switch {
 	case mayHide && d.state == loginAnonymous && !d.in.login.anonymous() && d.guessLogin(ctx, r):
-	case refusesToken && !renamed && d.shouldRenew(ctx, r):
+	case d.refusesToken(r) && !renamed && d.shouldRenew(ctx, r):
 		d.renew(r, isNewChallenge)
 	case !isDenial(r.StatusCode):
 		return false
-	case r.StatusCode == http.StatusForbidden, d.tries > maxLoginTries:
-		d.state = loginRefused
-	case asked.scheme == open, asked.scheme == basic && d.in.login.username == "":
-		d.state = loginRefused
-	case !isNewChallenge && (d.sent.fresh || refusesToken): // another like it would be refused too
-		d.state = loginRefused
 	default:
+		d.follow(d.verdictOn(r, asked, isNewChallenge), asked)
+	}
+	return true
+}
+
+// follow sets the request's next step after a 401 or 403.
+func (d *loginRequest) follow(v verdict, asked challenge) {
+	d.verdict = v
+	d.state = loginRefused
+	if v == challenged {
 		d.state = loginChallenged
 		d.asked = asked
 	}
-	return true
+	if d.sent.answer.scheme == bearer && asked.scheme == basic { // only the token was too old
+		d.asked = d.sent.answer
+	}
 }
 
 // maxLoginTries is how many requests may be refused for their login: without one, with a stored token, and with a new one.
@@ -197,8 +202,8 @@ func (d *loginRequest) authorize(ctx context.Context, r *response) error {
 		if next.header == "" {
 			d.state = loginAnonymous
 		}
-		if r != nil {
-			d.e.learn(func(l *quirks) { l.login = d.asked })
+		if r != nil { // a known scheme is replaced only by one that has worked
+			d.e.learn(func(l *quirks) { l.login = cmp.Or(l.login, d.asked) })
 		}
 	case isVisibilityCheck(ctx):
 	case r == nil && !(d.conf.Guests > 0 && errors.Is(err, content.ErrDenied)): // which would say nothing of the endpoint
@@ -225,7 +230,8 @@ func (d *loginRequest) guessLogin(ctx context.Context, refusal *response) bool {
 	if err != nil || next.header == "" {
 		return false
 	}
-	d.state, d.sent, d.guess = loginAuthorized, next, true
+	d.state = loginAuthorized
+	d.sent = next
 	return true
 }
 
@@ -246,45 +252,28 @@ func (c *registryClient) authorizationFor(ctx context.Context, e *endpoint, who 
 
 // authError returns the error for a final 401 or 403. A refused repository is an answer. A refused login of ours is an
 // outage.
-func (c *registryClient) authError(ctx context.Context, e *endpoint, who credential, p authorization, r *response) error {
+func (d *loginRequest) authError(ctx context.Context, r *response) error {
+	c, who := d.registryClient, d.in.login
 	err := c.refusal(r)
 	switch {
 	case errors.Is(err, content.ErrLimited), final(err), errors.Is(err, content.ErrWithheld): // another login changes nothing
 		return err
-	case who.anonymous() && c.shared.NoProxy: // a command gives advice of its own
+	case d.verdict == registryDown, who.anonymous() && c.shared.NoProxy: // a command gives advice of its own
 		return err
 	case who.anonymous() && c.conf.Guests > 0:
 		return explain(err, "it does not exist there, or needs credentials, and the request has none")
 	case who.anonymous() && c.docker != nil:
-		return explain(err, "it does not exist there, or needs credentials: the docker_config under upstreams.%s has none for %s", c.name, e.origin)
+		return explain(err, "it does not exist there, or needs credentials: the docker_config under upstreams.%s has none for %s", c.name, d.e.origin)
 	case who.anonymous():
 		return explain(err, "it does not exist there, or needs authentication (credentials under upstreams.%s)", c.name)
-	case p.header == "", p.answer.scheme == bearer && who.bearer == "", who.caller != "" && r.StatusCode != http.StatusUnauthorized:
-		return err // a token server has accepted the login, or it is a word on the repository
+	case d.verdict == repositoryDenied:
+		return err
 	}
-	switch welcome, gone := c.testCredential(ctx, e, p); {
-	case gone != nil:
-		return gone
-	case !welcome:
-		return c.suspend(e, who, err)
+	rejection := c.checkAccount(ctx, d.e, who, d.sent.header)
+	if faultOf(rejection).rejected && d.sent.answer.scheme == bearer {
+		d.e.learn(func(l *quirks) { l.anonymousTokens = true })
 	}
-	c.logins.accept(e, who)
-	return err
-}
-
-// testCredential asks whether e accepts a login at all, at the base of its API.
-func (c *registryClient) testCredential(ctx context.Context, e *endpoint, p authorization) (bool, error) {
-	ctx, cancel := c.withDocumentTimeout(ctx, e)
-	defer cancel()
-	r, err := c.doFollowingRedirects(ctx, e, query{method: http.MethodGet}, p.header)
-	if err != nil {
-		return false, err
-	}
-	if r.StatusCode == http.StatusTooManyRequests {
-		return false, c.refusal(r)
-	}
-	r.drop()
-	return r.StatusCode != http.StatusUnauthorized && r.StatusCode != http.StatusForbidden, nil
+	return cmp.Or(rejection, err)
 }
 
 // explain adds advice to a refusal.

@@ -32,11 +32,11 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*g
 	return p, err
 }
 
-// CheckLogin asks a registry that is asked with clients' logins whether it accepts the one in ctx (content.WithLogin). It
-// returns content.ErrDenied if not.
+// CheckLogin asks a registry whether it accepts credentials. With Config.Guests they are those in ctx (content.WithLogin), and the error
+// for a rejection is content.ErrDenied. Otherwise they are the configured ones, and Stats reports a rejection.
 func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 	one := r.configured[registry]
-	if one == nil || one.conf.Guests == 0 {
+	if one == nil || one.conf.Guests == 0 && len(one.conf.Credentials) == 0 && one.docker == nil {
 		return nil
 	}
 	if err := one.offlineError(); err != nil {
@@ -56,7 +56,11 @@ func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	ctx, cancel := c.withDocumentTimeout(ctx, e)
 	defer cancel()
-	r, err := c.send(ctx, e, query{method: http.MethodGet})
+	q := query{method: http.MethodGet}
+	if c.conf.Guests == 0 {
+		q.repo = "library/alpine" // some token servers deny every request without a scope, which would suspend good credentials
+	}
+	r, err := c.send(ctx, e, q)
 	if err != nil {
 		return err
 	}

@@ -29,9 +29,9 @@ func newLoginStatuses() (s loginStatuses) {
 // mark is whether a registry accepted a login.
 type mark struct {
 	accepted bool
-	refusals int       // in a row
-	parked   time.Time // until then it is not shown
-	at       *endpoint // which said so
+	pause    time.Duration // after the last refusal in a row; 0: there was none
+	parked   time.Time     // until then it is not shown
+	at       *endpoint     // which said so
 	when     time.Time
 }
 
@@ -39,7 +39,11 @@ const (
 	// guestPark is how long a client's refused login is not sent again. A node that pulls twenty images with a wrong
 	// password fails twenty times. A new password is tried at once.
 	guestPark = 30 * time.Second
-	maxMarks  = 4096
+
+	// firstPark is the first pause of credentials that have worked. Harbor rejects them for 1.5 seconds after anybody mistypes the password.
+	firstPark = 5 * time.Second
+
+	maxMarks = 4096
 )
 
 var errSuspended = errors.New("was rejected")
@@ -56,7 +60,7 @@ func (s loginStatuses) suspended(l credential) error {
 // pull rate limit.
 func (s loginStatuses) wasRejected(l credential) bool {
 	m, _ := s.marks.Peek(l)
-	return m.refusals > 0 && !l.anonymous()
+	return m.pause > 0 && !l.anonymous()
 }
 
 // accepted reports whether l was accepted the last time.
@@ -87,11 +91,15 @@ func (s loginStatuses) suspend(e *endpoint, l credential) (pause time.Duration, 
 	if now.Before(m.parked) {
 		return 0, false
 	}
-	pause = timing.Long.After(m.refusals + 1)
-	if l.caller != "" {
+	switch {
+	case l.caller != "":
 		pause = guestPark
+	case m.accepted:
+		pause = firstPark
+	default:
+		pause = min(max(2*m.pause, timing.Long.First), timing.Long.Max)
 	}
-	s.marks.Add(l, mark{refusals: m.refusals + 1, parked: now.Add(pause), at: e, when: now})
+	s.marks.Add(l, mark{pause: pause, parked: now.Add(pause), at: e, when: now})
 	return pause, true
 }
 

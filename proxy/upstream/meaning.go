@@ -40,7 +40,7 @@ var (
 // meanings says what each status means that is not the answer to a request. The first matching row applies.
 //
 // Two things are found out before. A limit is known by 429 or by its code (limits.go). A 401 or 403 is final only when the login was sent,
-// if there is one, and was not refused itself (auth.go): that of tidepool is then an outage. Commands have the same table; for them no
+// if there is one, and was not refused itself (unauthorized.go): that of tidepool is then an outage. Commands have the same table; for them no
 // endpoint is down by its status (attempt.go).
 var meanings = []struct {
 	first, last int

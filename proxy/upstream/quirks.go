@@ -18,7 +18,8 @@ type quirks struct {
 	tidepool  bool      // it has answered as one
 	login     challenge // that it last asked for
 
-	noChecksUntil time.Time // it has answered a visibility check with 429
+	anonymousTokens bool      // its token server has issued a token for credentials that it rejects
+	noChecksUntil   time.Time // it has answered a visibility check with 429
 }
 
 // learned guards an endpoint's quirks, and those of its repositories.

@@ -23,6 +23,8 @@ func (c *registryClient) scopeOf(r *response) chain.Scope {
 		return marked
 	case r.foreign && r.StatusCode < http.StatusInternalServerError:
 		return chain.Object
+	case r.isOutageAs401():
+		return chain.Endpoint
 	case r.question == forLogin && (r.StatusCode == http.StatusBadRequest || isDenial(r.StatusCode)), r.isLockout():
 		return chain.Account
 	case isDenial(r.StatusCode):

@@ -30,7 +30,7 @@ type mustRenewKey struct{}
 // mayRefuseToken reports whether r may be the response to a token that its server no longer accepts.
 func mayRefuseToken(r *response) bool {
 	isRefusal := isDenial(r.StatusCode) || r.StatusCode == http.StatusBadRequest
-	return isRefusal && r.asked.write == nil && !r.isLimit() && markedScope(r) != chain.Object
+	return isRefusal && r.asked.write == nil && !r.isLimit() && markedScope(r) != chain.Object && !r.isOutageAs401()
 }
 
 // renewal is the last replacement of a refused token, unless that has helped.
@@ -79,6 +79,9 @@ func (d *loginRequest) shouldRenew(ctx context.Context, r *response) bool {
 	}
 	if d.conf.Guests > 0 && r.StatusCode == http.StatusUnauthorized {
 		return true // clients would request as many tokens without tidepool, and expect a new permission to apply at once
+	}
+	if d.logins.wasRejected(d.in.login) {
+		return true // the token may be an anonymous one, and the suspension has already limited the attempts
 	}
 	d.renewal = renewalKey{d.e.scope(d.q), d.in.login.unread(), strings.Contains(r.Header.Get("WWW-Authenticate"), "invalid_token")}
 	return d.e.renewals.begin(ctx, d.renewal, d.sent.header)

@@ -84,6 +84,8 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 	}
 	upstream.SeparateProxyTLS(transport)
 	traced, withStep := traceSteps(ctx)
+	root, _, _ := strings.Cut(at.Path+"/", "/v2/") // what follows is a prefix of repositories
+	endpoint = (&url.URL{Scheme: at.Scheme, Host: at.Host, Path: strings.TrimRight(root, "/")}).String()
 	res, err := getBy(traced, transport, endpoint+"/v2/")
 	if err == nil {
 		err = upstream.CheckProxyLogin(transport, res)
@@ -156,6 +158,9 @@ func (e Examination) login(ctx context.Context, part string, conf upstream.Confi
 	}
 	defer func() { _ = registries.Close() }() // it only closes connections
 	_, err = registries.Resolve(ctx, content.Ref{Registry: conf.Name, Repo: "library/alpine", Kind: content.KindManifest, Tag: "latest"}, content.Whole)
+	if conf.Guests == 0 && !errors.Is(err, content.ErrUnavailable) {
+		_ = registries.CheckLogin(ctx, conf.Name) // Harbor treats a wrong password as anonymous; the statistics have the result
+	}
 	stats := registries.Stats()[0]
 	if len(stats.Refused) > 0 {
 		return problem(part, "put the right password or token in its password_file or docker_config; they are reloaded automatically",

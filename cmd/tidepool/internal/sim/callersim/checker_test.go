@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -62,6 +63,7 @@ type world struct {
 	rand    *rand.Rand
 	network origintest.Net
 	origin  *origintest.Origin
+	harbor  *habits.Harbor // nil if the registry is another product
 	members []*member
 	conns   sync.Map // between members
 	images  map[string]*origintest.Image
@@ -79,7 +81,6 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 1)), origin: origintest.New(),
 		images: map[string]*origintest.Image{}, granted: map[access]time.Duration{}}
 	w.origin.RequireToken(origintest.TokenServer{Life: time.Second})
-	w.origin.Behave(origintest.Manners{Hides: seed%2 == 1})
 	w.origin.Private(repos[:2]...)
 	for _, user := range users[1:] {
 		w.origin.Account(user, password)
@@ -88,9 +89,26 @@ func newWorld(t *testing.T, seed uint64) *world {
 	for _, repo := range repos { // some have the same content
 		w.images[repo] = w.origin.PutImage(repo, "1", origintest.Spec{Seed: w.rand.Uint64N(2), Layers: layers})
 	}
-	origintest.ServeIn(t, &w.network, originAddress, w.origin)
+	w.serveRegistry(seed)
 	w.startCluster([]int{3, 3, 7, 2, 1}[seed%5])
 	return w
+}
+
+// serveRegistry picks how the registry denies a repository: with a 404, or as distribution, Gitea or Harbor do.
+func (w *world) serveRegistry(seed uint64) {
+	server := w.origin.Server()
+	w.origin.Behave(origintest.Manners{Hides: seed%2 == 1})
+	switch seed % 6 {
+	case 2:
+		server.Handler = habits.Gitea{Origin: w.origin}
+	case 4:
+		w.harbor = &habits.Harbor{Origin: w.origin}
+		server.Handler = w.harbor
+	}
+	listener, err := w.network.Listen(originAddress)
+	must(w.t, err)
+	go func() { _ = server.Serve(listener) }() // it runs until it is closed
+	w.t.Cleanup(func() { _ = server.Close() })
 }
 
 // work has clients pull while the registry is up and changes its mind. One member may be partitioned or stopped meanwhile.
@@ -138,10 +156,15 @@ func (w *world) pullWhileUp(m *member, a access) {
 func (w *world) outage() {
 	rule := w.origin.When()
 	defer w.origin.Heal()
-	anyOf(w, []func() *origintest.Rule{rule.Drop, rule.Hang,
-		func() *origintest.Rule { return rule.Status(http.StatusServiceUnavailable) },
-		func() *origintest.Rule { return rule.Status(http.StatusTooManyRequests) },
-	})()
+	if w.harbor != nil && w.oneIn(2) {
+		w.harbor.IsDatabaseDown.Store(true)
+		defer w.harbor.IsDatabaseDown.Store(false)
+	} else {
+		anyOf(w, []func() *origintest.Rule{rule.Drop, rule.Hang,
+			func() *origintest.Rule { return rule.Status(http.StatusServiceUnavailable) },
+			func() *origintest.Rule { return rule.Status(http.StatusTooManyRequests) },
+		})()
+	}
 	time.Sleep(time.Second)
 	for _, m := range w.members {
 		if w.oneIn(3) {
