@@ -78,6 +78,7 @@ type registry struct {
 	Of          []string `yaml:"of,omitempty,flow"`
 	Endpoints   []string `yaml:"endpoints,omitempty,flow"`
 	Credentials []login  `yaml:"credentials,omitempty,flow"`
+	Realm       []string `yaml:"realm,omitempty,flow"`
 	CAFile      string   `yaml:"ca_file,omitempty"`
 }
 
@@ -145,30 +146,9 @@ type login struct {
 	PasswordFile string `yaml:"password_file"`
 }
 
-type rule struct {
-	Who  string   `yaml:"who"`
-	May  []string `yaml:"may,omitempty"`
-	Deny []string `yaml:"deny,omitempty"`
-	On   []string `yaml:"on,omitempty"`
-}
-
 // login gives an upstream a login. Its password is not copied: files of secrets are apart from the configuration.
 func (d *document) login(upstream, user, where string) {
 	file := "/etc/tidepool/password-" + strings.ReplaceAll(upstream, ":", "-")
 	d.Upstreams[upstream].Credentials = []login{{user, file}}
 	d.note("save the password from %s in %s", where, file)
-}
-
-// users has clients log in with the users of an htpasswd file.
-func (d *document) users(file string) {
-	d.Access.Htpasswd, d.Access.Rules = file, []rule{{Who: "user:*", May: []string{"pull"}}}
-	d.note("for admin commands such as tidepool purge, add to access.rules: {who: \"user:NAME\", may: [admin]}")
-}
-
-// denyAll closes a registry whose authentication has no equivalent. An open one would serve private images, or lend out its credentials.
-func (d *document) denyAll(setting string) {
-	d.Access.Open = false
-	d.Access.Rules = []rule{{Who: "anyone", Deny: []string{"pull", "push", "delete"}}}
-	d.note("all pulls and pushes are denied, because %s cannot be converted: configure users, tokens or issuers, and replace access.rules, as "+
-		"docs/access.md describes", setting)
 }

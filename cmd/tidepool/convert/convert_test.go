@@ -119,7 +119,7 @@ func TestConvert(t *testing.T) {
 			[]string{"must be hub.corp:5000 here: if that is a mirror of Docker Hub", "endpoints: [http://hub.corp:5000]"}},
 		{"bucket.yml", inBucket, map[string]string{
 			"default_upstream": "both.registry.corp", "upstreams.both.registry.corp.of[1]": "old.registry.corp",
-			"upstreams.registry.corp.type": "hosted", "access.rules[0].may[2]": "delete", "bucket.url": "s3://images/registry/tidepool",
+			"hosts.registry.corp": "both.registry.corp", "upstreams.registry.corp.type": "hosted", "access.rules[0].may[2]": "delete", "bucket.url": "s3://images/registry/tidepool",
 			"bucket.endpoint": "http://s3.corp:7070", "bucket.region": "eu-central-1", "bucket.access_key": "AKIA", "bucket.style": "path",
 			"bucket.storage_class": "STANDARD_IA", "bucket.kms_key": "corp-key",
 		}, []string{"storage.s3.objectacl: set the owner", "storage.s3.skipverify: tidepool always", "storage.s3.redirectendpoint: clients", "storage.s3.somethingnew: ",
@@ -127,11 +127,14 @@ func TestConvert(t *testing.T) {
 		{"role.yml", "storage: {s3aws: {bucket: images, region: us-east-1}}\nproxy: {remoteurl: https://registry-1.docker.io}", map[string]string{
 			"default_upstream": "docker.io", "bucket.url": "s3://images/tidepool", "bucket.cached": "true", "bucket.region": "us-east-1",
 		}, nil},
-		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}}", map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, nil},
+		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}, delete: {enabled: true}}",
+			map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, []string{"add hosts:"}},
+		{"realms.yml", "proxy: {remoteurl: https://r.corp, trustedrealms: ['https://auth.corp/']}",
+			map[string]string{"upstreams.r.corp.realm[0]": "https://auth.corp/"}, nil},
 		{"nginx.conf", nginx, map[string]string{
 			"listen": ":443", "default_upstream": "docker.io", "disk": "200GiB", "access.tls_cert": "/etc/ssl/m.pem", "hosts.ghcr.mirror.corp": "ghcr.io",
 			"upstreams.docker.io.credentials[0].username": "acme",
-		}, []string{"allow 10.0.0.0/8", "proxy_cache_valid"}},
+		}, []string{"only some servers or locations", "proxy_cache_valid"}},
 		{"registries.conf", registries, map[string]string{
 			"default_upstream": "docker.io", "upstreams.docker.io.endpoints[0]": "https://harbor.corp/v2/hub", "upstreams.docker.io.endpoints[1]": "https://registry-1.docker.io",
 			"upstreams.old.corp.endpoints[0]": "https://new.corp", "access.rules[0].deny[0]": "pull", "access.rules[0].on[0]": "quay.io/**",
@@ -235,7 +238,7 @@ func TestBlockedRegistries(t *testing.T) {
 	for prefix, want := range map[string]string{
 		"evil.example":             "",
 		"index.docker.io":          "",
-		"quay.io/team/app:1":       "",
+		"quay.io/team/app:1":       "quay.io/team/app",
 		"*.corp":                   "*.corp/**",
 		"docker.io/team":           "docker.io/team/**",
 		"docker.io/library/alpine": "docker.io/library/alpine docker.io/library/alpine/**",

@@ -41,19 +41,19 @@ func (d *document) distribution(text []byte) error {
 		if user := s.take("proxy.username"); user != "" {
 			d.login(name, user, "proxy.password")
 		}
+		for _, key := range s.below("proxy.trustedrealms") {
+			d.Upstreams[name].Realm = append(d.Upstreams[name].Realm, s.take(key))
+		}
 		if inBucket {
 			d.Bucket.Cached = true
 		}
 	}
-	if file := s.take("auth.htpasswd.path"); file != "" {
-		d.users(file)
-	}
+	actions := []string{"pull"}
 	if remote == "" {
-		d.hosted(d.Access.URL, s["storage.delete.enabled"] == "true")
+		d.hosted(d.Access.URL)
+		actions = d.hostedActions(s)
 	}
-	if d.Access.Htpasswd == "" && slices.ContainsFunc(s.keys(), func(key string) bool { return strings.HasPrefix(key, "auth.") }) {
-		d.denyAll("auth")
-	}
+	d.restrict(d.distributionRestrictions(s), actions...)
 	if v := s.take("log.level"); slices.Contains([]string{"debug", "info", "warn", "error"}, v) {
 		d.Log.Level = v
 	}
@@ -62,6 +62,45 @@ func (d *document) distribution(text []byte) error {
 	}
 	d.rest(s)
 	return nil
+}
+
+// distributionRestrictions takes the settings that decide which clients are served.
+func (d *document) distributionRestrictions(s values) (r restrictions) {
+	r.htpasswd = s.take("auth.htpasswd.path")
+	isOptional := slices.Contains([]string{"request-client-cert", "verify-client-cert-if-given"}, s.take("http.tls.clientauth"))
+	r.certificate = d.Access.ClientCA != "" && !isOptional
+	hasAuth := len(s.below("auth")) > len(s.below("auth.none")) || cmp.Or(s["auth"], "none") != "none"
+	if hasAuth && r.htpasswd == "" {
+		r.cannotConvert("auth")
+	}
+	for _, key := range []string{"middleware.registry", "middleware.repository", aliasKey} {
+		if len(s.below(key)) > 0 {
+			r.cannotConvert("%s", key)
+		}
+	}
+	if s["http.net"] == "unix" {
+		r.cannotConvert("http.net")
+		d.Listen = "127.0.0.1:5000"
+	}
+	return r
+}
+
+// hostedActions returns what the clients of a registry without an upstream may do.
+func (d *document) hostedActions(s values) []string {
+	isOn := func(key string) bool {
+		return slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(s[key])) // distribution reads YAML 1.1
+	}
+	switch {
+	case isOn("storage.maintenance.readonly.enabled"):
+		d.note("pushes are denied, as with storage.maintenance.readonly: allow them in access.rules to copy the images")
+		return []string{"pull"}
+	case len(s.below("policy")) > 0:
+		d.note("pushes are denied, because policy cannot be converted: allow them in access.rules")
+		return []string{"pull"}
+	case isOn("storage.delete.enabled"):
+		return []string{"pull", "push", "delete"}
+	}
+	return []string{"pull", "push"}
 }
 
 // reasons says what to do about settings of distribution, by how they begin. "" is nothing: tidepool needs no such setting.
@@ -77,6 +116,7 @@ var reasons = []struct{ key, why string }{
 	{"auth.token", "configure access.issuers to accept tokens from an issuer"},
 	{"http.tls.letsencrypt", "let certbot or a reverse proxy obtain the certificate; tidepool reloads it when it changes"},
 	{"http.tls.clientcas", "access.client_ca is one file: put all CA certificates into it"},
+	{aliasKey, "write its value out, and import the file again"},
 	{"notifications", "tidepool sends no notifications; access.audit writes a log of pulls"},
 }
 
@@ -109,19 +149,32 @@ func (s values) read(path string, n *yaml.Node) {
 	switch n.Kind {
 	case yaml.MappingNode:
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			s.read(strings.TrimPrefix(path+"."+n.Content[i].Value, "."), n.Content[i+1])
+			key := "." + n.Content[i].Value
+			if key == ".<<" { // its mapping is merged into this one
+				key = ""
+			}
+			s.read(strings.TrimPrefix(path+key, "."), n.Content[i+1])
 		}
 	case yaml.SequenceNode:
 		for i, item := range n.Content {
 			s.read(fmt.Sprintf("%s.%d", path, i), item)
 		}
-	case yaml.AliasNode: // distribution's own files have none; a loop of them must not be followed
+	case yaml.AliasNode: // a loop of them must not be followed
+		s[aliasKey+"."+path] = n.Value
 	default:
 		s[path] = n.Value
 		if n.Tag == "!!null" {
 			s[path] = ""
 		}
 	}
+}
+
+// aliasKey is where values lists the paths that have an alias, which may stand for any restriction.
+const aliasKey = "a YAML alias"
+
+// below returns the sorted paths that are inside a path.
+func (s values) below(path string) []string {
+	return slices.DeleteFunc(s.keys(), func(key string) bool { return !strings.HasPrefix(key, path+".") })
 }
 
 // take returns a value and removes it.

@@ -36,6 +36,10 @@ func (d *document) nginx(text string) (err error) {
 	}
 	n.listen()
 	n.files()
+	d.restrict(n.restrictions(all, text), "pull")
+	if d.Access.Htpasswd != "" {
+		d.note("%s may contain only bcrypt or argon2id hashes: reset other passwords with tidepool passwd", d.Access.Htpasswd)
+	}
 	n.rest(all)
 	return nil
 }
@@ -164,15 +168,11 @@ func (n *nginxConf) listen() {
 	n.d.Listen = strings.Replace(address, "*:", ":", 1)
 }
 
-// files takes the files of certificates and users, the disk's size and the login.
+// files takes the files of certificates, the disk's size and the login.
 func (n *nginxConf) files() {
-	a := &n.d.Access
-	a.TLSCert, a.TLSKey, a.ClientCA = n.value("ssl_certificate"), n.value("ssl_certificate_key"), n.value("ssl_client_certificate")
+	n.d.Access.TLSCert = n.value("ssl_certificate")
+	n.d.Access.TLSKey = n.value("ssl_certificate_key")
 	n.d.Upstreams[n.cached[0].upstream].CAFile = n.value("proxy_ssl_trusted_certificate")
-	if v := n.value("auth_basic_user_file"); v != "" {
-		n.d.users(v)
-		n.d.note("%s may contain only bcrypt or argon2id hashes: reset other passwords with tidepool passwd", v)
-	}
 	each(n.loose, func(x config.IDirective) bool {
 		for _, arg := range Arguments(x) {
 			if size, ok := strings.CutPrefix(arg, "max_size="); ok && x.GetName() == "proxy_cache_path" {
@@ -210,8 +210,6 @@ func nginxSize(size string) string {
 // nginxReasons says what to do about directives that are about more than how nginx works.
 var nginxReasons = map[string]string{
 	"include":           "not read; to include all files, use: nginx -T | tidepool config import -",
-	"allow":             "add it to access.rules, as {who: \"network:…\", may: [pull]}",
-	"deny":              "add it to access.rules, as {who: \"network:…\", deny: [pull]}, with {who: anyone, may: [pull]} as the last rule",
 	"auth_request":      "clients authenticate through access.htpasswd, tokens or issuers",
 	"limit_rate":        "uplink and upstreams.NAME.limit limit the bandwidth of registries, not of clients",
 	"limit_conn":        "connections_per_client",

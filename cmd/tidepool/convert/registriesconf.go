@@ -33,6 +33,7 @@ type registryTable struct {
 	Insecure bool
 	Blocked  bool
 	Mirrors  []mirror `toml:"mirror"`
+	ByDigest bool     `toml:"mirror-by-digest-only"`
 }
 
 // normalize turns the lists of version 1 into tables, and gives each table both a prefix and a location.
@@ -49,6 +50,11 @@ func (f *registriesFile) normalize() {
 		r := &f.Registries[i]
 		r.Prefix = strings.TrimSuffix(cmp.Or(r.Prefix, r.Location), "/")
 		r.Location = strings.TrimSuffix(cmp.Or(r.Location, r.Prefix), "/")
+		for j := range r.Mirrors {
+			if r.ByDigest {
+				r.Mirrors[j].Pull = "digest-only"
+			}
+		}
 	}
 }
 
@@ -73,11 +79,25 @@ func (f *registriesFile) isBlocked(location string) bool {
 	return closest.Blocked
 }
 
+// blockedThrough returns the names under a table's prefix that lead to a blocked part of one of its sources.
+func (f *registriesFile) blockedThrough(r registryTable) (prefixes []string) {
+	for _, source := range f.sources(r) {
+		for _, other := range f.Registries {
+			if rest, ok := strings.CutPrefix(other.Prefix, source.Location+"/"); ok && other.Blocked && source.Location != r.Prefix {
+				prefixes = append(prefixes, r.Prefix+"/"+rest)
+			}
+		}
+	}
+	return prefixes
+}
+
 type mirror struct {
 	Location string
 	Insecure bool
 	Pull     string `toml:"pull-from-mirror"`
 }
+
+func (m mirror) servesAll() bool { return m.Pull == "" || m.Pull == "all" }
 
 func (d *document) registriesConf(text string) error {
 	var f registriesFile
@@ -108,23 +128,38 @@ func (d *document) registriesConf(text string) error {
 		location := r.Location
 		sources := f.sources(r)
 		host, inside, _ := strings.Cut(prefix, "/")
+		isPartial := inside != "" || strings.HasPrefix(host, "*.") // endpoints apply to exactly one whole registry
+		blocked = append(blocked, f.blockedThrough(r)...)
 		switch {
 		case len(sources) == 0:
 			blocked = append(blocked, prefix)
 			continue
-		case r.Blocked && (inside != "" || strings.HasPrefix(host, "*.")): // endpoints apply to exactly one whole registry
+		case !slices.ContainsFunc(sources, mirror.servesAll):
+			blocked = append(blocked, prefix)
+			d.note("%s is denied, because a rule cannot allow only digests or only tags: to serve both from %s, remove the deny rule",
+				prefix, sources[0].Location)
+			if isPartial {
+				continue
+			}
+		case r.Blocked && isPartial:
 			blocked = append(blocked, prefix)
 			d.note("%s is blocked, but has the mirror %s: to serve it from there, add the mirror under upstreams, and replace the deny rule "+
 				"with the alias {from: %q, to: %q}", prefix, sources[0].Location, prefix+"/**", sources[0].Location+"/**")
+			continue
+		case isPartial && location != prefix: // clients never ask the registry that the prefix names
+			if _, err := d.upstream(strings.SplitN(location, "/", 2)[0]); err != nil {
+				return err
+			}
+			blocked = append(blocked, prefix)
+			d.note("%s is found at %s: replace its deny rule with the alias {from: %q, to: %q}", prefix, location, prefix+"/**", location+"/**")
 			continue
 		case strings.HasPrefix(prefix, "*."):
 			d.note("%s: list each registry under upstreams", prefix)
 			continue
 		case inside != "" && len(r.Mirrors) == 0:
-			if _, err := d.upstream(strings.SplitN(location, "/", 2)[0]); err != nil {
+			if _, err := d.upstream(host); err != nil {
 				return err
 			}
-			d.note("%s is found at %s: add under aliases {from: %q, to: %q}", prefix, location, prefix+"/**", location+"/**")
 			continue
 		case inside != "":
 			d.note("%s has its own mirrors; an upstream's endpoints apply to the whole registry", prefix)
@@ -153,7 +188,9 @@ func (d *document) block(prefixes []string) {
 		case !strings.HasPrefix(host, "*.") && d.Upstreams[host] == nil && !config.IsWellKnown(host):
 			d.note("%s is blocked, and needs no rule: %s is not an upstream", prefix, host)
 		case strings.ContainsAny(inside, ":@"):
-			d.note("%s is blocked, but rules apply to whole repositories: tidepool recall blocks a single image", prefix)
+			repo := host + "/" + inside[:strings.IndexAny(inside, ":@")]
+			patterns = append(patterns, repo)
+			d.note("%s is blocked, so all of %s is denied: to block only that image, use tidepool recall instead of the rule", prefix, repo)
 		case inside == "" || config.Library(host) && !strings.Contains(inside, "/"): // no repository has this name
 			patterns = append(patterns, prefix+"/**")
 		default:
@@ -164,7 +201,7 @@ func (d *document) block(prefixes []string) {
 		d.Access.Rules = []rule{
 			{Who: "anyone", Deny: []string{"pull"}, On: patterns},
 			{Who: "anyone", May: []string{"pull"}},
-			{Who: "network:127.0.0.1", May: []string{"admin"}},
+			localAdmin,
 		}
 	}
 }
@@ -189,7 +226,7 @@ func (d *document) places(name string, sources []mirror) error {
 			d.note("%s is insecure: if it has no TLS, use http:// in the endpoints; if only its certificate is untrusted, specify the CA with ca_file",
 				host)
 		}
-		if m.Pull != "" && m.Pull != "all" {
+		if !m.servesAll() {
 			d.note("%s is used for both tags and digests (pull-from-mirror = %q)", host, m.Pull)
 		}
 	}

@@ -100,8 +100,9 @@ func (d *document) storage(s values) bool {
 const oldAddress = "127.0.0.1:5002"
 
 // hosted makes a registry of tidepool's own for a configuration without an upstream.
-func (d *document) hosted(host string, deletes bool) {
-	name := "registry.local"
+func (d *document) hosted(host string) {
+	const unnamed = "registry.local"
+	name := unnamed
 	if u, err := url.Parse(host); err == nil {
 		name = cmp.Or(strings.ToLower(u.Hostname()), name)
 	}
@@ -113,13 +114,10 @@ func (d *document) hosted(host string, deletes bool) {
 	d.note("distribution continues to serve the old images to tidepool: set its http.addr to %s and storage.redirect.disable to true, and remove "+
 		"its auth, http.tls and http.host", oldAddress)
 	d.note("new images are pushed under the same names, and stored by tidepool; copy the old ones at any time, as docs/moving.md describes; then "+
-		"set default_upstream: %s, and remove %s and %s", name, old, both)
-	if d.Access.Htpasswd == "" {
-		d.Access.Open = true
-		return
-	}
-	d.Access.Rules[0].May = []string{"pull", "push"}
-	if deletes {
-		d.Access.Rules[0].May = append(d.Access.Rules[0].May, "delete")
+		"replace %s by %s, and remove both it and %s from upstreams", both, name, old)
+	if name == unnamed {
+		d.note("for repositories whose names begin like a host, such as first.last/app, add hosts: {THIS-REGISTRY: %s}", both)
+	} else {
+		d.Hosts[name] = both
 	}
 }
