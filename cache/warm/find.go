@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -26,7 +27,8 @@ type finder struct {
 	seen    map[content.Ref]bool
 	parts   []cache.Part
 	blobs   []wantedBlob
-	missing []string // parts that the registry does not have
+	missing []string   // parts that the registry does not have
+	offered []Platform // the wanted platforms that an index has
 
 	embedded [][]byte // blobs that the manifests contain
 
@@ -63,12 +65,9 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 		}
 	}
 	children, missing := selectPlatforms(doc.Manifests, f.platforms)
-	if depth == 0 && len(missing) > 0 { // a nested index may have fewer platforms
-		if len(missing) == len(f.platforms) {
-			return fmt.Errorf("there is no image for %v, only for %s", missing[0], platformNames(doc.Manifests))
-		}
-		for _, p := range missing {
-			f.missing = append(f.missing, "an image for "+p.String())
+	for _, p := range f.platforms {
+		if doc.Manifests != nil && !slices.Contains(missing, p) {
+			f.offered = append(f.offered, p)
 		}
 	}
 	for _, d := range children {
@@ -89,6 +88,22 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 		}
 	}
 	f.bottomUp = append(f.bottomUp, ref.Digest)
+	if depth == 0 && doc.Manifests != nil {
+		return f.checkPlatforms(doc.Manifests)
+	}
+	return nil
+}
+
+// checkPlatforms records the wanted platforms that neither an index nor one inside it has. It is an error if that is all of them.
+func (f *finder) checkPlatforms(index []content.Descriptor) error {
+	for _, p := range f.platforms {
+		if len(f.offered) == 0 {
+			return fmt.Errorf("there is no image for %v, only for %s", p, platformNames(index))
+		}
+		if !slices.Contains(f.offered, p) {
+			f.missing = append(f.missing, "an image for "+p.String())
+		}
+	}
 	return nil
 }
 

@@ -69,7 +69,9 @@ func (f *finder) referrers(ctx context.Context, ref content.Ref, depth int) erro
 		if err != nil {
 			return err
 		}
-		if err := f.walk(ctx, ref.At(digest), 1); err != nil {
+		if err := f.walk(ctx, ref.At(digest), 1); f.skipsWithheld(digest.String(), err) {
+			continue
+		} else if err != nil {
 			return err
 		}
 		if err := f.referrers(ctx, ref.At(digest), depth+1); err != nil {
@@ -77,6 +79,16 @@ func (f *finder) referrers(ctx context.Context, ref content.Ref, depth int) erro
 		}
 	}
 	return nil
+}
+
+// skipsWithheld reports whether the registry denies only this attachment, and then records it as missing. A Harbor project that requires
+// signatures does so for a signed image's unsigned SBOM.
+func (f *finder) skipsWithheld(name string, err error) bool {
+	isWithheld := errors.Is(err, content.ErrWithheld)
+	if isWithheld {
+		f.missing = append(f.missing, name+" (an attachment that it denies)")
+	}
+	return isWithheld
 }
 
 // isUnavailable reports whether err means that the optional object cannot be fetched. This is no failure: not all
@@ -107,18 +119,24 @@ func (f *finder) list(ctx context.Context, ref content.Ref) ([]content.Descripto
 func (f *finder) cosign(ctx context.Context, signed content.Digest) error {
 	for _, suffix := range cosignTags {
 		ref := f.name.Tagged(strings.Replace(signed.String(), ":", "-", 1) + suffix)
+		if !content.ValidTag(ref.Tag) { // a sha512 digest is too long
+			return nil
+		}
 		// A HEAD, because usually there is no such tag, and a GET may count as a pull.
 		found, err := f.stat(ctx, ref)
 		if isUnavailable(err) {
 			continue
 		}
 		if err == nil {
-			f.parts = append(f.parts, cache.Part{Ref: ref, Desc: found.Desc, AsOf: found.AsOf})
 			err = f.walk(ctx, ref.At(found.Digest), 1)
+		}
+		if f.skipsWithheld(ref.Tag, err) {
+			continue
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", ref, err)
 		}
+		f.parts = append(f.parts, cache.Part{Ref: ref, Desc: found.Desc, AsOf: found.AsOf})
 	}
 	return nil
 }

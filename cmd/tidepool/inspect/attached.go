@@ -157,7 +157,7 @@ var kindByEnding = map[string]string{".sig": Signature, ".att": Attestation, ".s
 // tagged returns what is under tags such as sha256-….sig. The one without an ending has the list of referrers.
 func (r reader) tagged(ctx context.Context, d content.Digest, platform string) (all []Attached, err error) {
 	for _, tag := range content.AttachedTags(d) {
-		if !strings.Contains(tag, ".") {
+		if !strings.Contains(tag, ".") || !content.ValidTag(tag) { // a sha512 digest is too long for a tag
 			continue
 		}
 		ref := r.repo.Tagged(tag)

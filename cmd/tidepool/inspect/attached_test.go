@@ -3,6 +3,10 @@ package inspect
 import (
 	"encoding/base64"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 func TestUnwrapped(t *testing.T) {
@@ -23,5 +27,19 @@ func TestUnwrapped(t *testing.T) {
 		if got := string(unwrapped([]byte(text))); got != want {
 			t.Errorf("%q: %q", text, got)
 		}
+	}
+}
+
+func TestImageWithSHA512DigestsCanBeRead(t *testing.T) {
+	o := origintest.New()
+	image := o.PutImage("team/app", "1", origintest.Spec{SHA512: true})
+	registries, err := upstream.New([]upstream.Config{{Name: "corp.test", Endpoints: []string{origintest.Serve(t, o).URL}}}, upstream.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer registries.Close()
+	got, err := Read(t.Context(), registries, content.Ref{Registry: "corp.test", Repo: "team/app", Kind: content.KindManifest}.At(image.Top.Digest))
+	if err != nil || len(got.Platforms) != 1 {
+		t.Errorf("got %+v and %v, want one platform", got, err)
 	}
 }

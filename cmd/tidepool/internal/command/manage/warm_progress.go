@@ -63,7 +63,7 @@ func line(e server.WarmEvent) string {
 		text += ", " + cli.Printable(e.Digest)
 	}
 	if len(e.Missing) > 0 {
-		text += "; the registry does not have " + cli.Printable(strings.Join(e.Missing, ", "))
+		text += "; the registry does not supply " + cli.Printable(strings.Join(e.Missing, ", "))
 	}
 	return text
 }
