@@ -125,10 +125,10 @@ func (c *conn) next() bool {
 	}
 	defer buffers.Put(b)
 	if n == 1 && err == nil { // watch has read the first byte
-		n, err = c.Read(b[1:])
+		n, _ = c.Read(b[1:]) // net/http gets an incomplete request, and the error again
 		n++
 	}
-	if err != nil {
+	if n <= 0 { // TLS may return the last request together with EOF, which the next read repeats
 		_ = c.Close()
 		return false
 	}

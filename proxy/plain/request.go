@@ -11,7 +11,7 @@ const (
 	// maxRequest is the size of the largest plain request. Most have a few hundred bytes, and some kilobytes with a token.
 	maxRequest = 4 << 10
 	// maxFields is the largest number of header fields of a plain request, besides Host.
-	maxFields = 11
+	maxFields = 16
 )
 
 // fields has the header fields that a plain request may have, by their names as clients write them. None of them says
@@ -118,6 +118,7 @@ func (r *request) readHeader(lines []byte, previousHost string) bool {
 	if r.Header == nil {
 		r.Header = make(http.Header, 8) // room for more costs as much as growing
 	}
+	previousName := ""
 	for n := 0; len(lines) > 0; {
 		line, rest, _ := bytes.Cut(lines, []byte("\r\n"))
 		lines = rest
@@ -134,11 +135,14 @@ func (r *request) readHeader(lines []byte, previousHost string) bool {
 			r.Host = ownString(value, previousHost)
 			continue
 		}
-		if _, twice := r.Header[name]; twice || n == maxFields {
+		earlier := len(r.Header[name])
+		isAnotherType := name == "Accept" && previousName == name // Podman, CRI-O and skopeo send a line for each
+		if earlier > 0 && !isAnotherType || n == maxFields {
 			return false
 		}
 		r.values[n] = ownString(value, r.values[n])
-		r.Header[name] = r.values[n : n+1 : n+1]
+		r.Header[name] = r.values[n-earlier : n+1 : n+1]
+		previousName = name
 		n++
 	}
 	return r.Host != ""

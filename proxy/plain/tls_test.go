@@ -1,9 +1,12 @@
 package plain_test
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -55,4 +58,38 @@ func TestStalledHandshakeDelaysNeitherClientsNorShutdown(t *testing.T) {
 	if _, err := stalled.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("the stalled client read %v, want the end of its connection", err)
 	}
+}
+
+// TLS 1.2 returns a request and the EOF of a closing alert from one read, if both arrive together.
+func TestRequestThatArrivesWithEOFIsAnswered(t *testing.T) {
+	addr, _ := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { sized(w, "answered") }), true, true)
+	socket := &holdingConn{Conn: dial(t, endpoint{address: addr.address})}
+	addr.tls.MaxVersion = tls.VersionTLS12
+	c := tls.Client(socket, addr.tls)
+	if err := c.Handshake(); err != nil {
+		t.Fatal(err)
+	}
+	socket.held = new(bytes.Buffer)
+	_, _ = io.WriteString(c, "GET /v2/"+get) // neither can fail: they only fill the buffer
+	_ = c.CloseWrite()
+	_ = socket.SetWriteDeadline(time.Time{})
+	if _, err := socket.held.WriteTo(socket.Conn); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(c); !bytes.HasSuffix(got, []byte("answered")) {
+		t.Errorf("got %q and %v, want the response", got, err)
+	}
+}
+
+// holdingConn collects what is written once held is set.
+type holdingConn struct {
+	net.Conn
+	held *bytes.Buffer
+}
+
+func (c *holdingConn) Write(p []byte) (int, error) {
+	if c.held != nil {
+		return c.held.Write(p)
+	}
+	return c.Conn.Write(p)
 }
