@@ -106,6 +106,7 @@ func TestLinesOnOtherMachines(t *testing.T) {
 			m.write("home/.config/containers/registries.conf.d/a.conf", blocks)
 			m.sh(line("podman"), true, "")
 			m.sh(check("podman"), true, "points to tidepool")
+			m.sh("CONTAINERS_REGISTRIES_CONF=/dev/null "+check("podman"), false, "CONTAINERS_REGISTRIES_CONF is set")
 			for _, name := range []string{"z.conf", "tidepool.conf"} {
 				file := "etc/containers/registries.rootful.conf.d/" + name
 				m.write(file, blocks)

@@ -26,10 +26,21 @@ func (c client) registriesConfs() []string {
 		machine.root = "/"
 		user.root = home
 	}
-	if c.sortsDropInsByName(machine) {
-		return c.confsByName(machine, user)
+	switch {
+	case !c.sortsDropInsByName(machine):
+		return confsByDirectory(machine, user)
+	case c.onlyConf() != "":
+		return []string{c.onlyConf()}
 	}
-	return confsByDirectory(machine, user)
+	return c.confsByName(machine, user)
+}
+
+// onlyConf returns the file that the environment has Podman 6 read instead of all others, or "".
+func (c client) onlyConf() string {
+	if c.name != "podman" || !c.isHere() {
+		return ""
+	}
+	return os.Getenv("CONTAINERS_REGISTRIES_CONF")
 }
 
 // sortsDropInsByName reports whether the client finds its files as Podman 6 does. If there is no podman to ask, the sign is
@@ -123,6 +134,9 @@ func (c client) whyUnread() string {
 	files := c.registriesConfs()
 	if slices.Contains(files, ours) {
 		return ""
+	}
+	if slices.Equal(files, []string{c.onlyConf()}) {
+		return fmt.Sprintf("podman reads only %s, because CONTAINERS_REGISTRIES_CONF is set: unset it, or copy %s into that file", files[0], ours)
 	}
 	if i := slices.IndexFunc(files, func(file string) bool { return filepath.Base(file) == filepath.Base(ours) }); i >= 0 {
 		return fmt.Sprintf("%s reads %s instead: rename or remove that file", c.name, files[i])
