@@ -129,7 +129,7 @@ func (n *Names) named(s string) (string, error) {
 
 func notUpstream(registry string) error {
 	return refuse(denied, "%q is not an upstream of this tidepool: "+
-		"add it under upstreams in its configuration, or set any_upstream: true", registry)
+		"add it under upstreams, or set any_upstream: true; if it only begins a repository's name, map this host to an upstream under hosts:", registry)
 }
 
 // configured returns the canonical name of s and whether it is a configured upstream.

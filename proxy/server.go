@@ -53,10 +53,15 @@ func Server(h http.Handler, log *zap.Logger) *http.Server {
 // TCP connections stay TCP connections, so that sendfile works. log gets a warning about closed connections at most once a minute.
 // log is optional.
 func Limit(l net.Listener, perClient int, log *zap.Logger) net.Listener {
+	return LimitExcept(l, perClient, func(netip.Addr) bool { return false }, log)
+}
+
+// LimitExcept is like Limit, but does not limit the addresses that isExempt accepts, such as those of reverse proxies.
+func LimitExcept(l net.Listener, perClient int, isExempt func(netip.Addr) bool, log *zap.Logger) net.Listener {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &limited{Listener: l, maxPerClient: perClient, log: log, open: make(map[netip.Prefix]int),
+	return &limited{Listener: l, maxPerClient: perClient, isExempt: isExempt, log: log, open: make(map[netip.Prefix]int),
 		warning: rate.Sometimes{Interval: time.Minute}}
 }
 
@@ -64,6 +69,7 @@ func Limit(l net.Listener, perClient int, log *zap.Logger) net.Listener {
 type limited struct {
 	net.Listener
 	maxPerClient int
+	isExempt     func(netip.Addr) bool
 	log          *zap.Logger
 	warning      rate.Sometimes
 
@@ -81,10 +87,11 @@ func (l *limited) Accept() (net.Conn, error) {
 		if !ok {
 			return c, nil
 		}
-		if l.maxPerClient <= 0 {
+		address := tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
+		if l.maxPerClient <= 0 || l.isExempt(address) {
 			return &limitedConn{TCPConn: tcp, release: func() {}}, nil
 		}
-		client := clientOf(tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), tcp.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
+		client := clientOf(address, tcp.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
 		if l.acquire(client) {
 			return &limitedConn{TCPConn: tcp, release: sync.OnceFunc(func() { l.release(client) })}, nil
 		}
@@ -92,7 +99,7 @@ func (l *limited) Accept() (net.Conn, error) {
 		_ = tcp.Close()
 		l.warning.Do(func() { // to the client, closed connections look like a network failure
 			l.log.Warn("a client has too many connections; further ones are closed immediately. If it is a load balancer or a gateway, "+
-				"raise connections_per_client", zap.Stringer("client", client), zap.Int("most", l.maxPerClient))
+				"add it to access.trusted_proxies, or raise connections_per_client", zap.Stringer("client", client), zap.Int("most", l.maxPerClient))
 		})
 	}
 }

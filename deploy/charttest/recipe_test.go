@@ -85,3 +85,17 @@ func TestEKSRecipeDoesWithoutClientAddresses(t *testing.T) {
 		t.Errorf("want no limit per client in:\n%s", text)
 	}
 }
+
+func TestRouteHasTimeoutsOrAWarning(t *testing.T) {
+	for timeouts, isSet := range map[string]bool{"{}": false, "null": false, "{request: 0s}": true} {
+		texts, err := render(t, "httpRoute: {enabled: true, parentRefs: [{name: public}], timeouts: "+timeouts+"}")
+		must(t, err)
+		route, notes := texts["tidepool/templates/httproute.yaml"], texts["tidepool/templates/NOTES.txt"]
+		if strings.Contains(route, "\n      timeouts:\n        request: 0s") != isSet || strings.Contains(route, "timeouts") != isSet {
+			t.Errorf("timeouts: %s: want the field in the rule: %t\n%s", timeouts, isSet, route)
+		}
+		if strings.Contains(notes, "httpRoute.timeouts.request is not set") == isSet {
+			t.Errorf("timeouts: %s: want a warning: %t\n%s", timeouts, !isSet, notes)
+		}
+	}
+}

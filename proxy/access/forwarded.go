@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -64,6 +65,26 @@ func Forwarded(trusted []Network, next http.Handler) http.Handler {
 		next.ServeHTTP(w, r)
 	})
 }
+
+// publicURL returns the scheme and host that the client has used, as far as its proxies tell.
+func publicURL(r *http.Request) string {
+	first := func(header string) string { // each further proxy may append its own
+		value, _, _ := strings.Cut(r.Header.Get(header), ",")
+		return strings.TrimSpace(value)
+	}
+	scheme := "http"
+	if r.TLS != nil || strings.EqualFold(first("X-Forwarded-Proto"), "https") {
+		scheme = "https"
+	}
+	host := first("X-Forwarded-Host")
+	lacksOnlyPort := strings.HasPrefix(r.Host, host+":") // as with nginx's $host
+	if !isNamedByProxy(r) || !hostAndPort.MatchString(host) || lacksOnlyPort {
+		host = r.Host
+	}
+	return scheme + "://" + host
+}
+
+var hostAndPort = regexp.MustCompile(`^[\w.:\[\]-]+$`)
 
 // forwardingHeaders name the client of a proxy.
 var forwardingHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}

@@ -72,3 +72,25 @@ func TestEmptiedGroupsLetNobodyIn(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenURLIsThatOfTheClient(t *testing.T) {
+	trusted := []Network{{netip.MustParsePrefix("10.0.0.1/32")}}
+	for _, x := range []struct{ from, proto, host, want string }{
+		{"10.0.0.1", "https", "registry.corp", "https://registry.corp"},
+		{"10.0.0.1", "https, http", "registry.corp:8443, edge.corp", "https://registry.corp:8443"},
+		{"10.0.0.1", "http, https", "[2001:db8::1]:80", "http://[2001:db8::1]:80"},
+		{"10.0.0.1", "https", "", "https://inner:5000"},
+		{"10.0.0.1", "https", "inner", "https://inner:5000"},
+		{"10.0.0.1", "https", `a",service="b`, "https://inner:5000"},
+		{"10.0.0.2", "https, https", "registry.corp", "https://inner:5000"},
+	} {
+		r := httptest.NewRequest(http.MethodGet, "http://inner:5000/v2/", nil)
+		r.RemoteAddr = x.from + ":1"
+		r.Header = http.Header{"X-Forwarded-For": {"192.0.2.7"}, "X-Forwarded-Proto": {x.proto}, "X-Forwarded-Host": {x.host}}
+		Forwarded(trusted, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if got := publicURL(r); got != x.want {
+				t.Errorf("%+v: got %s", x, got)
+			}
+		})).ServeHTTP(nil, r)
+	}
+}

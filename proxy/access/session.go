@@ -197,11 +197,7 @@ const TokenPath = "/v2/token"
 func (g *Guard) challenge(r *http.Request, scope string) string {
 	base := g.o.URL
 	if base == "" {
-		scheme := "http"
-		if r.TLS != nil || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https") {
-			scheme = "https"
-		}
-		base = scheme + "://" + r.Host
+		base = publicURL(r)
 	}
 	text := fmt.Sprintf(`Bearer realm="%s%s",service="tidepool"`, strings.TrimRight(base, "/"), TokenPath)
 	if scope != "" {

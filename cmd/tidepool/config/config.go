@@ -35,7 +35,7 @@ type Config struct {
 	AnyUpstream     bool                 `yaml:"any_upstream" doc:"also pull from registries that are not configured, but never from private addresses"`
 	WellKnown       bool                 `yaml:"well_known" doc:"use docker.io, ghcr.io, quay.io and other public registries without listing them"`
 	Offline         bool                 `yaml:"offline" doc:"open no connection to upstreams: serve only stored content"`
-	Connections     int                  `yaml:"connections_per_client" doc:"open connections per client address or external IPv6 /64; 0: no limit"`
+	Connections     int                  `yaml:"connections_per_client" doc:"open connections per address or external IPv6 /64, except for trusted proxies; 0: no limit"`
 	ShutdownDelay   Duration             `yaml:"shutdown_delay" doc:"how long to keep accepting requests after SIGTERM, while /readyz returns 503"`
 	Drain           Duration             `yaml:"drain" doc:"how long requests in progress may take to finish, after SIGTERM and shutdown_delay"`
 	Log             Log                  `yaml:"log"`

@@ -63,7 +63,7 @@ http: {addr: %q, secret: x}
 	pushed(t, app+"latest", digest(next))
 
 	loop := regexp.MustCompile(`(?s)for repo in .*?done`).FindString(read(t, "../../../docs/moving.md"))
-	loop = strings.NewReplacer("127.0.0.1:5002", old.addr, "registry.corp/registry.corp", pool.addr+"/registry.local").Replace(loop)
+	loop = strings.NewReplacer("127.0.0.1:5002", old.addr, "TIDEPOOL/registry.corp", pool.addr+"/registry.local").Replace(loop)
 	run(t, []string{"HOME=" + t.TempDir()}, "sh", "-ec", loop)
 	old.Kill()
 	mustWrite(t, conf, strings.Replace(text, "default_upstream: both.", "default_upstream: ", 1))

@@ -10,8 +10,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
 )
 
-// TestConnectionsPerClient checks that connections_per_client limits the connections of one address, and that 0 is no
-// limit.
+// TestConnectionsPerClient checks that connections_per_client limits the connections of one address, unless it is 0 or
+// the address is a trusted proxy.
 func TestConnectionsPerClient(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {
@@ -20,6 +20,8 @@ func TestConnectionsPerClient(t *testing.T) {
 	}{
 		{"", 520, 512},
 		{"connections_per_client: 3\n", 5, 3},
+		{"connections_per_client: 3\naccess: {trusted_proxies: 127.0.0.1}\n", 5, 5},
+		{"connections_per_client: 3\naccess: {trusted_proxies: 10.0.0.0/8}\n", 5, 3},
 		{"connections_per_client: 0\n", 600, 600},
 	} {
 		t.Run(c.file, func(t *testing.T) {

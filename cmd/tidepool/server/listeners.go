@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/plain"
 )
 
@@ -67,7 +70,7 @@ func (r *Server) makeServers(l *live) {
 
 // serveAll has the servers accept at the listeners.
 func (r *Server) serveAll(open listeners) {
-	clients := proxy.Limit(open.clients, r.host.Config.Connections, r.host.Log.Named("proxy"))
+	clients := proxy.LimitExcept(open.clients, r.host.Config.Connections, r.isTrustedProxy, r.host.Log.Named("proxy"))
 	if r.host.TLS != nil {
 		clients = tls.NewListener(clients, r.host.TLS.Config())
 	}
@@ -81,8 +84,13 @@ func (r *Server) serveAll(open listeners) {
 	}
 	if l := open.metrics; l != nil {
 		r.MetricsAddr = l.Addr()
-		r.serve(r.metrics.Serve, proxy.Limit(l, r.host.Config.Connections, r.host.Log.Named("metrics")))
+		r.serve(r.metrics.Serve, proxy.LimitExcept(l, r.host.Config.Connections, r.isTrustedProxy, r.host.Log.Named("metrics")))
 	}
+}
+
+// isTrustedProxy reports whether the current configuration has an address among its trusted proxies.
+func (r *Server) isTrustedProxy(address netip.Addr) bool {
+	return slices.ContainsFunc(r.live.Load().Config.Door.Proxies, func(n access.Network) bool { return n.Contains(address) })
 }
 
 // serve has a server accept at l until it is closed.

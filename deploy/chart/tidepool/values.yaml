@@ -143,6 +143,8 @@ httpRoute:
   # The Gateway, whose listener holds the certificate: {name: …, namespace: …, sectionName: …}
   parentRefs: []
   hostnames: []
+  # Set {request: 0s}, or gateways such as Envoy Gateway and Contour cut off every layer after 15 seconds. Some gateways reject this field.
+  timeouts: {}
 
 # A separate DaemonSet, NAME-nodes, configures containerd on each node as root. mode is write (maintain a hosts.toml in DIRECTORY/certs.d
 # for each upstream until the release is removed), undo (remove those files) or off.

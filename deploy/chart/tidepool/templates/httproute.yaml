@@ -16,4 +16,7 @@ spec:
   rules:
     - backendRefs:
         - {name: {{ include "tidepool.fullname" . }}, port: {{ .Values.service.port }}}
+      {{- with .Values.httpRoute.timeouts }}
+      timeouts: {{- toYaml . | nindent 8 }}
+      {{- end }}
 {{- end }}
