@@ -247,6 +247,8 @@ func (b *Bucket) write(ctx context.Context, key string, data []byte, how Writing
 
 // list calls each with all objects below a prefix, from after on, until it returns false.
 func (b *Bucket) list(ctx context.Context, patience time.Duration, prefix, after string, page int, each func(Object) bool) error {
+	ctx, end := withListing(ctx)
+	defer end()
 	for {
 		var objects []Object
 		var more bool

@@ -179,27 +179,6 @@ func (c *Client) Delete(ctx context.Context, key string) error {
 	return unlessMissing(c.failed(ctx, "delete", key, c.core.RemoveObject(ctx, c.bucket, key, minio.RemoveObjectOptions{})))
 }
 
-// maxPage is how many objects an answer of the S3 protocol has at most.
-const maxPage = 1000
-
-// List implements Objects.
-func (c *Client) List(ctx context.Context, prefix, after string, n int) (list []Object, more bool, err error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the library's goroutine
-	defer cancel()
-	found := c.core.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true,
-		MaxKeys: min(n+1, maxPage), UseV1: c.google})
-	for o := range found {
-		if o.Err != nil {
-			return nil, false, c.failed(ctx, "list", prefix, o.Err)
-		}
-		if len(list) == n {
-			return list, true, nil
-		}
-		list = append(list, Object{Key: o.Key, ETag: o.ETag, Size: o.Size, Since: o.LastModified})
-	}
-	return list, false, ctx.Err()
-}
-
 // Put implements Objects.
 func (c *Client) Put(ctx context.Context, key string, body io.ReaderAt, size int64, how Writing) error {
 	o := c.options

@@ -29,8 +29,8 @@ import (
 //	admissions/XX                            says since when the images of some repositories are known, see admit.rules
 //	state/KIND/INSTANCE/XX                   the lists, pins, rollbacks and upstream denials of one server or cluster
 //
-// No part of a name is "-", and no tag begins with it, so names cannot collide. The "!" sorts before all that may follow, and so the
-// repositories are sorted by name. No key is the directory of another one, because some storages keep objects as files.
+// No part of a name is "-", and no tag begins with it, so names cannot collide. The "!" keeps a key from being the directory of another
+// one, because some storages keep objects as files.
 
 // repoKeys makes the keys of a repository.
 type repoKeys string

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -248,24 +249,22 @@ func (b *Bucket) openReferrers(ctx context.Context, ref content.Ref) (content.An
 	return answerJSON(list, content.TypeIndex)
 }
 
-// Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative.
+// Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative. It reads all names for
+// each page, because not every store lists them in order, or can start in the middle.
 func (b *Bucket) Repositories(ctx context.Context, registry, last string, n int) (names []string, err error) {
-	prefix, after := b.Prefix+"names/"+registry+"/", ""
-	if last != "" {
-		after = b.nameKey(registry, last)
-	}
-	page := maxPage
-	if n >= 0 {
-		page = min(n, maxPage)
-	}
 	if n == 0 {
 		return nil, nil
 	}
-	err = b.list(ctx, shortPatience, prefix, after, page, func(o Object) bool {
-		if repo, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "!"); ok {
+	prefix := b.Prefix + "names/" + registry + "/"
+	err = b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+		if repo, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "!"); ok && repo > last {
 			names = append(names, repo)
 		}
-		return len(names) != n
+		return true
 	})
+	slices.Sort(names)
+	if n > 0 {
+		names = names[:min(n, len(names))]
+	}
 	return names, err
 }
