@@ -27,7 +27,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the API is compared with released commits
       - run: git config --global --add safe.directory "$PWD"
-      - name: Install micromamba, which provides Kubernetes and the release tools
+      - name: Install micromamba, which provides Kubernetes, the release tools and the programs of interop
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

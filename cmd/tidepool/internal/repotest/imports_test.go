@@ -314,6 +314,7 @@ var importRules = []importRule{
 	{"cache/signature/signaturetest", []string{"cache/content", "cache/signature"}, []string{"github.com/sigstore/", "google.golang.org/protobuf"},
 		"it signs as cosign does, and knows no registry"},
 	{"cmd/tidepool", []string{"cmd/tidepool/internal/command"}, nil, "it only passes on the version"},
+	{"cmd/tidepool/internal/interoptest", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/repotest", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/command", []string{anyCommandGroup, "cmd/tidepool/internal/cli", "cmd/tidepool/config", "cmd/tidepool/server"},
 		[]string{"github.com/spf13/cobra"}, "it only assembles the commands"},
