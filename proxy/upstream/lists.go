@@ -93,7 +93,8 @@ func (c *registryClient) referrers(ctx context.Context, e *endpoint, ref content
 	tag := referrersTag(ref, ref.Digest)
 	q := manifestQuery(tag)
 	q.method, q.attached = http.MethodHead, true
-	if _, err = c.headManifest(ctx, e, tag, q); err == nil {
+	_, err = c.headManifest(ctx, e, tag, q)
+	if err == nil || doubtful(err) && !errors.Is(err, content.ErrNotFound) { // only a GET has the reason of a refusal
 		a, err = c.gather(ctx, e, manifestQuery(tag))
 	}
 	if errors.Is(err, errNoIndex) {

@@ -165,6 +165,8 @@ func TestVirtualUpstreamPassesHarborOnlyForWhatItLacks(t *testing.T) {
 		})
 		for _, repo := range []string{"alpine", habits.MissingProject + "/app"} {
 			s.head("/v2/all.test/"+repo+"/manifests/1").has(t, "Docker-Content-Digest", images[repo].Top.Digest.String())
+			s.get("/v2/all.test/"+repo+"/referrers/"+images[repo].Top.Digest.String()).is(t, http.StatusOK)
+			s.get("/v2/corp.test/"+repo+"/referrers/"+images[repo].Top.Digest.String()).is(t, http.StatusOK)
 		}
 		s.harbor.IsDatabaseDown.Store(true)
 		s.head("/v2/all.test/priv/app/manifests/1").is(t, http.StatusBadGateway)
