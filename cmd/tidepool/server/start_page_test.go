@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net/http"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
@@ -48,8 +47,8 @@ func TestStartPageRevealsNothing(t *testing.T) {
 			}
 		}
 		for _, accept := range []string{"*/*", "application/json"} {
-			if a := empty.get("/", "Accept", accept); a.status != http.StatusNotFound || !strings.HasPrefix(string(a.body), `{"errors"`) {
-				t.Errorf("a client that accepts %s gets %s, want the registry's 404", accept, a)
+			if a := empty.get("/", "Accept", accept); a.status != http.StatusOK || a.header.Get("Content-Type") != "text/plain" {
+				t.Errorf("a client that accepts %s gets %s, want the plain response to a health check", accept, a)
 			}
 		}
 	})

@@ -22,7 +22,7 @@ func TestMissingPlatformsAreReported(t *testing.T) {
 		line, say string
 		code      int
 	}{
-		{"warm app:index --platform linux/amd64,linux/arm64", "does not have an image for linux/arm64", partlyDone},
+		{"warm app:index --platform linux/amd64,linux/arm64", "does not supply an image for linux/arm64", partlyDone},
 		{"export -o 1.tar app:index --platform linux/amd64,linux/arm64" + from, "missing: an image for linux/arm64", partlyDone},
 		{"export -o 2.tar app:plain --platform linux/aarch64" + from, "only for linux/amd64, not for linux/arm64", 0},
 	} {
