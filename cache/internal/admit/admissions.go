@@ -169,7 +169,29 @@ func (c *Controller) recordServed(rules admitRules) {
 
 // Admit serves an image by its digest, however new it is. It counts at once, even if there is an error because it cannot be saved.
 func (c *Controller) Admit(ref Ref, x AdmissionException) error {
-	return c.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
+	rule := c.RuleOf(ref)
+	served := c.servedBeside(ref, rule)
+	err := c.AdmitOrdered(AdmissionRecord{Registry: ref.Registry, Repo: ref.Repo, Digest: ref.Digest, Admitted: &x})
+	for _, image := range served { // nodes may run a successor that would have been quarantined if this had come first
+		c.recordGiven(image, rule)
+	}
+	return err
+}
+
+// servedBeside returns the images that have shared a tag with this one, and that clients get by their digests.
+func (c *Controller) servedBeside(image Ref, rule *AdmitRule) (served []Ref) {
+	if rule == nil {
+		return nil
+	}
+	h := c.admissions.history
+	for _, tag := range h.TagsOf(image) {
+		for _, visit := range h.Visits(tag) {
+			if v, _ := h.Judge(tag.At(visit.Digest), rule.Rule, c.policy.Now()); v == admission.Allowed {
+				served = append(served, tag.At(visit.Digest))
+			}
+		}
+	}
+	return served
 }
 
 // AdmitOrdered is AddAdmissions for what an operator has ordered. It returns when that is on disk.

@@ -206,3 +206,18 @@ func TestTagThatMovesWithinTwelveHours(t *testing.T) {
 		w.isRefused(t, "new here", digestPath(third.Top.Digest))
 	})
 }
+
+func TestAdmittingAnEarlierImageLeavesItsSuccessorServed(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		w := inBubble(t, o, plan{file: fmt.Sprintf(threeDays, "") + alwaysRevalidate})
+		first := o.PutImage(repo, "1", origintest.Spec{})
+		w.pulls("1", first)
+		second := o.PutImage(repo, "1", origintest.Spec{Seed: 1})
+		w.pulls("1", second)
+		w.admitsDigest(first)
+		w.close()
+		w.open()
+		w.pulls(second.Top.Digest.String(), second)
+	})
+}

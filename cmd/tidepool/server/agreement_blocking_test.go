@@ -16,7 +16,7 @@ import (
 )
 
 // blockingRegressions are the seeds of checkBlocking that run by default, or have found a bug.
-var blockingRegressions = []uint64{0, 1, 21}
+var blockingRegressions = []uint64{0, 1, 21, 118, 119}
 
 // blocking follows one tag under an admit rule through a random series of moves, signatures, scans, commands, outages and restarts.
 type blocking struct {

@@ -19,13 +19,10 @@ func (o Outcome) Caveats(name content.Ref) (all []string) {
 	}
 	if o.Rejection() != "" {
 		all = append(all, "The image that clients get is still served although it was "+o.Rejection()+". To block it, run "+
-			RecallCommand(name.At(o.Digest).String()))
+			"tidepool recall "+name.At(o.Digest).String()+" --because REASON")
 	}
 	return all
 }
-
-// RecallCommand returns the command that blocks an image which a scanner has rejected.
-func RecallCommand(image string) string { return "tidepool recall " + image + " --because REASON" }
 
 func (o Outcome) summary(name content.Ref, isHosted bool) string {
 	switch {
