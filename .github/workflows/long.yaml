@@ -37,3 +37,16 @@ jobs:
       steps: packages tools build ${{ matrix.step }}
       # Each night gets its own thousand seeds, and a rerun gets the same ones.
       seed: ${{ inputs.seed || format('{0}000', github.run_number) }}
+  newest-go:
+    if: github.event_name == 'schedule' # a Go release that breaks the tests must not block ours
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: golang:latest
+      options: --init
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: go version && go test -timeout 40m ./...
