@@ -162,7 +162,7 @@ func (v *Inventory) nextSandbox(newestFirst []reportedNode, extra []string) stri
 			return image
 		}
 	}
-	if len(extra) == 0 {
+	if len(extra) == 0 || len(newestFirst) == 0 { // Without nodes, the list does not describe a cluster.
 		return ""
 	}
 	return extra[max(0, slices.IndexFunc(extra, pause.MatchString))]

@@ -36,6 +36,12 @@ func TestWhatANewNodeNeeds(t *testing.T) {
 	}
 }
 
+func TestListWithoutNodesHasNoSandbox(t *testing.T) {
+	if c := new(Inventory).Cluster([]string{"team/app:1", "team/db:1"}); len(c.BootImages) > 0 || c.HasSandbox {
+		t.Errorf("got %+v, want no boot images", c)
+	}
+}
+
 func TestBootImagesComeFromDaemonSetsAndTheNewestNode(t *testing.T) {
 	node := func(name, day, ready string, images ...string) string {
 		return fmt.Sprintf(`{"metadata": {"name": %q, "creationTimestamp": "2026-01-%sT00:00:00Z"}, "status": {"nodeInfo": {"operatingSystem": "linux"},
