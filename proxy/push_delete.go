@@ -36,8 +36,11 @@ func (p *pushHandler) delete(ctx context.Context, resp *response) error {
 
 // applyDeletion deletes pushed content here and, unless the request is only about this replica, at the other members.
 func (p *pushHandler) applyDeletion(ctx context.Context, r *http.Request, ref content.Ref) error {
-	deletedAt := r.Header.Get(copyHeader)
-	if at, err := time.Parse(time.RFC3339Nano, deletedAt); err == nil && fromMember(r) && p.copyDeleter != nil {
+	deletedAt := ""
+	if fromMember(r) {
+		deletedAt = r.Header.Get(copyHeader)
+	}
+	if at, err := time.Parse(time.RFC3339Nano, deletedAt); err == nil && p.copyDeleter != nil {
 		if had, err := p.copyDeleter.DeleteCopy(ref, at); had || err != nil {
 			return err
 		}
