@@ -182,3 +182,22 @@ func TestTruncatedPushIsLostUntilItIsPushedAgain(t *testing.T) {
 		})
 	}
 }
+
+func TestHostedRegistryStillKnowsWhatItLacksDuringAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &pushTrial{t: t, dir: t.TempDir()}
+		files := newFreezer(1 << 30)
+		if err := r.start(files); err != nil {
+			t.Fatal(err)
+		}
+		files.writesLeft.Store(0)
+		time.Sleep(time.Minute)
+		_, err := r.c.Stat(t.Context(), Ref{Registry: ownRegistry, Repo: "app", Kind: KindManifest, Tag: "latest"})
+		if r.c.Health() == nil || !errors.Is(err, ErrNotFound) {
+			t.Errorf("health is %v and the error %v, want a stall and ErrNotFound, after which a virtual upstream continues", r.c.Health(), err)
+		}
+		close(files.thawed)
+		time.Sleep(settleTime)
+		mustClose(t, r.c)
+	})
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/retry"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -56,7 +57,7 @@ func (p *pushHandler) afterFailedPull(ctx context.Context, resp *response, err e
 	err = p.refuseIfNothingImported(resp, err)
 	if isStoreInDoubt(err) {
 		err = errStoreInDoubt(err)
-	} else if p.shouldReportMissing(resp, err) {
+	} else if p.shouldReportMissing(ctx, resp, err) {
 		resp.goesOn = true
 		err = fmt.Errorf("%w, treated as %w", err, content.ErrNotFound)
 	}
@@ -65,7 +66,7 @@ func (p *pushHandler) afterFailedPull(ctx context.Context, resp *response, err e
 
 // shouldReportMissing reports whether an upstream's error must become a 404 to let a push continue. An upstream may be down or rate
 // limited, and many deny access to repositories that they do not have. A real pull keeps the error, or it would take the image for deleted.
-func (p *pushHandler) shouldReportMissing(resp *response, err error) bool {
+func (p *pushHandler) shouldReportMissing(ctx context.Context, resp *response, err error) bool {
 	isDenied := errors.Is(err, content.ErrDenied)
 	isUpstreamError := isDenied || content.IsUnreachable(err)
 	if !isUpstreamError || resp.headerSent {
@@ -78,6 +79,9 @@ func (p *pushHandler) shouldReportMissing(resp *response, err error) bool {
 	i := slices.IndexFunc(refs, p.accepts)
 	if i < 0 || p.isInBucket(refs[i].Registry) && resp.r.Method != http.MethodHead {
 		return false // nobody else has what is in the bucket, so a 404 would mean that it was deleted
+	}
+	if p.isInBucket(refs[i].Registry) && waiting.IsProvisional(ctx, err) {
+		return false // The bucket may only be slow, and a push would overwrite a tag that it was told is missing.
 	}
 	id, may := p.mayPush(resp, refs[i])
 	isDeniedForGood := isDenied && resp.caller != anonymous // an anonymous client may still send credentials

@@ -57,6 +57,7 @@ type Bucket struct {
 	state      State
 	conditions conditions
 	pending    int       // requests without a result
+	silences   int       // how many in a row have ended without a response
 	quietSince time.Time // since when none of them got a response
 }
 
@@ -151,7 +152,12 @@ func (b *Bucket) try(ctx context.Context, patience time.Duration, request func(c
 	return err
 }
 
-func (b *Bucket) isHanging() bool { return errors.Is(b.State().Err, errSilent) }
+// isHanging reports whether the bucket has left several requests unanswered in a row. One alone may have been a large listing.
+func (b *Bucket) isHanging() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.silences > 1
+}
 
 func (b *Bucket) countPending() (done func()) {
 	b.mu.Lock()
@@ -178,6 +184,10 @@ func (b *Bucket) note(err error) {
 		b.state.Since = time.Now()
 	}
 	b.state.Err = err
+	b.silences++
+	if !errors.Is(err, errSilent) {
+		b.silences = 0
+	}
 	if err == nil {
 		b.quietSince = time.Now()
 	}

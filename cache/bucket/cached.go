@@ -61,7 +61,7 @@ type Cached struct {
 	silent  records // registries that have just left a request without a response
 	queue   chan upload
 	paused  atomic.Int64 // until when the bucket is not asked, in Unix nanoseconds
-	isDown  atomic.Bool  // it was paused for more than being slow, so it is not even asked as a last resort
+	down    atomic.Int64 // until when it is not even asked as a last resort while it is paused, because it was more than slow
 	counts  struct{ found, missing, uploaded, dropped atomic.Uint64 }
 }
 
@@ -78,6 +78,7 @@ type record struct {
 const (
 	// answerTime is how long the bucket may be silent while a pull could use the registry. Then it is not asked for slowPause.
 	answerTime, slowPause = time.Second, 10 * time.Second
+	downPause             = time.Minute
 	// missingFor is how long the bucket is not asked again for what it does not have.
 	missingFor = 5 * time.Minute
 	// A registry with a login is asked again whether it allows content after recentlyAllowed. If it cannot be asked, its answer is
@@ -377,7 +378,7 @@ func (c *Cached) get(ctx context.Context, of content.Ref, key string, off, n int
 	if isLastResort(ctx) {
 		limit = defaultSilence
 	}
-	if c.pause() > 0 && (!isLastResort(ctx) || c.isDown.Load()) {
+	if c.pause() > 0 && (!isLastResort(ctx) || time.Now().UnixNano() < c.down.Load()) {
 		return Object{}, errSlow
 	}
 	inner, cancel := context.WithCancelCause(ctx)
@@ -407,9 +408,12 @@ func (c *Cached) pause() time.Duration { return time.Until(time.Unix(0, c.paused
 
 // failed stops requests to the bucket for a while, unless the client is the cause.
 func (c *Cached) failed(ctx context.Context, err error) {
-	if ctx.Err() == nil {
-		c.isDown.Store(isLastResort(ctx) || !errors.Is(err, errSlow))
-		c.paused.Store(time.Now().Add(slowPause).UnixNano())
+	if ctx.Err() != nil {
+		return
+	}
+	c.paused.Store(time.Now().Add(slowPause).UnixNano())
+	if isLastResort(ctx) || !errors.Is(err, errSlow) {
+		c.down.Store(time.Now().Add(downPause).UnixNano())
 	}
 }
 

@@ -34,6 +34,9 @@ func (s *Scope) Answer(ctx context.Context, until time.Time, pass func(context.C
 // HasExpired reports whether err, the result of Answer, is due to its deadline.
 func (s *Scope) HasExpired(err error) bool { return s.scope.HasExpired(err) }
 
+// IsProvisional reports whether a second pass will follow if the current one ends with err.
+func IsProvisional(ctx context.Context, err error) bool { return waiting.IsProvisional(ctx, err) }
+
 // Commit makes the current pass the last one, and lifts its limits. Call it when the response has begun.
 func Commit(ctx context.Context) { waiting.Commit(ctx) }
 

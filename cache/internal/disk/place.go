@@ -13,6 +13,9 @@ import (
 // CheckPlace returns an error if the store's path leads to another directory than at the start, or to none. Displaced returns the result
 // until the next call.
 func (d *Store) CheckPlace() error {
+	if d.ReadStall() != nil {
+		return d.Displaced()
+	}
 	var err error
 	if d.knowsPlace && !d.isInPlace() {
 		err = fmt.Errorf("%s is not the directory that tidepool has opened: if its volume was unmounted, mount it again; "+

@@ -21,12 +21,9 @@ func (*DoubtError) StoreInDoubt() {}
 // Unwrap hides the cause, which must not be taken for a full disk.
 func (e *DoubtError) Unwrap() error { return content.ErrUnavailable }
 
-// Doubt returns a *DoubtError if the data directory hangs or is not in its place, or records of pushed content cannot be read. It looks
-// at the file system.
+// Doubt returns a *DoubtError if the data directory is not in its place, or records of pushed content cannot be read. It looks at the
+// file system.
 func (s *Pins) Doubt() error {
-	if stall := s.disk.WriteStall(); stall != nil {
-		return &DoubtError{stall}
-	}
 	if cause := cmp.Or(s.disk.CheckPlace(), s.unreadableError()); cause != nil {
 		return &DoubtError{cause}
 	}

@@ -34,9 +34,6 @@ func (s *Store) KeepForPush(ctx context.Context, blob content.Ref) error {
 	if used || s.Now().Sub(last) < s.UnusedFor(Waiting)/8 || !s.disk.Holds(blob.Digest) {
 		return nil
 	}
-	if stall := s.disk.WriteStall(); stall != nil {
-		return &DoubtError{stall}
-	}
 	p := unusedPin(blob, content.Desc{Digest: blob.Digest, Size: s.disk.SizeOf(disk.Key{Digest: blob.Digest})})
 	if last.IsZero() {
 		return noRoom(s.Pin(ctx, p)) // it was only cached

@@ -28,9 +28,6 @@ import (
 // DB is an open store. It answers from memory and writes to disk in the background. Each record has a checksum, and a damaged
 // one is treated as missing. A database that cannot be read is moved aside and replaced by an empty one.
 type DB struct {
-	// Unreadable returns an error while a read of the file would hang. Only the records in memory exist then. Optional.
-	Unreadable func() error
-
 	path   string
 	log    *zap.Logger
 	handle atomic.Pointer[dbHandle] // nil if there is only memory
@@ -281,9 +278,6 @@ func (t *DB) Close() {
 
 // view calls fn in a read transaction and returns its result.
 func view[T any](t *DB, fn func(*bbolt.Bucket) T) (v T, err error) {
-	if t.Unreadable != nil && t.Unreadable() != nil {
-		return v, errNoDatabase
-	}
 	answer := make(chan T, 1)
 	err = t.withDB(func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {

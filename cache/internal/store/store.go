@@ -72,7 +72,6 @@ func Open(p *policy.Policy, o Options) (*Store, error) {
 		Memory: memory, Disk: d, Metadata: metadata.Open(d.In("facts.db"), o.Log),
 		policy: p, log: o.Log, landed: o.Landed, received: bounded.NewLRU[bounded.Fingerprint, time.Time](maxReceived),
 	}
-	s.Metadata.Unreadable = d.ReadStall
 	s.Catalog = catalog.New(s.Metadata, p.Now, s.PeekManifest)
 	return s, nil
 }
@@ -195,7 +194,7 @@ func readDocument(kind content.Kind, d Digest, file *disk.StoredFile) *Document 
 func (s *Store) Put(ref Ref, doc *Document, keeping disk.Keeping) {
 	s.Memory.Put(doc)
 	if keeping != disk.Passing { // otherwise another member stores it
-		s.write(ref, doc.Desc, doc.Data, keeping)
+		s.writeBriefly(ref, doc.Desc, doc.Data, keeping)
 	}
 	if ref.Kind == content.KindManifest {
 		s.Catalog.RecordParts(&doc.Document)
@@ -210,7 +209,7 @@ func (s *Store) Touch(ref Ref, doc *Document) {
 		return
 	}
 	if ref.Kind == content.KindManifest && !s.Disk.Holds(doc.Digest) && s.policy.Keeps(ref) {
-		s.write(ref, doc.Desc, doc.Data, disk.Kept)
+		s.writeBriefly(ref, doc.Desc, doc.Data, disk.Kept)
 	}
 	used := make([]disk.Key, 0, len(doc.Children)+1)
 	for _, child := range doc.Children {
@@ -238,14 +237,17 @@ func (s *Store) Retain(ref Ref, d content.Desc, data []byte) {
 	s.write(ref, d, data, disk.Kept)
 }
 
+// writeBriefly is write for a client's pull, which the memory tier can serve while the disk is slow or hangs.
+func (s *Store) writeBriefly(ref Ref, d content.Desc, data []byte, keeping disk.Keeping) {
+	s.Disk.WriteUnlessStalled(disk.BriefWrite, func() { s.write(ref, d, data, keeping) })
+}
+
 func (s *Store) write(ref Ref, d content.Desc, data []byte, keeping disk.Keeping) {
-	s.Disk.WriteUnlessStalled(disk.BriefWrite, func() {
-		if err := s.Disk.StoreBytes(d.Digest, data, keeping); err != nil {
-			s.log.Debug("stored in memory only", zap.Stringer("ref", ref), zap.Error(err))
-			return
-		}
-		s.Announce(ref.At(d.Digest), d, keeping)
-	})
+	if err := s.Disk.StoreBytes(d.Digest, data, keeping); err != nil {
+		s.log.Debug("stored in memory only", zap.Stringer("ref", ref), zap.Error(err))
+		return
+	}
+	s.Announce(ref.At(d.Digest), d, keeping)
 }
 
 // Announce calls Options.Landed for a blob or a manifest that was just written to the disk.

@@ -20,13 +20,13 @@ func (p pair) dripsBeforeAnythingIsStored() bool {
 	return p.fault.hang == drips && !isStored && p.operation != push
 }
 
-// meetsAnUnnoticedDisk exempts a step that is stuck in a system call until the disk is back. A hit has no watchdog, and a push must not do without
-// its write, so both avoid the disk only once it is known to hang.
+// meetsAnUnnoticedDisk exempts a step that is stuck in a system call until the disk is back. A hit has no watchdog, so it avoids the disk
+// only once that is known to hang. A push cannot do without its write, and outlasts a short freeze by waiting.
 func (p pair) meetsAnUnnoticedDisk() bool {
 	if p.fault.component != disk {
 		return false
 	}
-	return p.fault.hang == hangsOnAnyCall && p.at <= readVerdict || p.operation == push && !p.isReported
+	return p.fault.hang == hangsOnAnyCall && p.at <= readVerdict || p.operation == push && (p.setup.topology != cluster || !p.isReported)
 }
 
 // looksLikeANarrowLink exempts a history from the checks of health and of the recovery, for the same reason.
@@ -62,6 +62,8 @@ func (p pair) answerLimit() time.Duration {
 		return diskStall
 	case p.fault.component == secretFiles:
 		return p.atEachCache(2 * secretWait) // the password and the bucket's key
+	case p.fault.component == bucket && p.setup.hostsInBucket && p.operation != pull: // An incomplete list is no reason to give up early.
+		return bucketTimeout
 	case p.fault.component == bucket && p.setup.topology != cluster: // A member does not see the silence that the owner sees.
 		return 2 * bucketSilence // for hosted and for cached content
 	}
@@ -78,7 +80,7 @@ func (p pair) answerLimit() time.Duration {
 func (p pair) failureLimit() time.Duration {
 	switch {
 	case p.fault.component == bucket:
-		return p.reference.last().longestWait + p.atEachCache(bucketTimeout+trialTimeout)
+		return p.reference.last().longestWait + p.atEachCache(2*bucketTimeout) // The second silent request makes it certain.
 	case p.fault.looksLikeAColdNexus(): // Failing fast gives way to registries that take minutes for a layer.
 		return p.atEachCache(requestTimeout)
 	case !p.hasVerdict(): // A verdict takes time.

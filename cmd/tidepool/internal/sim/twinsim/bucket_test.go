@@ -30,7 +30,8 @@ type objectStore struct {
 	mu      sync.Mutex
 	objects map[string]object
 
-	spoil atomic.Pointer[func(http.ResponseWriter, *http.Request)] // handles all requests while it is set
+	routes http.Handler
+	spoil  atomic.Pointer[func(http.ResponseWriter, *http.Request)] // handles all requests while it is set
 }
 
 // object has the field names of an entry in a listing.
@@ -50,13 +51,15 @@ func serveBucket(t *testing.T, l net.Listener) *objectStore {
 	routes.HandleFunc("GET /"+bucketName+"/{key...}", store.get)
 	routes.HandleFunc("PUT /"+bucketName+"/{key...}", store.put)
 	routes.HandleFunc("DELETE /"+bucketName+"/{key...}", store.delete)
+	store.routes = routes
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		spoil := store.spoil.Load()
 		if spoil == nil {
 			routes.ServeHTTP(w, r)
 			return
 		}
-		_, _ = io.Copy(io.Discard, r.Body) // Only then does the server notice that the client has left.
+		body, _ := io.ReadAll(r.Body) // Only then does the server notice that the client has left.
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		(*spoil)(w, r)
 	})}
 	go func() { _ = server.Serve(l) }() // until it is closed
