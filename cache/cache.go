@@ -1,12 +1,3 @@
-// Package cache stores content from upstream registries, so that each blob and manifest is downloaded only once. It has
-// a memory tier and a disk tier in front of a Source. All clients that want the same blob at the same time share one
-// download.
-//
-// The package guarantees two things. A complete response never has other bytes than those its digest names. Content is
-// never stored before it was verified against its digest.
-//
-// Read package content first: it defines the types that all packages share. Then Open shows a whole pull. The work is done by the
-// internal packages that New wires together, each of which builds only on those before it.
 package cache
 
 import (

@@ -15,23 +15,52 @@ import (
 
 // This file has what clients, operators and other members do with pushed and pinned content. Package hosted does it.
 
-// The types of package hosted that programs outside need.
 type (
-	Pin            = hosted.Pin
-	Part           = hosted.Part
-	Removal        = hosted.Removal // says that a pin was removed
-	Upload         = hosted.Upload
-	UploadsError   = hosted.UploadsError
-	RangeError     = hosted.RangeError
-	Push           = hosted.Push
-	Pushed         = hosted.Pushed
-	PushChange     = hosted.PushChange
-	PushRule       = hosted.PushRule
-	Unused         = hosted.Unused
-	MissingError   = hosted.MissingError
+	// Pin protects an image from eviction. Its fields are:
+	//
+	//	Ref     Ref       // the tag or digest of the manifest
+	//	Owner   string    // who set the pin; each owner has its own
+	//	At      time.Time // when it was set; zero means now
+	//	Parts   []Part    // all stored parts, including the manifest
+	//	Subject Digest    // the manifest that a pushed one refers to, if any
+	//	Unused  Unused    // with UnusedOwner: why nothing uses the content
+	Pin = hosted.Pin
+	// Part is one object of a pinned image. It has a Ref, an embedded Desc and, for a tag or a list, the time AsOf at which it was confirmed.
+	Part = hosted.Part
+	// Removal records that the pin of an Owner for a Ref was removed At a time.
+	Removal = hosted.Removal
+	// Upload is a blob that a client is pushing. proxy.Handler drives it.
+	Upload = hosted.Upload
+	// Push is a manifest for Cache.Push. Its main fields are Ref, MediaType and Data. proxy.Handler fills it in.
+	Push = hosted.Push
+	// Pushed describes a stored manifest. It has an embedded Desc, and the digest of its Subject, if any.
+	Pushed = hosted.Pushed
+	// PushChange tells other members that pushed content was named or deleted.
+	PushChange = hosted.PushChange
+	// PushRule says how pushed tags are handled. Its fields are:
+	//
+	//	Name      string        // for error messages
+	//	Immutable bool          // a tag can be neither moved nor deleted
+	//	Wins      bool          // a pushed tag is served even if the upstream has it too
+	//	Newest    int           // how many tags are retained; 0 means all, unless Keep is set
+	//	Keep      time.Duration // how long the other tags are retained; 0 means forever, unless Newest is set
+	//	DryRun    bool          // old tags are logged instead of deleted
+	PushRule = hosted.PushRule
+	// Unused says why nothing refers to pushed content: Waiting, Replaced, ReplacedByImport or Deleted.
+	Unused = hosted.Unused
+
+	// UploadsError means that there are too many unfinished uploads.
+	UploadsError = hosted.UploadsError
+	// RangeError means that a chunk does not begin at the Size that its upload has reached.
+	RangeError = hosted.RangeError
+	// MissingError lists the Digests that a pushed manifest refers to, but that are not stored.
+	MissingError = hosted.MissingError
+	// ImmutableError means that a Rule forbids changing a Tag.
 	ImmutableError = hosted.ImmutableError
-	InUseError     = hosted.InUseError
-	PushedError    = hosted.PushedError
+	// InUseError means that a Digest cannot be deleted, because it is needed By another manifest.
+	InUseError = hosted.InUseError
+	// PushedError means that an Image was pushed, so it can be deleted but not purged.
+	PushedError = hosted.PushedError
 )
 
 // The owners of the pins of pushed content, and why content is unused.
