@@ -40,7 +40,7 @@ func (b *Bucket) Images(ctx context.Context, registry string, match func(tag con
 		err := each(ctx, len(some), func(ctx context.Context, i int) error {
 			repo := content.Ref{Registry: registry, Repo: some[i]}
 			prefix := b.repo(repo).tags()
-			return b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+			return b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
 				if tag := repo.Tagged(strings.TrimPrefix(o.Key, prefix)); o.Size > 0 && match(tag) {
 					found[i] = append(found[i], Image{Ref: tag})
 				}

@@ -17,6 +17,8 @@ const (
 	defaultSilence = 20 * time.Second
 	// trialSilence applies to pulls once the bucket is known to hang.
 	trialSilence = 2 * time.Second
+	// listSilence is for lists of a whole registry, which a store on a file system answers only after it has walked all directories.
+	listSilence = 2 * time.Minute
 	// longSilence is for work that a store may need minutes for, and that no client with a timeout waits for.
 	longSilence = 15 * time.Minute
 

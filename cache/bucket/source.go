@@ -256,7 +256,7 @@ func (b *Bucket) Repositories(ctx context.Context, registry, last string, n int)
 		return nil, nil
 	}
 	prefix := b.Prefix + "names/" + registry + "/"
-	err = b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+	err = b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
 		if repo, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "!"); ok && repo > last {
 			names = append(names, repo)
 		}
