@@ -88,7 +88,7 @@ func (c *Cache) openLayers() {
 	c.hosted = c.openHosted()
 	c.permissions = permission.Open(c.policy, c.store, c.hosted, c.log)
 	c.fetcher = fetch.New(fetch.Options{
-		Policy: c.policy, Store: c.store, Pins: c.hosted, Permissions: c.permissions, Source: c.source, Log: c.log,
+		Policy: c.policy, Store: c.store, Permissions: c.permissions, Source: c.source, Log: c.log,
 		Fill: o.Fill, ProvenRanges: o.ProvenRanges, ReportCorrupt: o.ReportCorrupt,
 	})
 	planner := inuse.NewPlanner(c.disk, c.policy.Keeps)
@@ -116,6 +116,7 @@ func (c *Cache) openLayers() {
 	})
 	c.permissions.Connect(c.tags.Vanished)
 	c.fetcher.Evidence = tags.NewEvidence(c.permissions, c.inUse)
+	c.fetcher.CheckSize = c.hosted.CheckSize
 	c.fetcher.Interrupted = c.inUse.Failed
 	c.tags.Connect(c.admission)
 	c.admission.Connect(c.resolver)

@@ -134,7 +134,8 @@ func (b *Bucket) try(ctx context.Context, patience time.Duration, request func(c
 	}
 	defer b.countPending()()
 	isOver := func() bool {
-		if err = request(ctx); ctx.Err() != nil {
+		err = request(ctx)
+		if ctx.Err() != nil {
 			err = cmp.Or(err, ctx.Err())
 			return true
 		}

@@ -30,6 +30,8 @@ type Partial struct {
 	requests uint8 // how often the content had been requested when the download began
 	Reopened bool  // it has bytes from an earlier download
 
+	OnStall func(error) // is called if a write is stuck; optional
+
 	mu       sync.Mutex // guards the fields below; locked only briefly
 	logged   int64      // length of the map
 	size     int64      // size of the blob; -1 if it is not known yet
@@ -123,7 +125,7 @@ func (p *Partial) AddRecord(r Record) {
 	if at >= maxMapSize {
 		return
 	}
-	f, err := p.disk.FS.OpenFile(mapPath(p.path), os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := p.disk.create(mapPath(p.path), os.O_WRONLY, p.OnStall)
 	if err == nil {
 		_, err = f.WriteAt(header, 0)
 		if err == nil {
@@ -159,7 +161,7 @@ func (p *Partial) OpenAnywhere() (File, error) {
 
 // OpenToWrite opens the file for one segment, and creates it if necessary.
 func (p *Partial) OpenToWrite() (File, error) {
-	return p.disk.FS.OpenFile(p.path, os.O_CREATE|os.O_WRONLY, 0o600)
+	return p.disk.create(p.path, os.O_WRONLY, p.OnStall)
 }
 
 // Discard deletes the partial file.

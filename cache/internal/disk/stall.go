@@ -19,7 +19,7 @@ import (
 const (
 	// writeStallTime is the limit for a write into the page cache. Even an SD card delays that for a few seconds at most.
 	writeStallTime = 10 * time.Second
-	// syncStallTime is the limit for a sync. A slow disk may exceed it for a large file, so it only affects health, and not what is cached.
+	// syncStallTime is the limit for a sync or a rename. A slow disk may exceed it for a large file, so it only affects health, and not what is cached.
 	syncStallTime = 20 * time.Second
 	readStallTime = 5 * time.Second
 
@@ -81,13 +81,36 @@ func (d *Store) endStall(s *stall) {
 	}
 }
 
-// Writing starts the watchdog of a write that does not wait for a sync. onStall is optional. It runs on another goroutine if the write is stuck.
-func (d *Store) Writing(onStall func(error)) (done func()) {
-	return d.watch(&d.stalledWrites, "a write to", writeStallTime, onStall)
+// create opens a file for writing. Each call to it has a watchdog of its own, so that a slow disk's delays do not add up to a stall. onStall is
+// optional, and runs on another goroutine.
+func (d *Store) create(path string, flag int, onStall func(error)) (File, error) {
+	writing := func() func() { return d.watch(&d.stalledWrites, "a write to", writeStallTime, onStall) }
+	defer writing()()
+	f, err := d.FS.OpenFile(path, os.O_CREATE|flag, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return watchedFile{f, writing}, nil
 }
 
+type watchedFile struct {
+	File
+	writing func() (done func())
+}
+
+func (f watchedFile) WriteAt(p []byte, off int64) (int, error) {
+	defer f.writing()()
+	return f.File.WriteAt(p, off)
+}
+
+func (f watchedFile) Close() error {
+	defer f.writing()()
+	return f.File.Close()
+}
+
+// syncing starts the watchdog of anything else that changes the disk.
 func (d *Store) syncing() (done func()) {
-	return d.watch(&d.stalledSyncs, "a sync of", syncStallTime, nil)
+	return d.watch(&d.stalledSyncs, "a change to", syncStallTime, nil)
 }
 
 // WriteUnlessStalled is for writes that a client waits for, but can do without. It skips them if the disk is stalled. After the given wait, they

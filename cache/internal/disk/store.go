@@ -163,11 +163,10 @@ func (d *Store) writeReserved(data []byte) (path string, err error) {
 
 // WriteTemp writes data to a new file in tmp/.
 func (d *Store) WriteTemp(data []byte) (path string, err error) {
-	defer d.Writing(nil)()
 	var f File
 	for {
 		path = filepath.Join(d.Root, "tmp", strconv.FormatUint(d.serial.Add(1), 10))
-		f, err = d.FS.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+		f, err = d.create(path, os.O_EXCL|os.O_RDWR, nil)
 		if !errors.Is(err, fs.ErrExist) { // a file from an earlier process that could not be removed
 			break
 		}
@@ -306,7 +305,7 @@ func (d *Store) SyncFile(path string) error {
 // RenameInto renames a file. If that fails, it creates the directory, removes what is in the way, and tries again. It never
 // removes a file that it could replace: that one stays if there is no space.
 func (d *Store) RenameInto(from, to string) error {
-	defer d.Writing(nil)()
+	defer d.syncing()()
 	if d.FS.Rename(from, to) == nil {
 		return nil
 	}

@@ -83,7 +83,7 @@ func (u *Upload) SaveTarget(target []byte) error {
 
 // Open opens the file for writing, and creates it if necessary. SaveTarget has made the directory.
 func (u *Upload) Open() (File, error) {
-	defer u.disk.Writing(nil)()
+	defer u.disk.syncing()()
 	f, err := u.disk.FS.OpenFile(u.path, os.O_CREATE|os.O_RDWR, 0o600)
 	return f, u.disk.Failed(err)
 }
@@ -97,7 +97,7 @@ func (u *Upload) Write(f File, p []byte, off int64) error {
 		}
 		u.reserved = end
 	}
-	defer u.disk.syncing()() // StartWriting may wait for the disk
+	defer u.disk.syncing()()
 	if _, err := f.WriteAt(p, off); err != nil {
 		u.disk.Failed(err)
 		if NoRoom(err) {

@@ -35,7 +35,6 @@ func (f *download) openFile(r *request) error {
 	if err := f.checkSize(); err != nil || r.file != nil {
 		return err
 	}
-	defer f.all.Disk.Writing(f.abandonFile)()
 	file, err := f.part.OpenToWrite()
 	if err != nil {
 		return f.noRoomError(err)
@@ -54,10 +53,7 @@ func (f *download) write(r *request, off int64, p []byte) error {
 	if !f.part.EnsureReserved(int64(len(p))) {
 		return content.ErrNoRoom
 	}
-	done := f.all.Disk.Writing(f.abandonFile)
-	_, err := r.file.WriteAt(p, off)
-	done()
-	if err != nil {
+	if _, err := r.file.WriteAt(p, off); err != nil {
 		return f.noRoomError(err)
 	}
 	if r.pending.Off+r.pending.N != off {
@@ -77,7 +73,6 @@ func (f *download) write(r *request, off int64, p []byte) error {
 // flushRecord adds the bytes that r received since the last call to the partial file's map.
 func (f *download) flushRecord(r *request) {
 	if r.pending.N > 0 {
-		defer f.all.Disk.Writing(f.abandonFile)()
 		f.part.NoteSize(f.sizeNow())
 		f.part.AddRecord(r.pending)
 		r.pending = disk.Record{Off: r.pending.Off + r.pending.N}
@@ -90,7 +85,6 @@ func (f *download) closeFile(r *request) error {
 		return nil
 	}
 	f.flushRecord(r)
-	defer f.all.Disk.Writing(f.abandonFile)()
 	return r.file.Close()
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
-	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -38,7 +37,6 @@ const BriefWait = 2 * time.Second
 type Options struct {
 	Policy      *policy.Policy
 	Store       *store.Store
-	Pins        *hosted.Store
 	Permissions *permission.Permissions
 	Source      content.Source
 	Log         *zap.Logger
@@ -55,13 +53,14 @@ type Fetcher struct {
 	Evidence content.Evidence
 	// Interrupted is called when a download fails or stalls after its reader has opened it. Set it before the first request.
 	Interrupted func(Request)
+	// CheckSize reports whether an open file is still stored after a comparison with its pin. Set it before the first request.
+	CheckSize func(context.Context, Ref, *disk.StoredFile) bool
 
 	// Counters for cache.Stats. Downloads has its own for blobs.
 	Sent, Fetched, Landed, Corrupt atomic.Uint64
 
 	policy        *policy.Policy
 	store         *store.Store
-	pins          *hosted.Store
 	permissions   *permission.Permissions
 	source        content.Source
 	log           *zap.Logger
@@ -82,7 +81,7 @@ type Fetcher struct {
 // New returns a Fetcher.
 func New(o Options) *Fetcher {
 	f := &Fetcher{
-		policy: o.Policy, store: o.Store, pins: o.Pins, permissions: o.Permissions, source: o.Source, log: o.Log,
+		policy: o.Policy, store: o.Store, permissions: o.Permissions, source: o.Source, log: o.Log,
 		reportCorrupt: o.ReportCorrupt,
 		turns:         newTurns(),
 		manifests:     NewMerger(),
@@ -190,7 +189,7 @@ func (f *Fetcher) FromStore(ctx context.Context, req Request) (*Blob, error) {
 		return f.Serve(req, store.ResultOf(doc, from)), nil
 	case file == nil:
 		return nil, content.ErrNotHeld
-	case !f.hasProvenSize(req.Ref, file) || !f.pins.CheckSize(ctx, req.Ref, file):
+	case !f.hasProvenSize(req.Ref, file) || f.CheckSize != nil && !f.CheckSize(ctx, req.Ref, file):
 		return nil, errors.Join(content.ErrNotHeld, file.Close())
 	}
 	if err := f.authorize(ctx, req, stored(file.Size)); err != nil {

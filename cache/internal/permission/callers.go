@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
-	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
@@ -28,7 +27,7 @@ type Callers struct {
 	Hasher *Hasher
 
 	policy   *policy.Policy
-	disk     *disk.Store
+	store    *store.Store
 	access   *Access
 	log      *zap.Logger
 	recent   *recentGrants
@@ -43,7 +42,7 @@ type registryIdentity struct {
 
 func openCallers(p *policy.Policy, s *store.Store, access *Access, log *zap.Logger) *Callers {
 	c := &Callers{
-		Hasher: newHasher(), policy: p, disk: s.Disk, access: access, log: log, recent: newRecentGrants(),
+		Hasher: newHasher(), policy: p, store: s, access: access, log: log, recent: newRecentGrants(),
 		queue:    saveQueue{wake: make(chan struct{}, 1), byCaller: map[callerRepo]*unsaved{}},
 		callerOf: bounded.NewLRU[registryIdentity, content.Caller](maxHashes),
 	}

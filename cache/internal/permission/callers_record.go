@@ -80,7 +80,7 @@ func (c *Callers) endGrant(req Request) {
 	last := c.Saved.Latest(repo, ids)
 	c.add(req, ids, Denial(repo, later(now, last.Allowed))) // the granting member's clock may be ahead
 	if ids == nil || last.IsAllowed() {
-		c.disk.WriteUnlessStalled(denialWait, func() { c.Flush() })
+		c.store.Disk.WriteUnlessStalled(denialWait, func() { c.Flush() })
 	}
 }
 

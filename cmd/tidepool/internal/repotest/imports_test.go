@@ -64,7 +64,7 @@ var importRules = []importRule{
 		"it knows operating systems, and nothing of tidepool"},
 	{"cache/retry", []string{"cache/content", "cache/system"}, nil, "it makes requests again, and does not know what they are for"},
 	{"cache/trace", nil, []string{"go.uber.org/zap"}, "it records requests, and does not know what they are for"},
-	{"cache/textfile", []string{"cache/system"}, []string{"golang.org/x/text"},
+	{"cache/textfile", []string{"cache/system", "cache/internal/testmode"}, []string{"golang.org/x/text"},
 		"it turns bytes into text, and knows nothing of what the text says"},
 	{"cache/internal/metadata", []string{"cache/system"}, []string{"github.com/hashicorp/golang-lru/v2", "go.etcd.io/bbolt", "go.uber.org/zap"},
 		"it stores records and knows nothing of their meaning"},
@@ -174,7 +174,8 @@ var importRules = []importRule{
 	{"cache/replay", []string{"cache/content", "cache/internal/inuse", "cache/internal/disk"}, []string{"go.uber.org/zap"},
 		"it shows a benchmark what the disk tier evicts, and nothing else"},
 	{"cache/bucket", []string{
-		"cache/backpressure", "cache/content", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest", "cache/internal/waiting",
+		"cache/backpressure", "cache/content", "cache/merge", "cache/retry", "cache/system", "cache/internal/hosted", "cache/internal/manifest",
+		"cache/internal/waiting",
 	}, []string{"github.com/minio/minio-go/v7", "github.com/hashicorp/golang-lru/v2", "go.uber.org/zap", "golang.org/x/"},
 		"it keeps what is pushed, and knows neither clients nor the disk"},
 	{"cache/warm", []string{"cache", "cache/content", "cache/system", "cache/internal/hosted", "cache/internal/waiting"}, []string{

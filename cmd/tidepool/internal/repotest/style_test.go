@@ -54,6 +54,7 @@ func eachFile(t *testing.T, check func(path string, files *token.FileSet, file *
 // waits are the functions with a loop that sleeps and that gives a result, but does not repeat a request that has failed.
 var waits = map[string]string{
 	"workloads.get":            "for the end of a Retry-After, besides the pauses of cache/retry",
+	"bucket.await":             "for an upload, while it looks whether the bucket hangs",
 	"accounts.lock":            "for another process to unlock a file",
 	"bucket.keep":              "for the end of the pause that all users of the bucket share",
 	"cluster.Run":              "for members to compare with",
