@@ -168,6 +168,9 @@ func (d *loginRequest) next(ctx context.Context, r *response) (more bool) {
 		d.renew(r, isNewChallenge)
 	case !isDenial(r.StatusCode):
 		return false
+	case d.hasSwitchedToBasic(ctx, r, asked):
+		d.state = loginChallenged
+		d.asked = asked
 	default:
 		d.follow(d.verdictOn(r, asked, isNewChallenge), asked)
 	}

@@ -60,8 +60,17 @@ func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	if c.conf.Guests == 0 {
 		q.repo = "library/alpine" // some token servers deny every request without a scope, which would suspend good credentials
 	}
+	// A caller's pulls may work although this check fails, so its rejection is remembered under a key of its own.
+	login := content.LoginOf(ctx)
+	checked := credential{caller: content.CallerOf(ctx) + " at /v2/", username: login.Username, password: Secret(login.Password)}
+	if err := c.logins.suspended(checked); err != nil {
+		return refused(content.ErrDenied, "%s: the credential %v", e.origin, err)
+	}
 	r, err := c.send(ctx, e, q)
 	if err != nil {
+		if c.conf.Guests > 0 && !checked.anonymous() && errors.Is(err, content.ErrDenied) {
+			c.logins.suspend(e, checked)
+		}
 		return err
 	}
 	defer r.drop()

@@ -46,6 +46,22 @@ func (d *loginRequest) verdictOn(r *response, asked challenge, isNew bool) verdi
 	return accountInDoubt
 }
 
+// hasSwitchedToBasic reports whether a Basic challenge to a new token is a real offer, because the endpoint has stopped using tokens. Gitea and
+// Harbor, for which it is a denial, still ask an anonymous client for a token.
+func (d *loginRequest) hasSwitchedToBasic(ctx context.Context, r *response, asked challenge) bool {
+	isNewTokenDenied := d.sent.answer.scheme == bearer && d.sent.fresh && r.StatusCode == http.StatusUnauthorized
+	if !isNewTokenDenied || asked.scheme != basic || d.in.login.username == "" {
+		return false
+	}
+	r.buffer()
+	base, err := d.doFollowingRedirects(ctx, d.e, query{method: http.MethodGet}, "")
+	if err != nil {
+		return false
+	}
+	defer base.drop()
+	return !base.foreign && parseChallenge(base.Header.Values("WWW-Authenticate")).scheme == basic
+}
+
 // harborDenial matches the reasons for which a working Harbor sends an empty challenge. Versions without the referrers API give the second.
 var harborDenial = regexp.MustCompile(`project \S+ not found|un-recognized request`)
 
