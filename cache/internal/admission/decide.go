@@ -24,6 +24,7 @@ type Candidate struct {
 	Age                         Standing
 	Recall, Manifest, Signature Finding
 	RecalledFor                 string
+	WasServed                   bool // before another image was admitted
 }
 
 // Standing is what a rule's age means for a candidate.
@@ -109,8 +110,10 @@ func (c Candidate) examine() (Obstacle, Check) {
 func Decide(f Facts) Decision {
 	var afterRecall, admitted Decision // the first failure of each kind that was passed over
 	hasPassedRecall := false
+	isAdmittedUnavailable := false
 	for i, c := range f.Candidates {
-		if c.Age == LastResort && afterRecall.Obstacle != 0 { // a failure that may be temporary must not end a quarantine
+		mayEndQuarantine := afterRecall.Obstacle != 0 || isAdmittedUnavailable && !c.WasServed
+		if c.Age == LastResort && mayEndQuarantine { // a failure that may be temporary must not do that
 			continue
 		}
 		obstacle, needs := c.examine()
@@ -125,6 +128,7 @@ func Decide(f Facts) Decision {
 		case obstacle == TooNew, obstacle == Deleted:
 		case c.Age == Admitted:
 			admitted = cmp.Or(admitted, d)
+			isAdmittedUnavailable = isAdmittedUnavailable || obstacle == Unavailable
 		case hasPassedRecall:
 			afterRecall = cmp.Or(afterRecall, d)
 		default:

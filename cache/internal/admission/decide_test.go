@@ -98,9 +98,11 @@ func TestOnlyImagesThatPassEveryCheckAreServed(t *testing.T) {
 
 func TestAdmissionNeverTakesATagDown(t *testing.T) {
 	eachTag(func(images []Candidate) {
-		if Decide(factsOf(images...)).Obstacle != 0 {
+		before := Decide(factsOf(images...))
+		if before.Obstacle != 0 {
 			return
 		}
+		images[before.Index].WasServed = true
 		for _, admitted := range images {
 			admitted.Age = Admitted
 			f := factsOf(images...)
@@ -126,6 +128,14 @@ func TestRecallFallsBackPastUnsignedImages(t *testing.T) {
 }
 
 // Checks can cost pulls, so none may be made for an image that an earlier check or a better image rules out.
+func TestOutageDoesNotReleaseTheSuccessorOfAnAdmittedImage(t *testing.T) {
+	admitted := goodImage(1, Admitted)
+	admitted.Manifest = Undetermined
+	if d := Decide(factsOf(admitted, goodImage(2, LastResort))); d.Obstacle != Unavailable {
+		t.Errorf("got %+v, want the pull to fail until the registry responds", d)
+	}
+}
+
 func TestChecksAreMadeOnlyWhenNeeded(t *testing.T) {
 	f := factsOf(Candidate{Digest: digest(3)}, Candidate{Digest: digest(2), Age: OldEnough}, Candidate{Digest: digest(1), Age: OldEnough})
 	var asked []Decision

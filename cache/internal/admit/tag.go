@@ -148,6 +148,11 @@ func (s *selection) applyAge(choice admission.Choice) {
 		last.Digest = s.Newest
 		s.Candidates = append(s.Candidates, last)
 	}
+	if slices.ContainsFunc(s.Candidates, func(x admission.Candidate) bool { return x.Age == admission.Admitted }) {
+		for i, x := range s.Candidates {
+			s.Candidates[i].WasServed = x.Age == admission.LastResort && s.c.admissions.history.Of(s.req.Ref.At(x.Digest)).Given
+		}
+	}
 	if s.isNewestWithheld() {
 		s.Scan, _ = s.c.scanOf(s.req.Ref.At(s.Newest))
 	}
