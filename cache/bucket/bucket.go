@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -51,6 +52,8 @@ type Bucket struct {
 	starting  sync.Mutex // held while a goroutine is added to running
 	running   sync.WaitGroup
 	places    chan struct{} // for uploads at the same time
+
+	catalog atomic.Pointer[catalog] // the last one that was read; nil after a change
 
 	mu         sync.Mutex // guards the fields below; locked only briefly
 	sending    map[content.Digest]*sending

@@ -71,6 +71,7 @@ func (c *change) because(ctx context.Context, err error) error {
 
 // end says that the change is done, without waiting for that.
 func (c *change) end() {
+	c.catalog.Store(nil)
 	c.stop(nil)
 	c.last(func(ctx context.Context) { _ = c.delete(ctx, c.key) }) // otherwise it counts for a minute
 }

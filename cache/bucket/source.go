@@ -249,22 +249,51 @@ func (b *Bucket) openReferrers(ctx context.Context, ref content.Ref) (content.An
 	return answerJSON(list, content.TypeIndex)
 }
 
-// Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative. It reads all names for
-// each page, because not every store lists them in order, or can start in the middle.
+// catalog has the sorted repositories of a registry.
+type catalog struct {
+	registry string
+	names    []string
+	read     time.Time
+}
+
+// catalogFor is how long further pages are taken from one listing.
+const catalogFor = 10 * time.Second
+
+// Repositories returns up to n repositories of a registry that follow last, sorted; all of them if n is negative. It reads all names at
+// once, because not every store lists them in order, or can start in the middle.
 func (b *Bucket) Repositories(ctx context.Context, registry, last string, n int) (names []string, err error) {
 	if n == 0 {
 		return nil, nil
 	}
+	all := b.catalog.Load()
+	isRecent := all != nil && all.registry == registry && time.Since(all.read) < catalogFor
+	if last == "" || !isRecent {
+		if all, err = b.readCatalog(ctx, registry); err != nil {
+			return nil, err
+		}
+		b.catalog.Store(all)
+	}
+	first, isListed := slices.BinarySearch(all.names, last)
+	if isListed {
+		first++
+	}
+	rest := all.names[first:]
+	if n > 0 {
+		rest = rest[:min(n, len(rest))]
+	}
+	return append(names, rest...), nil
+}
+
+func (b *Bucket) readCatalog(ctx context.Context, registry string) (*catalog, error) {
+	all := &catalog{registry: registry}
 	prefix := b.Prefix + "names/" + registry + "/"
-	err = b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
-		if repo, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "!"); ok && repo > last {
-			names = append(names, repo)
+	err := b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
+		if repo, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "!"); ok {
+			all.names = append(all.names, repo)
 		}
 		return true
 	})
-	slices.Sort(names)
-	if n > 0 {
-		names = names[:min(n, len(names))]
-	}
-	return names, err
+	slices.Sort(all.names)
+	all.read = time.Now()
+	return all, err
 }
