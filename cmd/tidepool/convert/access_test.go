@@ -99,6 +99,8 @@ func TestNginxsRestrictionsSurvive(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		server("", ""): "",
+		server("", "if ($request_method !~ ^(GET|HEAD)$) { return 405; }"):                 "",
+		server("", "if ($request_method ~ ^(GET|HEAD)$) { return 405; }"):                  nobody,
 		server("", "limit_except GET HEAD { deny all; }"):                                  "",
 		server("location /status { "+office+" } location / { return 404; }", ""):           "",
 		server("location = /v2/ { return 200; }", "include proxy_params;"):                 "",

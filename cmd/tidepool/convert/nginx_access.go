@@ -84,6 +84,9 @@ func (a *nginxAccess) reject(x config.IDirective) {
 	a.cannotConvert("%q in line %d", x.GetName(), x.GetLine()) // its arguments may be secrets
 }
 
+// unlessGET matches the condition with which a read-only cache rejects other methods.
+var unlessGET = regexp.MustCompile(`^\( ?\$request_method !~\*? "?\^\((GET\|HEAD|HEAD\|GET)(\|[A-Z]+)*\)\$"? ?\) ?$`)
+
 // enter returns the scope of a block, and records the block's directives that cannot be converted.
 func (a *nginxAccess) enter(scope nginxScope, block []config.IDirective) nginxScope {
 	var addresses []rule
@@ -102,6 +105,7 @@ func (a *nginxAccess) enter(scope nginxScope, block []config.IDirective) nginxSc
 			scope.clientCA = args[0]
 		case name == "set_real_ip_from":
 			a.hasRealIP = true
+		case name == "if" && unlessGET.MatchString(strings.Join(args, " ")): // pulls are not affected
 		case name == "if" && x.GetBlock() != nil:
 			a.enter(scope, x.GetBlock().GetDirectives())
 		case name == "limit_except" && slices.Contains(args, "GET"), name == "auth_delay", args[0] == "off": // pulls are not affected
