@@ -112,7 +112,8 @@ func Decide(f Facts) Decision {
 	hasPassedRecall := false
 	isAdmittedUnavailable := false
 	for i, c := range f.Candidates {
-		mayEndQuarantine := afterRecall.Obstacle != 0 || isAdmittedUnavailable && !c.WasServed
+		isUnreleased := !c.WasServed && c.Recall != Failed
+		mayEndQuarantine := afterRecall.Obstacle != 0 || isAdmittedUnavailable && isUnreleased
 		if c.Age == LastResort && mayEndQuarantine { // a failure that may be temporary must not do that
 			continue
 		}
