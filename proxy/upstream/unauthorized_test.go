@@ -31,7 +31,7 @@ func (s *switchable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case r.URL.Path == "/token" && password == "good":
-		_, _ = io.WriteString(w, `{"token":"a token"}`)
+		_, _ = io.WriteString(w, `{"token":"a-token"}`)
 	case r.URL.Path == "/token":
 		s.failedLogins.Add(1)
 		w.WriteHeader(http.StatusUnauthorized)
