@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"path/filepath"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -23,8 +24,8 @@ type openFiles struct {
 
 func (o *openFiles) OpenFile(name string, flag int, perm fs.FileMode) (disk.File, error) {
 	f, err := o.FS.OpenFile(name, flag, perm)
-	if err != nil {
-		return nil, err
+	if err != nil || filepath.Base(name) == "owner" { // The store reads that one periodically.
+		return f, err
 	}
 	o.n.Add(1)
 	o.opened.Add(1)
