@@ -58,6 +58,8 @@ func (p pair) answerLimit() time.Duration {
 	switch {
 	case p.hasVerdict():
 		limit = p.trialLimit()
+	case p.fault.component == disk && p.setup.topology == site: // It may first wait in vain for a delta.
+		return deltaWait + diskStall
 	case p.fault.component == disk:
 		return diskStall
 	case p.fault.component == secretFiles:

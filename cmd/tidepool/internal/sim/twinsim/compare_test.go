@@ -22,6 +22,7 @@ const (
 	readVerdict   = 25 * time.Second // until a disk is known to hang on reads too
 	bucketSilence = time.Second      // if something else can be served
 	bucketTimeout = 20 * time.Second
+	deltaWait     = 3 * time.Second
 	secretWait    = time.Second
 
 	openPerObject = 2  // at one server: the first request and its repeat
