@@ -86,7 +86,10 @@ var ErrRemoved = hosted.ErrRemoved
 func (c *Cache) Pin(ctx context.Context, p Pin) error { return c.hosted.Pin(ctx, p) }
 
 // Forget removes a pin that other members of the cluster have. It is not recorded as removed, and may come back.
-func (c *Cache) Forget(p Pin) { c.hosted.Drop(p) }
+func (c *Cache) Forget(p Pin) {
+	c.tags.AdoptPinned(p.Ref)
+	c.hosted.Drop(p)
+}
 
 // Unpin removes a pin, and reports whether it existed. Its content can be evicted from now on.
 func (c *Cache) Unpin(owner string, ref Ref) (bool, error) {
@@ -411,6 +414,8 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 	h.c.tags.AnnounceMove(req, known.Digest, d.Digest, at)
 	return nil
 }
+
+func (h cacheForHosted) HandOver(tag Ref) { h.c.tags.AdoptPinned(tag) }
 
 func (h cacheForHosted) Changed(repo Ref) {
 	if !h.c.policy.Hosted(repo.Registry) { // otherwise no source is asked

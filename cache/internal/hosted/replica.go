@@ -195,6 +195,7 @@ func (r *Replica) IsImmutable(tag content.Ref) bool { return r.s.IsImmutable(tag
 func (r *Replica) Forget(repo content.Ref, versions []Version) {
 	for _, v := range versions {
 		if !v.Removed {
+			r.s.cache.HandOver(v.Name(repo))
 			r.s.Drop(Pin{Owner: v.Owner, Ref: v.Name(repo), At: v.At})
 		}
 	}

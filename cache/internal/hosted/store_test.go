@@ -94,6 +94,7 @@ func (s *site) Fetch(context.Context, content.Ref) (content.Desc, error) {
 
 func (s *site) Persist(content.Digest) error { return nil }
 func (s *site) Add(manifest.Document)        {}
+func (s *site) HandOver(content.Ref)         {}
 
 func (s *site) SetTag(tag content.Ref, d content.Desc, _ time.Time, set func() error) error {
 	err := set()

@@ -34,6 +34,11 @@ func (t *Tags) query(ctx context.Context, req Request, known store.Result) (stor
 	case errors.Is(err, content.ErrUnchanged) && known.Exists():
 	case err != nil:
 		return store.Result{}, err
+	case t.isBehind(req, response, known):
+		if response.Body != nil {
+			_ = response.Body.Close()
+		}
+		return unconfirmed(known), nil
 	default:
 		if got, err = t.read(ctx, req, response); err != nil {
 			return store.Result{Via: response.Via}, err
@@ -60,6 +65,15 @@ func (t *Tags) query(ctx context.Context, req Request, known store.Result) (stor
 		return unconfirmed(got), nil
 	}
 	return comparedWith(got, known), nil
+}
+
+// isBehind reports whether a member that could not ask the registry has named another digest from before the known one. It may have been
+// away while the tag moved. A push that wins only covers the registry's image, so the earlier one rightly returns when it is deleted.
+func (t *Tags) isBehind(req Request, response content.Answer, known store.Result) bool {
+	isUnconfirmed := response.Stale && response.Via != "" && response.Reason == nil
+	isEarlier := !response.AsOf.IsZero() && response.AsOf.Before(known.AsOf)
+	isSuperseded := isEarlier && response.Digest != known.Digest
+	return isUnconfirmed && isSuperseded && !t.pins.TagRule(req.Ref).Wins
 }
 
 // send makes the cheapest request that suffices: HEAD if the content is not needed or may be stored already, and GET otherwise.
@@ -138,6 +152,19 @@ func (t *Tags) save(req Request, record catalog.Tag) {
 	t.AddToHistory(req, record)
 	if req.Ref.Kind == content.KindManifest {
 		t.permissions.ConfirmImage(req.At(record.Digest), record)
+	}
+}
+
+// AdoptPinned updates the record of a tag from a pin that is about to move to other members. Otherwise this member would return to the
+// image that it had cached before the push.
+func (t *Tags) AdoptPinned(tag Ref) {
+	req := Request{Ref: tag}
+	if !t.policy.IsSharedTag(req) {
+		return
+	}
+	record, isRecorded := t.store.Catalog.Tag(req)
+	if pinned, ok := t.records.Pinned(req); ok && isRecorded && pinned.AsOf.After(record.AsOf) {
+		t.save(req, pinned)
 	}
 }
 

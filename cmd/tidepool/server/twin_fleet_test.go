@@ -23,6 +23,7 @@ type fleetSetup struct {
 	hasBucket    bool
 	takesPushes  bool // under the name docker.io
 	isFull       bool
+	disk         string          // if it is not full from the start
 	clockOffsets []time.Duration // by member
 }
 
@@ -42,6 +43,9 @@ const (
 	fleetTTL    = 10 * time.Second
 	firstSecret = "the first secret of this test\n"
 	maxFleet    = 5
+
+	winningRepo     = "moving/winner" // in repositories with this prefix, a push wins over the registry's image
+	offlineRegistry = "quay.io"       // has only what is pushed under its name, as at an air-gapped site
 )
 
 func startFleet(t *testing.T, hub *origintest.Origin, members int, setup fleetSetup) *fleet {
@@ -70,10 +74,14 @@ func (f *fleet) add() *pool {
 	n := len(f.members)
 	host := fmt.Sprint("127.0.1.", n+1)
 	p := plan{net: f.network, fromLoopback: true, flags: map[string][]string{"listen": {host + ":5000"}, "admin": {host + ":5001"}}}
-	p.file = fmt.Sprintf("access: {open: true}\ntags: [{match: '**', fresh: %v, grace: 0s}]\n", fleetTTL)
-	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t}}\n", apps, f.takesPushes)
+	p.file = fmt.Sprintf("access: {open: true}\ntags: [{match: '%s/**', fresh: 5m}, {match: '**', fresh: %v, grace: 0s}]\n", offlineRegistry, fleetTTL)
+	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t}, %s: {push: true, offline: true}}\n",
+		apps, f.takesPushes, offlineRegistry)
+	p.file += fmt.Sprintf("push: {rules: [{on: '*/%s*', wins: true}]}\n", winningRepo)
 	if f.isFull {
 		p.flags["disk"] = []string{"2MiB"}
+	} else if f.disk != "" {
+		p.flags["disk"] = []string{f.disk}
 	}
 	if f.hasBucket {
 		p.file += "bucket: {url: s3://images, endpoint: http://s3.test, region: here, cached: true, access_key: a, secret_key_file: " +

@@ -16,7 +16,7 @@ import (
 
 // TestClusterAnswersAsItsTwin gives one server and a cluster the same random pushes, decisions and upstream changes. Only the cluster also
 // changes its members, disks and secret. Whenever a command has returned or a member has become ready, and again after the background work,
-// every member must answer as the single server does.
+// every member must answer as the single server does. In between, no member may return to an image that a later push has replaced.
 func TestClusterAnswersAsItsTwin(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -31,6 +31,7 @@ func TestClusterAnswersAsItsTwin(t *testing.T) {
 // twins are a cluster and the server that it is compared with.
 type twins struct {
 	*rand.Rand
+	seed    uint64
 	t       *testing.T
 	hub     *origintest.Origin
 	single  *pool
@@ -72,7 +73,7 @@ type pushedImage struct {
 const largestOffset = 3 * time.Minute
 
 func newTwins(t *testing.T, seed uint64) *twins {
-	w := &twins{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, hub: origintest.New()}
+	w := &twins{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, t: t, hub: origintest.New()}
 	setup := fleetSetup{hasBucket: seed%2 == 0, takesPushes: seed%3 != 2, replicas: pick(w.Rand, 1, 1, 2), isFull: w.IntN(3) == 0}
 	w.single = startFleet(t, w.hub, 1, fleetSetup{hasBucket: setup.hasBucket, takesPushes: setup.takesPushes}).members[0]
 	if w.IntN(2) == 0 {
@@ -97,6 +98,8 @@ func (w *twins) live() {
 			w.fail("a command has failed")
 		}
 	}
+	w.replaceWhileAway(rand.New(rand.NewPCG(w.seed, 1)), "moving/app")
+	w.replaceWhileAway(rand.New(rand.NewPCG(w.seed, 2)), winningRepo)
 	w.rollOut()
 	w.logf("settle")
 	w.cluster.settle()
