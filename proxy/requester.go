@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 
 // withRequester returns ctx with the client that pays for what this request costs at the upstream. That is its proven identity, or else the
@@ -17,6 +18,7 @@ func (h *Handler) withRequester(ctx context.Context, a *response) context.Contex
 	isBulk := a.clientKind().has(bulk) && !isSite || isMarkedAsBulk(a.r)
 	r := &content.Requester{Address: peer(a.r), Agent: field(a.r, "User-Agent"), Bulk: isBulk, Purpose: a.purpose()}
 	r.Runs = !isBulk && (isSite || a.clientKind().has(runs|builds))
+	r.Prefetches = isSite && field(a.r, chain.PriorityHeader) == chain.Background
 	id := a.identity
 	if id == nil && h.Guard != nil && (h.ShareOf != nil || a.r.TLS != nil && len(a.r.TLS.PeerCertificates) > 0) {
 		id, _ = h.Guard.Identify(a.r, false) // no rule has asked; after an error it has what is proven

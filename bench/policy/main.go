@@ -16,6 +16,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,9 +34,10 @@ func main() {
 	sizes := f.String("sizes", "", "any text: each gives the trace's blobs other sizes")
 	seed := f.Uint64("seed", 0, "each number gives the generated workloads other sizes and times")
 	scale := f.Float64("scale", 1, "a factor for the sizes of all disks")
+	only := f.String("only", "", "replay only the workloads with this text in their names")
 	output := f.String("output", "table", "table or json")
 	_ = f.Parse(os.Args[1:]) // ends the process on an error
-	if err := run(*trace, *sizes, *seed, *scale, *output); err != nil {
+	if err := run(*trace, *sizes, *only, *seed, *scale, *output); err != nil {
 		fmt.Fprintln(os.Stderr, "policy:", err)
 		os.Exit(1)
 	}
@@ -52,7 +54,7 @@ type result struct {
 	Requests  int     `json:"requests"`
 }
 
-func run(file, sizes string, seed uint64, scale float64, output string) error {
+func run(file, sizes, only string, seed uint64, scale float64, output string) error {
 	workloads := generated(seed)
 	if file != "" {
 		requests, err := readTrace(file, sizes)
@@ -63,6 +65,9 @@ func run(file, sizes string, seed uint64, scale float64, output string) error {
 	}
 	var report []result
 	for _, w := range workloads {
+		if !strings.Contains(w.name, only) {
+			continue
+		}
 		for i := range w.budgets {
 			w.budgets[i] = int64(float64(w.budgets[i]) * scale)
 		}

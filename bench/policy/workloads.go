@@ -91,6 +91,8 @@ func generated(seed uint64) []workload {
 		newSite(seed+6).phases().workload("phases", 4*gib),
 		newSite(seed+7).popularImages(0, 21).nightlyScans(0, 21, true).workload("nightly scan", 4*gib, 12*gib),
 		newSite(seed+7).popularImages(0, 21).nightlyScans(0, 21, false).workload("nightly scan by a runtime", 4*gib, 12*gib),
+		newSite(seed+8).rolloutsAroundScans(10, 6*gib).workload("rollout, then a scan", 4*gib),
+		newSite(seed+9).popularImages(0, 7).scannedBuilds(0, 1000).workload("scanned builds", 2*gib, 4*gib),
 	}
 }
 
@@ -152,6 +154,34 @@ func (s *site) nightlyScans(from time.Duration, days int, isBulk bool) *site {
 		for night := range time.Duration(days) {
 			s.pulls = append(s.pulls, pull{at: from + night*day + 2*time.Hour + n*30*time.Second, parts: image, isBulk: isBulk})
 		}
+	}
+	return s
+}
+
+// rolloutsAroundScans adds a daily rollout of five new images to three nodes. A scanner then reads old images once, and an hour later a
+// new node pulls the five.
+func (s *site) rolloutsAroundScans(days int, scannedBytes int64) *site {
+	const imageBytes = 120 << 20
+	for today := range time.Duration(days) {
+		for range 5 {
+			image := s.image()
+			s.pullWithin(today*day, time.Minute, 3, image)
+			s.pullWithin(today*day+time.Hour, time.Minute, 1, image)
+		}
+		for n := range time.Duration(scannedBytes / imageBytes) {
+			s.pulls = append(s.pulls, pull{at: today*day + 5*time.Minute + n*30*time.Second, parts: s.image(), isBulk: true})
+		}
+	}
+	return s
+}
+
+// scannedBuilds adds a new build every ten minutes, which a scanner reads first and two nodes pull within half an hour.
+func (s *site) scannedBuilds(from time.Duration, builds int) *site {
+	for build := range time.Duration(builds) {
+		at := from + build*10*time.Minute
+		image := s.image()
+		s.pulls = append(s.pulls, pull{at: at, parts: image, isBulk: true})
+		s.pullWithin(at+time.Minute, 30*time.Minute, 2, image)
 	}
 	return s
 }

@@ -318,6 +318,9 @@ type Requester struct {
 	Bulk    bool    `json:"bulk,omitempty"`    // it is a copying tool, a scanner or an update bot
 	Runs    bool    `json:"runs,omitempty"`    // it is a runtime or a builder, or a site that has not marked the request as bulk
 	Purpose Purpose `json:"purpose,omitempty"`
+
+	// Prefetches marks a site's background work. It is Bulk for limits, but other sites are likely to need the same content.
+	Prefetches bool `json:"prefetches,omitempty"`
 }
 
 // Purpose says what a client wants from a manifest.

@@ -71,9 +71,9 @@ func (e *endpoint) markForCentralCache(ctx context.Context, header http.Header) 
 
 func priorityOf(ctx context.Context) string {
 	switch requester := content.RequesterOf(ctx); {
-	case requester.Bulk:
+	case requester.Bulk && !requester.Prefetches:
 		return chain.Bulk
-	case requester.Who == "":
+	case requester.Who == "", requester.Prefetches:
 		return chain.Background
 	}
 	return ""

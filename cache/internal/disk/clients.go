@@ -16,8 +16,9 @@ const (
 type clients []clientSlot
 
 type clientSlot struct {
-	mark   uint32 // bits of the digest other than those that select the slot; 0 if the slot is empty
-	client Client
+	mark    uint32 // bits of the digest other than those that select the slot; 0 if the slot is empty
+	client  Client
+	isAhead bool // see RequestAhead
 }
 
 const clientSlots = 1 << 14
@@ -25,6 +26,15 @@ const clientSlots = 1 << 14
 func (c clients) slot(d content.Digest) (slot *clientSlot, mark uint32) {
 	n, mark := findBucket(d)
 	return &c[n%clientSlots], mark | 1
+}
+
+// claim returns the slot of a digest, which it takes from any other.
+func (c clients) claim(d content.Digest) *clientSlot {
+	slot, mark := c.slot(d)
+	if slot.mark != mark {
+		*slot = clientSlot{mark: mark}
+	}
+	return slot
 }
 
 func (c clients) of(d content.Digest) Client {
@@ -47,7 +57,23 @@ func (c clients) take(d content.Digest) Client {
 func (b *Index) NoteClient(d content.Digest, client Client) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slot, mark := b.clients.slot(d); slot.mark != mark || slot.client < client {
-		*slot = clientSlot{mark, client}
+	slot := b.clients.claim(d)
+	slot.client = max(slot.client, client)
+}
+
+// RequestAhead counts the request for a layer that is fetched just before its client asks for it. The layer is admitted like one that was
+// requested twice, or the download would be wasted. But it has only one use, or every image's first layer would be evicted before the rest.
+func (b *Index) RequestAhead(d content.Digest) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.find(Key{Digest: d}) == 0 {
+		b.requests.remember(d, min(b.requests.of(d)+1, maxUses))
+		b.clients.claim(d).isAhead = true
 	}
+}
+
+// isInDemand reports whether content that is not stored has been requested again, or is about to be. b.mu must be held.
+func (b *Index) isInDemand(d content.Digest) bool {
+	slot, mark := b.clients.slot(d)
+	return b.requests.of(d) > 1 || slot.mark == mark && slot.isAhead
 }

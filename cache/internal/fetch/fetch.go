@@ -110,9 +110,8 @@ func (f *Fetcher) Blob(ctx context.Context, req Request, want content.Want) (*Bl
 	if req.HeldOnly && f.permissions.Check(req, permission.Stored).Step != permission.Serve {
 		return nil, content.ErrNotHeld
 	}
-	isForCopy := req.Urgency() == content.Repair && !req.Keep // copying content does not make it popular
-	if want.Off == 0 && !isForCopy {                          // a later range belongs to a pull that was already counted
-		f.store.Disk.Request(req.Ref.Digest, req.Urgency() >= content.Warming)
+	if want.Off == 0 { // a later range belongs to a pull that was already counted
+		f.countRequest(ctx, req)
 	}
 	b, err := f.FromStore(ctx, req)
 	if !isNotStored(err) || req.HeldOnly {
@@ -129,6 +128,19 @@ func (f *Fetcher) Blob(ctx context.Context, req Request, want content.Want) (*Bl
 		b.downloading = new(req)
 	}
 	return b, nil
+}
+
+// countRequest tells the eviction order of a request for a blob.
+func (f *Fetcher) countRequest(ctx context.Context, req Request) {
+	d := req.Ref.Digest
+	switch urgency := req.Urgency(); {
+	case urgency == content.Repair && !req.Keep: // copying content does not make it popular
+	case urgency == content.Warming && f.prefetched.Contains(d) && !f.store.Disk.Holds(d):
+		f.store.Disk.RequestAhead(d)
+	case f.prefetched.Contains(d) && content.RequesterOf(ctx).Bulk: // still its first read, which must not end the layer's probation
+	default:
+		f.store.Disk.Request(d, urgency >= content.Warming)
+	}
 }
 
 // WholeBlob is Blob for background work, which needs all of the content on the disk.

@@ -15,3 +15,6 @@ func IgnoresBulkReads(r *Record) bool {
 }
 
 func (r *Record) hasOnlyBulkReads() bool { return r.First.After(r.Used) }
+
+// coversRead reports whether the recorded uses can stand for a further one. A scan does not stand for a node's pull.
+func (r *Record) coversRead(isBulk bool) bool { return isBulk || !r.hasOnlyBulkReads() }

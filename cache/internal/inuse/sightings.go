@@ -133,7 +133,7 @@ func (u *Tracker) interpretManifest(ctx context.Context, s sighted, recent map[R
 		u.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform, s.isBulk)
 		return
 	}
-	isCovered := slices.ContainsFunc(u.recentlyGiven(s.manifest), func(x *Record) bool { return x.Tag != "" })
+	isCovered := slices.ContainsFunc(u.recentlyGiven(s.manifest), func(x *Record) bool { return x.Tag != "" && x.coversRead(s.isBulk) })
 	for index, platform := range indexes {
 		if len(u.recentlyGiven(s.manifest.At(index))) == 0 {
 			continue

@@ -23,6 +23,9 @@ const (
 	// Work that grows with the number of images is followed by a pause of this many times its duration.
 	pausesPerWork = 50
 
+	// pullWindow is how long after a pull the image's parts may take to be recorded and to reach all members.
+	pullWindow = 10 * time.Minute
+
 	// imagesAtOnce limits the memory of a check.
 	imagesAtOnce = 500
 )
@@ -34,11 +37,13 @@ type backlog struct {
 	attached  map[Ref]bool // manifests for which a signature or a referrers list was fetched
 	unrenewed map[Ref]bool
 	used      map[Ref]bool
+	pulled    map[Ref]bool // just now, and not by a bulk client
 	checkAll  bool
 }
 
 func newBacklog() backlog {
-	return backlog{unchecked: map[Ref]bool{}, attached: map[Ref]bool{}, unrenewed: map[Ref]bool{}, used: map[Ref]bool{}}
+	return backlog{unchecked: map[Ref]bool{}, attached: map[Ref]bool{}, unrenewed: map[Ref]bool{}, used: map[Ref]bool{},
+		pulled: map[Ref]bool{}}
 }
 
 // recordChanged notes what follows from a change of a record, here or at another member.
@@ -60,6 +65,9 @@ func (u *Tracker) recordChanged(c change) {
 	}
 	if c.before != nil && c.after.Uses > before.Uses {
 		u.backlog.used[name] = true
+	}
+	if !c.after.hasOnlyBulkReads() && u.now().Sub(c.after.lastRequest()) < pullWindow {
+		u.backlog.pulled[name] = true
 	}
 	wake(u.wakeTracker)
 }
@@ -184,6 +192,9 @@ func (u *Tracker) checkBacklog(ctx context.Context, all bool) {
 		for _, d := range cmp.Or(u.records.Find(name), &Record{}).Stored.currentParts() {
 			u.disk.Touch(disk.Key{Digest: d})
 		}
+	}
+	for name := range todo.pulled { // nor does a pull that another member has served from its local copies
+		u.disk.EndProbation(cmp.Or(u.records.Find(name), &Record{}).Stored.currentParts())
 	}
 }
 

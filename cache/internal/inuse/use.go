@@ -100,6 +100,7 @@ func (u *Tracker) recordUse(req Request, a store.Found, guess string, isBulk boo
 	isOutdated := !v.Chosen && !newest.Chosen && v.Named.Before(newest.Named) // this member has not heard yet that the tag has moved
 	keepsOrder := i == 0 || i > 0 && (isFallback || isOutdated)
 	isRecorded := keepsOrder && (req.Builder || was.mayRun(a.Digest))
+	isRecorded = isRecorded && was.coversRead(isBulk)
 	switch {
 	case isRecorded && !was.IsDue(was.Versions[i].Used, now) && !was.isRetired(), i < 0 && isFallback:
 		return

@@ -59,6 +59,43 @@ func TestScannersDoNotDisplaceRegularImages(t *testing.T) {
 	}
 }
 
+func TestScanDoesNotDisplaceWhatWasJustPulled(t *testing.T) {
+	for name, idle := range map[string]time.Duration{"beside regular images": 0, "alone": 15 * day} {
+		onFullCache(t, name, "", func(t *testing.T, c fullCache) {
+			time.Sleep(idle)
+			rolledOut := c.Publish("team/app", 10, 1.5)
+			for range 3 {
+				c.Pull(rolledOut...)
+			}
+			c.readAs("trivy/0.60", c.Publish("team/old", 50, 3)...)
+			time.Sleep(10 * time.Minute)
+			c.pullInOutage(rolledOut...)
+		})
+	}
+}
+
+func TestPrefetchedImagesAwaitTheirRollout(t *testing.T) {
+	for name, x := range map[string]struct {
+		headers []string
+		images  int
+	}{
+		"copied":           {[]string{"User-Agent", "skopeo/1.15"}, 5},
+		"warmed at a site": {[]string{"User-Agent", "tidepool/1.3", "Via", "1.1 tidepool", "Tidepool-Priority", "background"}, 15},
+	} {
+		onFullCache(t, name, "", func(t *testing.T, c fullCache) {
+			time.Sleep(15 * day)
+			c.Pull(c.Publish("team/build", 30, 3)...)
+			release := c.Publish("team/app", x.images, 3)
+			asRuntime := c.Request
+			c.Request = func(method, path string) int { return c.do(method, path, x.headers...).status }
+			c.Pull(release...)
+			c.Request = asRuntime
+			c.Pull(c.Publish("team/other", 8, 3)...)
+			c.pullInOutage(release...)
+		})
+	}
+}
+
 func TestScanDoesNotBeginRegularUse(t *testing.T) {
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		time.Sleep(15 * day)
