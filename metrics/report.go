@@ -39,6 +39,16 @@ type TrafficRow struct {
 	Name  string `json:"name,omitempty"`
 	Saved Sum    `json:"saved"`
 	Spent uint64 `json:"spent_pulls"` // manifests that were requested from the upstream
+
+	Served     uint64 `json:"served_bytes"`     // sent to clients: Saved.Bytes plus Downloaded
+	Downloaded uint64 `json:"downloaded_bytes"` // came from the upstream while a client waited; prefetching is not included
+}
+
+func (r *TrafficRow) add(other TrafficRow) {
+	r.Saved = r.Saved.plus(other.Saved)
+	r.Spent += other.Spent
+	r.Downloaded += other.Downloaded
+	r.Served = r.Saved.Bytes + r.Downloaded // members of earlier versions do not report it
 }
 
 // Traffic returns what was saved and spent in the last days, of which there are at most 30.
@@ -52,8 +62,11 @@ func (s *Saved) Traffic(days int) Traffic {
 	for i, to := range r.tables()[:len(s.sums.tables())] {
 		*to = []TrafficRow{} // for an empty list in JSON, not null
 		for name, of := range *s.sums.tables()[i] {
-			if row := of.report(name, first); row.Last != (Sum{}) || row.Spent > 0 {
-				*to = append(*to, TrafficRow{name, row.Last, row.Spent})
+			sums := of.report(name, first)
+			row := TrafficRow{Name: name}
+			row.add(TrafficRow{Saved: sums.Last, Spent: sums.Spent, Downloaded: sumSince(of.Downloaded, first)})
+			if row != (TrafficRow{Name: name}) {
+				*to = append(*to, row)
 			}
 		}
 	}
@@ -63,11 +76,7 @@ func (s *Saved) Traffic(days int) Traffic {
 			all = all.plus(f)
 		}
 	}
-	for day, bytes := range s.sums.ByDeltas {
-		if day >= first {
-			r.ByDeltas += bytes
-		}
-	}
+	r.ByDeltas = sumSince(s.sums.ByDeltas, first)
 	r.Sum = sumOf(r.Upstreams)
 	if all.Bytes > 0 {
 		r.Seconds = float64(r.Sum.Saved.Bytes) * float64(all.Millis) / 1000 / float64(all.Bytes)
@@ -82,7 +91,7 @@ func (r *Traffic) tables() []*[]TrafficRow {
 
 func sumOf(rows []TrafficRow) (all TrafficRow) {
 	for _, row := range rows {
-		all.Saved, all.Spent = all.Saved.plus(row.Saved), all.Spent+row.Spent
+		all.add(row)
 	}
 	return all
 }
@@ -99,7 +108,7 @@ func SumsBy(rows []TrafficRow, namesOf func(row string) []string) []TrafficRow {
 			if i < 0 {
 				i, sums = len(sums), append(sums, TrafficRow{Name: name})
 			}
-			sums[i].Saved, sums[i].Spent = sums[i].Saved.plus(row.Saved), sums[i].Spent+row.Spent
+			sums[i].add(row)
 		}
 	}
 	slices.SortFunc(sums, mostSavedFirst)
@@ -134,11 +143,12 @@ func (r *Traffic) Add(o Traffic) {
 			at[row.Name] = k
 		}
 		for _, more := range *others[i] {
-			if k, known := at[more.Name]; known {
-				(*rows)[k].Saved, (*rows)[k].Spent = (*rows)[k].Saved.plus(more.Saved), (*rows)[k].Spent+more.Spent
-			} else {
-				*rows = append(*rows, more)
+			k, known := at[more.Name]
+			if !known {
+				k = len(*rows)
+				*rows = append(*rows, TrafficRow{Name: more.Name})
 			}
+			(*rows)[k].add(more)
 		}
 	}
 	r.Sum = sumOf(r.Upstreams)

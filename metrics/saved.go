@@ -77,6 +77,8 @@ type savedOf struct {
 	Days map[string]Sum `json:"days,omitempty"`
 	// Spent are the manifests that were requested from the upstream, by day. They count against its pull limit.
 	Spent map[string]uint64 `json:"spent,omitempty"`
+	// Downloaded are the bytes that clients got from the upstream, by day. Versions before 1.3 did not count them.
+	Downloaded map[string]uint64 `json:"downloaded,omitempty"`
 }
 
 // NewSaved continues from the output of Written. If that cannot be read, it returns an error and an empty Saved.
@@ -136,15 +138,28 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 // addRecent adds the recent counts to the sums. s.mu must be held.
 func (s *Saved) addRecent() {
 	for by, c := range s.recent {
-		s.sums.Sent = addDay(s.sums.Sent, s.today, c.Sent, func(a, b uint64) uint64 { return a + b })
+		s.sums.Sent = addDay(s.sums.Sent, s.today, c.Sent, add)
 		for i, name := range []string{by.upstream, by.upstream + "/" + by.repo, Network(by.client), cmp.Or(by.user, noLogin)} {
 			r := row(*s.sums.tables()[i], name)
 			r.Sum = r.plus(c.Saved)
 			r.Days = addDay(r.Days, s.today, c.Saved, Sum.plus)
-			r.Spent = addDay(r.Spent, s.today, c.Spent, func(a, b uint64) uint64 { return a + b })
+			r.Spent = addDay(r.Spent, s.today, c.Spent, add)
+			r.Downloaded = addDay(r.Downloaded, s.today, c.Sent-min(c.Sent, c.Saved.Bytes), add)
 		}
 	}
 	clear(s.recent)
+}
+
+func add(a, b uint64) uint64 { return a + b }
+
+// sumSince adds up the days from first on.
+func sumSince(days map[string]uint64, first string) (sum uint64) {
+	for day, n := range days {
+		if day >= first {
+			sum += n
+		}
+	}
+	return sum
 }
 
 // addDay adds n to the sum of a day, and deletes that of the oldest day if there are too many.
@@ -314,15 +329,10 @@ func AddDays(days, others []Day) {
 
 // report returns the row with the sums since the day first.
 func (r *savedOf) report(name, first string) SavedRow {
-	row := SavedRow{Name: name, Total: r.Sum}
+	row := SavedRow{Name: name, Total: r.Sum, Spent: sumSince(r.Spent, first)}
 	for day, sum := range r.Days {
 		if day >= first {
 			row.Last = row.Last.plus(sum)
-		}
-	}
-	for day, pulls := range r.Spent {
-		if day >= first {
-			row.Spent += pulls
 		}
 	}
 	return row

@@ -60,6 +60,24 @@ func TestSaved(t *testing.T) {
 	}
 }
 
+func TestTrafficCountsServedAndDownloadedBytes(t *testing.T) {
+	clock := &at{time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)}
+	s := newSaved(t, nil, clock)
+	s.Count("docker.io", "cold", "10.1.0.1", metrics.Count{Sent: 20})
+	s.Count("docker.io", "warm", "10.2.0.1", metrics.Count{Sent: 3})
+	s.Count("docker.io", "warm", "10.2.0.1", metrics.Count{Sent: 6, Saved: metrics.Sum{Bytes: 6}})
+	got := newSaved(t, s.Written(), clock).Traffic(1)
+	got.Add(metrics.Traffic{Repositories: []metrics.TrafficRow{{Name: "from 1.2", Saved: metrics.Sum{Bytes: 1}}}})
+	want := []metrics.TrafficRow{
+		{Name: "docker.io/warm", Saved: metrics.Sum{Bytes: 6}, Served: 9, Downloaded: 3},
+		{Name: "from 1.2", Saved: metrics.Sum{Bytes: 1}, Served: 1},
+		{Name: "docker.io/cold", Served: 20, Downloaded: 20},
+	}
+	if !reflect.DeepEqual(got.Repositories, want) || got.Sum.Served != 29 || got.Sum.Downloaded != 23 {
+		t.Errorf("got %+v and the sum %+v, want %+v and 29 bytes served, of which 23 were downloaded", got.Repositories, got.Sum, want)
+	}
+}
+
 func gatherer(c prometheus.Collector) prometheus.Gatherer {
 	r := prometheus.NewRegistry()
 	r.MustRegister(c)

@@ -581,11 +581,13 @@ components:
     TrafficRow:
       type: object
       additionalProperties: false
-      required: [saved, spent_pulls]
+      required: [saved, spent_pulls, served_bytes, downloaded_bytes]
       properties:
         name: {type: string}
         saved: {$ref: "#/components/schemas/Sum"}
         spent_pulls: {type: integer, description: Manifests that were requested from the upstream.}
+        served_bytes: {type: integer, description: "Bytes sent to clients, whether saved or downloaded."}
+        downloaded_bytes: {type: integer, description: "Bytes that came from the upstream while a client waited. Counted since version 1.3."}
     MissingClients:
       type: object
       additionalProperties: false

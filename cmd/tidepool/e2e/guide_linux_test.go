@@ -19,7 +19,8 @@ func TestGuideCompany(t *testing.T) {
 	g.machine("10.1.1.5", "each client")
 	g.machine("10.1.2.5", "each client")
 	g.follow()
-	g.shows(`^office +.* 0 +[12] +0.00$`, `^ci +.* [12] +0 +0.00$`, `19\d of 200`, `alertname="TidepoolPullLimitNear", alertstate="firing"`)
+	g.shows(`^office +.* 0 +[12] +0.00 +[\d.]+ KiB +[\d.]+ KiB$`, `^ci +.* [12] +0 +0.00 +[\d.]+ KiB +0 B$`, `19\d of 200`,
+		`alertname="TidepoolPullLimitNear", alertstate="firing"`)
 	g.fetchedOnce("library/alpine")
 }
 
@@ -56,6 +57,6 @@ printf 'version = 2\n[plugins."io.containerd.grpc.v1.cri".registry]\nconfig_path
 systemctl start containerd`)
 	}
 	g.follow()
-	g.shows(`^hall-a `, `^hall-b +.* [12] +0 +0.00$`, `alertname="TidepoolDown", alertstate="firing", instance="tp1.corp:5002"`)
+	g.shows(`^hall-a `, `^hall-b +.* [12] +0 +0.00 +[\d.]+ KiB +0 B$`, `alertname="TidepoolDown", alertstate="firing", instance="tp1.corp:5002"`)
 	g.fetchedOnce("library/alpine")
 }

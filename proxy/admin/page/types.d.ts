@@ -69,7 +69,7 @@ declare namespace Api {
     latency: number[];
   }
   interface Day { day: string; sent_bytes: number; saved: Sum }
-  interface Usage { name: string; saved: Sum; spent_pulls: number }
+  interface Usage { name: string; saved: Sum; spent_pulls: number; downloaded_bytes: number }
   interface Report {
     sum: Usage; saved_seconds: number; saved_by_deltas_bytes?: number; price?: number;
     between_members_bytes?: number; between_zones_bytes?: number;

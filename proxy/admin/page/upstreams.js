@@ -72,8 +72,10 @@ function usage(report, by) {
   const groupings = all.filter(([, , rows]) => rows), [current, title, rows] = groupings.find(([key]) => key === by) ?? all[0];
   const top = (rows || []).toSorted((a, b) => b.spent_pulls - a.spent_pulls || b.saved.pulls - a.saved.pulls).slice(0, 10);
   return [segments("Group by", groupings.map(([key, name]) => [name, hrefWith({by: key}), key === current])),
-    top.length === 0 ? empty("Nothing was pulled yet") : table([title + "|name", "Pulls spent|number", "Pulls saved|number", "Bytes saved|number"],
-      top.map(r => [r.name === "no login" ? "anonymous" : r.name, count(r.spent_pulls), count(r.saved.pulls), size(r.saved.bytes)]))];
+    top.length === 0 ? empty("Nothing was pulled yet")
+      : table([title + "|name", "Pulls spent|number", "Pulls saved|number", "Bytes saved|number", "Downloaded|number"],
+        top.map(r => [r.name === "no login" ? "anonymous" : r.name, count(r.spent_pulls), count(r.saved.pulls), size(r.saved.bytes),
+          size(r.downloaded_bytes)]))];
 }
 
 /** @param {import("./route.js").Route} route */

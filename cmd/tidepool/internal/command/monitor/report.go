@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,7 +25,7 @@ func reportCmd() *cobra.Command {
 		Long: `Show how many upstream pulls and bytes the cache has saved in recent days, and how much longer clients would have waited without it,
 broken down by registry, repository, group, user and network. Pulls are counted as Docker Hub counts them: one for each platform of an image. A
 pull is saved if its manifest came from the cache. What tidepool has spent on its own behalf, for example for prefetching, is listed under the
-name tidepool.
+name tidepool. Each row also has the bytes served to clients, and how many of those were downloaded from upstreams for them.
 
 You can name networks under networks in the server's configuration. With a price, each row shows what its saved bytes are worth. The waiting
 time is estimated from the speed of downloads from upstreams.
@@ -94,9 +95,13 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	if first := time.Now().AddDate(0, 0, -r.Days); r.Since.After(first) {
 		fmt.Fprintf(out, "Counting began on %s.\n", r.Since.UTC().Format(time.DateOnly))
 	}
-	table, columns := cli.NewTable(out), 4
-	if price > 0 {
-		columns++
+	table := cli.NewTable(out).Optional("BYTES SERVED")
+	addRow := func(cells ...any) {
+		const moneyColumn = 4
+		if price == 0 {
+			cells = slices.Delete(cells, moneyColumn, moneyColumn+1)
+		}
+		table.Row(cells...)
 	}
 	for _, part := range []struct {
 		title string
@@ -107,14 +112,15 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 			continue
 		}
 		table.Row()
-		table.Row([]any{part.title, "BYTES SAVED", "PULLS SAVED", "PULLS SPENT", "MONEY SAVED"}[:columns]...)
+		addRow(part.title, "BYTES SAVED", "PULLS SAVED", "PULLS SPENT", "MONEY SAVED", "BYTES SERVED", "DOWNLOADED")
 		for i, row := range part.rows {
 			if most > 0 && i == most {
 				table.Row(fmt.Sprintf("and %d more", len(part.rows)-most), "", "", "")
 				break
 			}
 			worth := fmt.Sprintf("%.2f", price*float64(row.Saved.Bytes)/1e9)
-			table.Row([]any{row.Name, humanize.IBytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth}[:columns]...)
+			addRow(row.Name, humanize.IBytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth,
+				humanize.IBytes(row.Saved.Bytes+row.Downloaded), humanize.IBytes(row.Downloaded))
 		}
 	}
 	return table.Flush()

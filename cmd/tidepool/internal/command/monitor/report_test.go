@@ -10,10 +10,11 @@ import (
 )
 
 func TestReportShowsWorthOfNetworks(t *testing.T) {
-	r := server.Report{Networks: []metrics.TrafficRow{{Name: "berlin", Saved: metrics.Sum{Pulls: 1200, Bytes: 50e9}, Spent: 3}}}
+	r := server.Report{Networks: []metrics.TrafficRow{{Name: "berlin", Saved: metrics.Sum{Pulls: 1200, Bytes: 50e9}, Spent: 3, Downloaded: 1 << 30}}}
 	for price, want := range map[float64]string{
-		0.09: `NAMED NETWORK +BYTES SAVED +PULLS SAVED +PULLS SPENT +MONEY SAVED\nberlin +47 GiB +1,200 +3 +4.50\n`,
-		0:    `PULLS SPENT\nberlin +47 GiB +1,200 +3\n`,
+		0.09: `NAMED NETWORK +BYTES SAVED +PULLS SAVED +PULLS SPENT +MONEY SAVED +BYTES SERVED +DOWNLOADED\n` +
+			`berlin +47 GiB +1,200 +3 +4.50 +48 GiB +1.0 GiB\n`,
+		0: `PULLS SPENT +BYTES SERVED +DOWNLOADED\nberlin +47 GiB +1,200 +3 +48 GiB +1.0 GiB\n`,
 	} {
 		var out strings.Builder
 		if err := showReport(&out, r, price, 0); err != nil || !regexp.MustCompile(want).MatchString(out.String()) {
