@@ -544,16 +544,7 @@ components:
               size_bytes: {$ref: "#/components/schemas/Count"}
               complete: {type: integer, minimum: 0, description: Members that have received the whole blob.}
               receiving: {type: integer, minimum: 0, description: Members that are still receiving the blob.}
-        lost:
-          type: array
-          description: Members that disappeared without leaving within the last day, and are still being looked for.
-          items:
-            type: object
-            additionalProperties: false
-            required: [name, since]
-            properties:
-              name: {type: string}
-              since: {type: string, format: date-time}
+        lost: {type: array, items: {$ref: "#/components/schemas/LostMember"}}
     Report:
       type: object
       additionalProperties: false
@@ -779,8 +770,17 @@ components:
         repository: {type: string}
         owners: {type: array, items: {type: string}, description: "The owners of the digest, or of the repository's tags, manifests and lists.
           The first fetches and stores the content, and the next is its standby."}
+        lost: {type: array, items: {$ref: "#/components/schemas/LostMember"}}
         pushes: {$ref: "#/components/schemas/Pushes"}
         silent: {$ref: "#/components/schemas/Silent"}
+    LostMember:
+      type: object
+      description: A member that disappeared without leaving within the last day, and that no operator has declared lost.
+      additionalProperties: false
+      required: [name, since]
+      properties:
+        name: {type: string}
+        since: {type: string, format: date-time}
     Pushes:
       type: object
       description: The replication state of pushed images, and what is waiting for missing members. Absent if nothing can have been pushed.

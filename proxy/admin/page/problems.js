@@ -122,8 +122,8 @@ function members({cluster}) {
     text: ["The other members have taken over, and fetch again what they lack",
       cluster?.pushes?.refused && `Pushes and deletions are rejected: ${cluster.pushes.refused}`,
         "Restart it, or check the network between the members",
-      missing.length > 0 && `${missing[0].name} counts as lost ${relative(missing[0].until)}. If it will not come back, declare that now`],
-    command: missing.length > 0 ? "tidepool ring --lost " + shellWord(missing[0].name) : "tidepool ring", link: ["Cluster", href("cluster")]};
+      missing.length > 0 && `${missing[0].name} counts as lost ${relative(missing[0].until)}`, "If it will not come back, declare that now"],
+    command: "tidepool ring --lost " + shellWord(names[0]), link: ["Cluster", href("cluster")]};
 }
 
 /**

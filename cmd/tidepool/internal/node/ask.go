@@ -47,13 +47,6 @@ func (n *Node) ReadyOthers() []string {
 	return slices.DeleteFunc(n.Others(), func(name string) bool { return members[name].State != cluster.Ready })
 }
 
-// Down returns the names of the members that have stopped responding without leaving, the latest first.
-func (n *Node) Down() []string {
-	lost := n.Gossip.Lost()
-	names := slices.SortedFunc(maps.Keys(lost), func(a, b string) int { return lost[b].Compare(lost[a]) })
-	return slices.DeleteFunc(names, n.IsThere)
-}
-
 // IsThere reports whether a member is there now.
 func (n *Node) IsThere(member string) bool {
 	if n == nil {
@@ -108,7 +101,7 @@ func (n *Node) Each(ctx context.Context, limit time.Duration, ask func(ctx conte
 			silent = append(silent, name)
 		}
 	}
-	for name := range n.Gossip.Lost() {
+	for name := range n.Unreachable() {
 		if name != n.Name && !slices.Contains(others, name) {
 			silent = append(silent, name)
 		}

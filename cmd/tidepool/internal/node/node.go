@@ -43,23 +43,24 @@ type Node struct {
 
 	SecretsChanged func() // is called after the secret file was reloaded; optional
 
-	cfg        config.Cluster
-	store      *cache.Cache
-	departures departures
-	peerWait   peerWait
-	isLeaving  atomic.Bool
-	hasAll     atomic.Bool                            // see HasAllMembers
-	isPinned   atomic.Pointer[func(content.Ref) bool] // see FindPinsBy
-	identity   *cluster.Identity
-	listener   net.Listener // for other members
-	secrets    atomic.Pointer[[][]byte]
-	clocks     clocks
-	handlers   map[cluster.EventKind]func(context.Context, cluster.Event)
-	serving    chan struct{} // closed by Serve
-	log        *zap.Logger
-	ends       context.Context // of the background work
-	end        context.CancelFunc
-	running    sync.WaitGroup
+	cfg          config.Cluster
+	store        *cache.Cache
+	departures   departures
+	peerWait     peerWait
+	isLeaving    atomic.Bool
+	hasAll       atomic.Bool                            // see HasAllMembers
+	isPinned     atomic.Pointer[func(content.Ref) bool] // see FindPinsBy
+	identity     *cluster.Identity
+	listener     net.Listener // for other members
+	secrets      atomic.Pointer[[][]byte]
+	clocks       clocks
+	declaredLost atomic.Pointer[map[string]time.Time]
+	handlers     map[cluster.EventKind]func(context.Context, cluster.Event)
+	serving      chan struct{} // closed by Serve
+	log          *zap.Logger
+	ends         context.Context // of the background work
+	end          context.CancelFunc
+	running      sync.WaitGroup
 }
 
 // Options are what a Node needs beside the configuration.

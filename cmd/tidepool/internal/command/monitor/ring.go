@@ -29,7 +29,8 @@ the first fetches and stores it, and the next takes over if the first does not r
 specify an image to see their owners.
 
 Pushed images wait for a missing member until it returns, or for ten minutes. --lost NAME tells all members to continue without it immediately.
-Images that only this member has are then not found, and their tags can be pushed again.`,
+Images that only this member has are then not found, and their tags can be pushed again. The command also removes a member
+that has crashed from the status, the web UI and other reports, which would otherwise list it for a day.`,
 		Example: "  tidepool ring\n  tidepool ring alpine:3\n  tidepool ring --lost tidepool-2\n" +
 			"  tidepool ring sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1",
 		Args: cobra.MaximumNArgs(1),
@@ -62,6 +63,7 @@ Images that only this member has are then not found, and their tags can be pushe
 func showRing(out io.Writer, doc server.Ring) error {
 	p := newPage(out)
 	p.membersOf(doc.Self, doc.Members)
+	p.lost(doc.Lost, time.Now())
 	p.pushes(doc.Pushes, time.Now())
 	if len(doc.Silent) > 0 {
 		p.row(fair, "not confirmed by "+strings.Join(doc.Silent, ", ")+": they are notified when they respond again")

@@ -12,9 +12,10 @@ import (
 
 // lostMember is a member with one data directory, as it was when it went missing. The entry does not count any more once it was back.
 type lostMember struct {
-	Name    string `json:"name"`
-	Disk    string `json:"disk"`
-	Version uint64 `json:"version"`
+	Name    string    `json:"name"`
+	Disk    string    `json:"disk"`
+	Version uint64    `json:"version"`
+	At      time.Time `json:"at,omitzero"` // of the declaration
 }
 
 // followLost has the claims follow the list, until ctx ends.
@@ -30,9 +31,14 @@ func (s *service) followLost(ctx context.Context) {
 }
 
 func (s *service) applyLost() {
+	declared := map[string]time.Time{}
 	for _, x := range s.lost.Values() {
 		s.Cluster.Claims.Lose(x.Name, x.Disk, x.Version)
+		if x.At.After(declared[x.Name]) {
+			declared[x.Name] = x.At
+		}
 	}
+	s.Cluster.DeclareLost(declared)
 }
 
 // lose has all members go on without a missing one. Those that have not confirmed it hear of it later.
@@ -43,13 +49,16 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	s.Cluster.Claims.Refresh(ctx) // it may have died a moment ago
 	status, _ := s.Cluster.Claims.Status()
 	lost := slices.DeleteFunc(status.Missing, func(x cluster.MissingMember) bool { return x.Name != name })
+	if len(lost) == 0 && slices.Contains(s.Cluster.Down(), name) {
+		lost = []cluster.MissingMember{{Name: name}} // no pushed image waits for it, but the views still report it
+	}
 	if len(lost) == 0 {
 		return doc, fmt.Errorf("nothing is waiting for a member %q: it is responding, has left cleanly or is already lost; "+
 			"tidepool ring shows who is missing", name)
 	}
 	var silent []string
 	for _, x := range lost {
-		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version})
+		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version, time.Now()})
 		s.applyLost() // it counts even if it is not saved
 		if err != nil {
 			return doc, err

@@ -19,6 +19,7 @@ type Ring struct {
 	Digest  string         `json:"digest,omitempty"`     // of a blob
 	Repo    string         `json:"repository,omitempty"` // whose tags, manifests and lists
 	Owners  []string       `json:"owners,omitempty"`
+	Lost    []LostStatus   `json:"lost,omitempty"`
 	Pushes  *PushStatus    `json:"pushes,omitempty"`
 	Silent  []string       `json:"silent,omitempty"` // of POST /api/v1/lost: members that have not confirmed it
 }
@@ -31,7 +32,7 @@ func (s *service) ring(ctx context.Context, what string, find feature.Find) (Rin
 		return Ring{}, errNoCluster
 	}
 	now := s.status(ctx)
-	doc := Ring{Schema: feature.Schema, Self: now.Self, Ring: now.Ring, Members: now.Members, Pushes: now.Pushes}
+	doc := Ring{Schema: feature.Schema, Self: now.Self, Ring: now.Ring, Members: now.Members, Lost: now.Lost, Pushes: now.Pushes}
 	if what == "" {
 		return doc, nil
 	}

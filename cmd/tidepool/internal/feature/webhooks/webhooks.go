@@ -115,7 +115,7 @@ func (s *service) eachTrouble(l *feature.Live, found func(kind, subject string, 
 		}
 	}
 	if s.Cluster != nil {
-		for name, since := range s.Cluster.Gossip.Lost() {
+		for name, since := range s.Cluster.Unreachable() {
 			found("member.lost", name, map[string]any{"since": since})
 		}
 	}
