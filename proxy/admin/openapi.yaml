@@ -1101,6 +1101,8 @@ components:
             reason: {type: string}
             remedy: {type: string}
         refused_logins: {type: array, items: {type: string}, description: Usernames of configured credentials that the upstream currently rejects.}
+        credentials_error: {type: string, description: "Why a password file, a credential helper or a cloud's API has lately supplied no
+          credentials. The endpoints' state is then login refused."}
         endpoints: {type: array, items: {$ref: "#/components/schemas/Endpoint"}}
     Endpoint:
       type: object

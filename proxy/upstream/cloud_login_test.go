@@ -267,3 +267,35 @@ func TestPullSecret(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestStatsNameWhyACloudSuppliesNoCredentials(t *testing.T) {
+	failing := func(context.Context, string) (upstream.Made, error) {
+		return upstream.Made{}, errors.New("AccessDeniedException")
+	}
+	hanging := func(ctx context.Context, _ string) (upstream.Made, error) {
+		<-ctx.Done()
+		return upstream.Made{}, ctx.Err()
+	}
+	for _, x := range []struct {
+		name  string
+		maker upstream.Maker
+		want  string
+	}{
+		{"failing", failing, "AccessDeniedException"},
+		{"hanging", hanging, "no credentials within 15s"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var network origintest.Net
+			config := at(origintest.ServeIn(t, &network, "hub.test:80", origintest.New()))
+			config.Credentials = []upstream.Credential{{Make: x.maker}}
+			h := registries(t, upstream.Options{Dial: network.DialContext}, config)
+			if _, err := h.Resolve(t.Context(), tagRef("latest"), cache.Whole); err == nil {
+				t.Errorf("%s: a request succeeded, want it to fail without credentials", x.name)
+			}
+			synctest.Wait()
+			if got := h.Stats()[0].CredentialsError; !strings.Contains(got, x.want) {
+				t.Errorf("%s: the reported cause is %q, want %q", x.name, got, x.want)
+			}
+		})
+	}
+}

@@ -52,8 +52,10 @@ func secretsIn(pass Secret) []Secret {
 // pickLogin returns the first login that fits the repository at e and is granted. If one has no pulls left, the next is
 // used only with CredentialsTogether. An error means that there is a login which cannot be used.
 func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, q query) (*grant, error) {
-	var why, limited error
+	var why, limited, unobtainable error
+	defer func() { c.unusable.record(ctx, e, unobtainable) }()
 	try := func(l credential, err error) (p *grant) {
+		unobtainable = cmp.Or(unobtainable, err)
 		if err = cmp.Or(err, q.exhausted[l.account()]); err == nil {
 			p, err = c.grantFor(ctx, e, q, l)
 		}
@@ -61,6 +63,9 @@ func (c *registryClient) pickLogin(ctx context.Context, e *endpoint, q query) (*
 			limited = sooner(limited, err)
 		} else if why == nil {
 			why = err
+		}
+		if p != nil || limited != nil { // another credential stands in
+			unobtainable = nil
 		}
 		return p
 	}

@@ -10,18 +10,19 @@ import (
 
 // Stats are one upstream's counters since the start, and the state of its endpoints and logins.
 type Stats struct {
-	Registry        string
-	Requests        uint64 // sent, to endpoints, token servers and where they redirect to
-	Pulls           uint64 // manifests received, without indexes: what Docker Hub counts
-	Failures        uint64 // that an endpoint is to blame for
-	LimitedPulls    uint64 // pulls refused because of a limit on them
-	LimitedRequests uint64 // requests refused because of a limit on requests of every kind
-	Unasked         uint64 // requests not made because of a limit that was known
-	Bytes           uint64 // of bodies received
-	Fetches         int    // blob downloads under way
-	Offline         bool   // nobody is asked, by the operator's word
-	Endpoints       []EndpointStats
-	Refused         []string // the usernames, in quotes, of logins that the registry refuses at present
+	Registry         string
+	Requests         uint64 // sent, to endpoints, token servers and where they redirect to
+	Pulls            uint64 // manifests received, without indexes: what Docker Hub counts
+	Failures         uint64 // that an endpoint is to blame for
+	LimitedPulls     uint64 // pulls refused because of a limit on them
+	LimitedRequests  uint64 // requests refused because of a limit on requests of every kind
+	Unasked          uint64 // requests not made because of a limit that was known
+	Bytes            uint64 // of bodies received
+	Fetches          int    // blob downloads under way
+	Offline          bool   // nobody is asked, by the operator's word
+	Endpoints        []EndpointStats
+	Refused          []string // the usernames, in quotes, of logins that the registry refuses at present
+	CredentialsError string   // why a password file, a credential helper or a cloud's API has lately supplied no credentials
 }
 
 // EndpointStats is the state of one endpoint.
@@ -52,6 +53,8 @@ func (c *registryClient) stats() Stats {
 		Fetches:  len(c.slots),
 		Offline:  c.offlineError() != nil,
 		Refused:  c.logins.rejected(),
+
+		CredentialsError: c.unusable.String(),
 	}
 	c.count.addTo(&s)
 	for _, e := range c.endpoints {

@@ -98,6 +98,9 @@ func failedCheck(part, state string, isMild bool) Finding {
 	if reason, remedy, ok := strings.Cut(state, upstreams.RemedyFollows); ok && strings.HasPrefix(state, upstreams.PullsDenied) {
 		return problem(part, remedy, "%s", reason)
 	}
+	if strings.Contains(state, upstreams.NoCredentials) {
+		return problem(part, "repair the password file, credential helper or cloud identity; the next request to the registry clears this", "%s", state)
+	}
 	if strings.HasPrefix(part, "upstream ") && strings.Contains(state, upstreams.StateLogin+": ") {
 		return problem(part, "renew the server's credentials; until then, it can fetch only public images, within the anonymous rate limit", "%s", state)
 	}

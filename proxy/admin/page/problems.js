@@ -54,7 +54,8 @@ function outages({upstreams}) {
   const down = u => u.endpoints.filter(e => e.state === "down");
   const out = upstreams.filter(u => down(u).length > 0 && down(u).length === u.endpoints.length);
   const degraded = upstreams.filter(u => down(u).length > 0 && !out.includes(u));
-  const rejected = upstreams.filter(u => u.endpoints.some(e => e.state === "login refused"));
+  const unusable = upstreams.filter(u => u.credentials_error);
+  const rejected = upstreams.filter(u => u.refused_logins && u.endpoints.some(e => e.state === "login refused"));
   const offline = upstreams.filter(u => u.offline), endpoints = out.flatMap(down), retry = earliest(endpoints.map(e => e.circuit_until));
   return [
     out.length > 0 && {level: "critical", title: `${list(namesOf(out))} ${out.length > 1 ? "are" : "is"} down`, ...about(out, s => s >= 500),
@@ -69,6 +70,8 @@ function outages({upstreams}) {
       ...about(rejected, s => s >= 500),
       command: "tidepool doctor", text: [rejected[0].endpoints.find(e => e.state === "login refused")?.reason,
         "Private images cannot be fetched. Public ones are fetched anonymously where the registry allows it, with a lower rate limit"]},
+    unusable.length > 0 && {level: "critical", title: `The credentials for ${list(namesOf(unusable))} are unavailable`,
+      ...about(unusable, s => s >= 500), command: "tidepool doctor", text: [unusable[0].credentials_error, "Cached images are still served"]},
     offline.length > 0 && {level: "info", ...about(offline, s => s >= 500), text: ["Only cached content is served"],
       title: offline.length === upstreams.length ? "Offline mode is on" : `Offline mode is on for ${list(namesOf(offline))}`},
   ];

@@ -26,7 +26,7 @@ declare namespace Api {
   }
   interface Tier { used_bytes: number; budget_bytes: number; pinned_bytes?: number; scanned?: boolean; error?: string; error_since?: string }
   interface Upstream { name: string; offline: boolean; requests: number; failures: number; received_bytes: number; endpoints: Endpoint[];
-    pulls_denied?: {everyone: boolean; reason: string; remedy: string} }
+    refused_logins?: string[]; credentials_error?: string; pulls_denied?: {everyone: boolean; reason: string; remedy: string} }
   interface Endpoint {
     url: string; state: string; reason?: string; error?: string; failing_since?: string; circuit_until?: string; quiet_until?: string;
     accounts?: Account[];

@@ -10,7 +10,7 @@ import {hrefWith} from "./route.js";
 import {badge, bar, card, empty, heading, imageLink, loaded, segments, table, time} from "./widgets.js";
 
 /** @type {Record<string, [string, import("./widgets.js").Tone]>} */
-const states = {"ok": ["Reachable", "good"], "down": ["Down", "critical"], "login refused": ["Credentials rejected", "critical"],
+const states = {"ok": ["Reachable", "good"], "down": ["Down", "critical"], "login refused": ["Credentials failing", "critical"],
   "offline": ["Offline", "info"], "not asked yet": ["Not used yet", ""]};
 
 /**

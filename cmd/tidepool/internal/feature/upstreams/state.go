@@ -14,6 +14,9 @@ const (
 	StateOffline = "offline"
 )
 
+// NoCredentials begins the reason of StateLogin if the credentials could not be obtained, rather than being rejected.
+const NoCredentials = "cannot get credentials: "
+
 // stateOf returns the state of an endpoint, and the reason.
 func (u UpstreamStatus) stateOf(e EndpointStatus) (state, reason string) {
 	switch {
@@ -25,6 +28,8 @@ func (u UpstreamStatus) stateOf(e EndpointStatus) (state, reason string) {
 		return StateDown, cmp.Or(e.Error, "no answer")
 	case len(u.RefusedLogins) > 0:
 		return StateLogin, strings.Join(u.RefusedLogins, ", ")
+	case u.CredentialsError != "":
+		return StateLogin, NoCredentials + u.CredentialsError
 	case u.Requests == 0:
 		return StateUnasked, ""
 	}

@@ -9,19 +9,20 @@ import (
 )
 
 type UpstreamStatus struct {
-	Name            string           `json:"name"`
-	Configured      bool             `json:"configured"` // false: a client named it, and any_upstream allows it
-	Offline         bool             `json:"offline"`
-	Requests        uint64           `json:"requests"`
-	Failures        uint64           `json:"failures"`
-	LimitedPulls    uint64           `json:"limited_pulls"`
-	LimitedRequests uint64           `json:"limited_requests"`
-	Unasked         uint64           `json:"unasked"`
-	Received        uint64           `json:"received_bytes"`
-	Downloads       int              `json:"downloads"`
-	RefusedLogins   []string         `json:"refused_logins,omitempty"`
-	Denial          *Denial          `json:"pulls_denied,omitempty"`
-	Endpoints       []EndpointStatus `json:"endpoints"`
+	Name             string           `json:"name"`
+	Configured       bool             `json:"configured"` // false: a client named it, and any_upstream allows it
+	Offline          bool             `json:"offline"`
+	Requests         uint64           `json:"requests"`
+	Failures         uint64           `json:"failures"`
+	LimitedPulls     uint64           `json:"limited_pulls"`
+	LimitedRequests  uint64           `json:"limited_requests"`
+	Unasked          uint64           `json:"unasked"`
+	Received         uint64           `json:"received_bytes"`
+	Downloads        int              `json:"downloads"`
+	RefusedLogins    []string         `json:"refused_logins,omitempty"`
+	CredentialsError string           `json:"credentials_error,omitempty"`
+	Denial           *Denial          `json:"pulls_denied,omitempty"`
+	Endpoints        []EndpointStatus `json:"endpoints"`
 }
 
 type EndpointStatus struct {
@@ -69,7 +70,7 @@ func StatusOf(s upstream.Stats, configured bool) UpstreamStatus {
 	u := UpstreamStatus{
 		Name: s.Registry, Configured: configured, Offline: s.Offline, Requests: s.Requests, Failures: s.Failures,
 		LimitedPulls: s.LimitedPulls, LimitedRequests: s.LimitedRequests, Unasked: s.Unasked, Received: s.Bytes,
-		Downloads: s.Fetches, Endpoints: []EndpointStatus{},
+		Downloads: s.Fetches, CredentialsError: s.CredentialsError, Endpoints: []EndpointStatus{},
 	}
 	for _, name := range s.Refused {
 		if bare, err := strconv.Unquote(name); err == nil {
