@@ -165,7 +165,7 @@ func usesEverything(t *testing.T, ctx context.Context, withRules bool) {
 func showsEveryView(s *uiSite, b tab) {
 	s.request("GET", "/v2/library/typo/manifests/1", "", nil)
 	before := s.registry.Count()
-	b.goTo("#/", "Outage readiness", "Hit rate", "Time to first byte", "in the currency of uplink.price", "2 of 100 pulls used", "Disk",
+	b.goTo("#/", "Outage readiness", "Hit rate", "Time to first byte", "at 1000 per GB", "2 of 100 pulls used", "Disk",
 		"Largest repositories")
 	b.until(`document.querySelector("progress[aria-label^='Pulls used']").position === 0.02`) // it fills up, as the disk's does
 	const wantTicks = "2 6 6K 8.0 GiB 1.0 MiB 2.0 MiB 60 ms"

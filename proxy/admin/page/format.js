@@ -45,12 +45,12 @@ export function setClock(serverTime) {
 /** @param {string} time Returns the seconds since then; negative for the future. */
 export const age = time => (Date.now() + clockOffset - Date.parse(time)) / 1000;
 
-/** @param {string} time Returns "5 min ago" or "in 2 days". */
+/** @param {string} time Returns "5 min ago" or "in 2 days". It rounds down, as the commands do. */
 export function relative(time) {
   const seconds = age(time), minutes = Math.abs(seconds) / 60;
   if (minutes < 1) return seconds > -5 ? "just now" : "in under a minute";
-  const span = minutes < 90 ? `${Math.round(minutes)} min` : minutes < 2880 ? plural(Math.round(minutes / 60), "hour")
-    : minutes < 730 * 1440 ? plural(Math.round(minutes / 1440), "day") : plural(Math.round(minutes / 1440 / 365), "year");
+  const span = minutes < 120 ? `${Math.floor(minutes)} min` : minutes < 2880 ? plural(Math.floor(minutes / 60), "hour")
+    : minutes < 730 * 1440 ? plural(Math.floor(minutes / 1440), "day") : plural(Math.floor(minutes / 1440 / 365), "year");
   return (seconds > 0 ? `${span} ago` : `in ${span}`).replaceAll(" ", "\u00a0");
 }
 

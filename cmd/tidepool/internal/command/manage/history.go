@@ -50,6 +50,7 @@ func known(d server.History) error {
 
 func showHistory(out io.Writer, doc server.History) error {
 	table := cli.NewTable(out, "IMAGE", "FIRST SEEN", "DIGEST", "STORED")
+	_, isTerminal := cli.TerminalOf(out)
 	for _, p := range doc.Places {
 		name := p.Image
 		if p.Answered && len(doc.Places) > 1 {
@@ -70,6 +71,9 @@ func showHistory(out io.Writer, doc server.History) error {
 				stored += "; " + stillServed(p.Image, was.Digest, was.Rejected)
 			}
 			table.Row(name, was.Since.UTC().Format(time.RFC3339), was.Digest, stored)
+			if isTerminal { // scripts still get the name in every row
+				name = ""
+			}
 		}
 	}
 	err := table.Flush()
