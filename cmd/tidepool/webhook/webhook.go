@@ -97,7 +97,7 @@ func (s *Sender) Send(e Event) {
 		case q.events <- e:
 		default:
 			q.full.Do(func() {
-				s.log.Warn("a webhook does not keep up: events are dropped", zap.String("url", q.URL), zap.Int("queued", maxQueue))
+				s.log.Warn("a webhook does not keep up: events are dropped", q.logField(), zap.Int("queued", maxQueue))
 			})
 		}
 	}
@@ -135,11 +135,17 @@ func (s *Sender) Failures() []error {
 		if failure := q.failure.Load(); failure != nil {
 			all[i] = *failure
 		}
-		if withURL, ok := errors.AsType[*url.Error](all[i]); ok {
-			all[i] = withURL.Err
-		}
 	}
 	return all
+}
+
+// logField identifies the target by its scheme and host, because the rest of a webhook's URL often is its secret.
+func (q queue) logField() zap.Field {
+	u, err := url.Parse(q.URL)
+	if err != nil {
+		return zap.Skip()
+	}
+	return zap.String("url", u.Scheme+"://"+u.Host)
 }
 
 // deliver sends an event, again if that fails.
@@ -154,15 +160,18 @@ func (s *Sender) deliver(ctx context.Context, t queue, e Event) {
 				t.failure.Store(nil)
 				return
 			}
+			if withURL, ok := errors.AsType[*url.Error](err); ok {
+				err = withURL.Err
+			}
 			if failure := err; ctx.Err() == nil && t.failure.Swap(&failure) == nil {
-				s.log.Warn("cannot deliver events to a webhook: retrying", zap.String("url", t.URL), zap.Error(err))
+				s.log.Warn("cannot deliver events to a webhook: retrying", t.logField(), zap.Error(err))
 			}
 		}
 	}
 	if ctx.Err() != nil {
 		return
 	}
-	s.log.Warn("an event was not delivered", zap.String("url", t.URL), zap.String("type", e.Type), zap.String("subject", e.Subject), zap.Error(err))
+	s.log.Warn("an event was not delivered", t.logField(), zap.String("type", e.Type), zap.String("subject", e.Subject), zap.Error(err))
 }
 
 // Post sends a document to a URL, with the bearer token in tokenFile if that is not empty. An answer that is no success is an error.

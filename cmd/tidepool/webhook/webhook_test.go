@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -34,6 +35,9 @@ func TestFirstFailureIsLoggedAndReported(t *testing.T) {
 		synctest.Wait()
 		if err := s.Failures()[0]; logs.Len() != 1 || err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("after one attempt, the log has %d lines and the failure is %v; want one, and an error without the URL", logs.Len(), err)
+		}
+		if fields := fmt.Sprint(logs.All()[0].ContextMap()); strings.Contains(fields, "secret") || !strings.Contains(fields, "hooks.test") {
+			t.Errorf("the log has %s, want the host without the URL's path", fields)
 		}
 		r.status.Store(http.StatusUnauthorized)
 		time.Sleep(time.Minute)
