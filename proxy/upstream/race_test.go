@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strings"
 	"sync"
@@ -289,6 +290,22 @@ func TestUnreachableCDNDoesNotOpenTheCircuit(t *testing.T) {
 	})
 }
 
+// net/http returns a connection to its pool before it delivers a response that has no body. Another request may close the pool just then.
+func TestClosingIdleConnectionsFailsNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, h := overPit(t)
+		pool := h.Transport(tagRef("latest").Registry).(*http.Transport)
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{PutIdleConn: func(error) {
+			pool.CloseIdleConnections()
+			time.Sleep(time.Millisecond) // lets the request notice before its response is delivered
+		}})
+		if _, err := h.Resolve(ctx, tagRef("latest"), content.Whole); err != nil {
+			t.Errorf("got %v, want the tag's digest", err)
+		}
+		time.Sleep(time.Second) // for the hook to return
+	})
+}
+
 func TestSmallRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, o, h := overPit(t)
@@ -296,8 +313,9 @@ func TestSmallRequestsAreBounded(t *testing.T) {
 		var all sync.WaitGroup
 		for range 600 {
 			all.Go(func() {
-				if _, failed := together(t.Context(), h, 1); failed > 0 {
-					t.Error("a request failed, want each to get its turn")
+				began := time.Now()
+				if _, err := h.Resolve(t.Context(), tagRef("latest"), content.Whole); err != nil {
+					t.Errorf("a request failed after %v, want each to get its turn: %v", time.Since(began), err)
 				}
 			})
 		}
