@@ -127,9 +127,22 @@ type fetchedPage struct {
 	tags   []string // never nil
 	listed int      // how many tags were read, also before these
 	isCut  bool     // the response has more
+
+	header http.Header // only if there was no memory for the response
 }
 
 func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params string) (fetchedPage, error) {
+	page, err := c.requestPage(ctx, key, params, false)
+	if !errors.Is(err, backpressure.ErrMustWait) {
+		return page, err
+	}
+	if err := awaitMemory(ctx, page.header, content.MaxManifest); err != nil {
+		return fetchedPage{}, err
+	}
+	return c.requestPage(ctx, key, params, true)
+}
+
+func (c *registryClient) requestPage(ctx context.Context, key pageKey, params string, waitsForMemory bool) (fetchedPage, error) {
 	e, page := key.at, fetchedPage{params: params, tags: []string{}}
 	ctx, cancel := c.withDocumentTimeout(ctx, e)
 	defer cancel()
@@ -142,12 +155,14 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
 		return page, broken("%s sent an unusable link to the next page of its list", e.origin)
 	}
-	if err := page.read(backpressure.Reader(ctx, body, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
+	err = page.read(backpressure.Reader(ctx, body, waitsForMemory), key.after)
+	switch {
+	case errors.Is(err, backpressure.ErrMustWait):
+		return fetchedPage{header: r.Header}, err
+	case err != nil && !errors.Is(err, content.ErrUnavailable):
 		return page, broken("%s sent an invalid list of tags", e.origin)
-	} else if err != nil {
-		return page, err
 	}
-	return page, nil
+	return page, err
 }
 
 // read takes the tags from a response of any size. If the tag after is among them, the registry has ignored last or the response was cut

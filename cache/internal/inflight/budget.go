@@ -72,6 +72,9 @@ func (b *Budget) Used() int64 {
 	return b.used
 }
 
+// IsExceeded reports whether a new request would have to wait.
+func (b *Budget) IsExceeded() bool { return b != nil && b.Used() > b.limit }
+
 // Lease is the memory of one transfer. Only one goroutine at a time may grow it. A nil Lease is granted everything.
 type Lease struct {
 	budget *Budget
