@@ -8,8 +8,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
-// Blob is a blob, manifest or list that is open for one reader. Read it with SendRange or Bytes, and then close it. It embeds a [Found],
-// whose fields describe the content: b.Digest, b.Size, b.MediaType, b.From and so on.
+// Blob is a blob, manifest or list that is open for one reader. Read it with SendRange, or a manifest or list with Bytes, and then close
+// it. It embeds a [Found], whose fields describe the content: b.Digest, b.Size, b.MediaType, b.From and so on.
 type Blob fetch.Blob
 
 // SendRange writes n bytes from offset off to w, or all the rest if n < 0. It works for stored content and for content that is still being

@@ -104,8 +104,8 @@ type Missing struct {
 	Manifest bool   // then its own parts are not known
 }
 
-// Images calls fn for the tags whose manifests are stored, sorted by name, until fn returns false or ctx ends. match says which are
-// looked at. Each tag has the image that a new node would get.
+// Images calls fn for the tags whose manifests are stored, sorted by name, until fn returns false or ctx ends. match selects the tags,
+// and must not be nil. Each tag has the image that a new node would get.
 func (c *Cache) Images(ctx context.Context, match func(Ref) bool, fn func(Image) bool) {
 	tags := c.imagesByName(match)
 	for _, name := range slices.Sorted(maps.Keys(tags)) {

@@ -22,7 +22,8 @@ type Options struct {
 	// Aging returns how long a tag or a list is fresh and how long it is served stale. Default: fresh for 5 minutes,
 	// then stale without limit.
 	Aging func(Ref) Aging
-	// Absence is how long a "not found" of the source is remembered, and its denial of an unknown repository. Default: 30 s.
+	// Absence is how long a "not found" of the source is remembered, and its denial of an unknown repository. A missing blob
+	// is always requested again. Default: 30 s.
 	Absence time.Duration
 	// DeniedIsMissing reports whether a registry denies what it does not have, so that a Route continues. Default: none does.
 	DeniedIsMissing func(registry string) bool

@@ -99,7 +99,7 @@ func (c *Cache) Warning() error {
 
 // Stats has the cache's counters since its start, and the current values of its gauges.
 type Stats struct {
-	Opened       [5]uint64 // responses by Tier
+	Opened       [5]uint64 // responses by Tier, as in Opened[FromDisk]
 	Sent         uint64    // bytes sent to readers
 	Fetched      uint64    // bytes received from the source
 	Landed       uint64    // objects verified and stored

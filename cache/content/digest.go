@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Digest is the sha256 or sha512 digest of content. Only ParseDigest and Sum make one. So a Digest that is not zero is
-// always well formed, and its text is safe as a file name. It is comparable.
+// Digest is the sha256 or sha512 digest of content. Only this package's functions, such as ParseDigest and Sum, make one. So a Digest
+// that is not zero is always well formed, and its text is safe as a file name. It is comparable.
 type Digest struct {
 	alg algorithm
 	sum [sha512.Size]byte // only the first size() bytes are used, the rest is zero

@@ -40,6 +40,8 @@ const MaxManifest = 4 << 20
 
 // Ref names one object in one repository of one upstream registry. It is comparable and always canonical: the client
 // listener resolves short names, aliases and virtual upstreams before it makes a Ref.
+//
+// The zero Kind is KindBlob, so a Tag alone does not name a manifest: set Kind, or use [Ref.Tagged].
 type Ref struct {
 	Registry string // the configured name of an upstream registry: "docker.io"
 	Repo     string // "library/alpine"

@@ -17,7 +17,8 @@ type Config struct {
 	// Endpoints are the base URLs of the registry, in the order in which they are asked: mirrors first, the registry
 	// itself last. The default is https://Name (for docker.io https://registry-1.docker.io). A path before "/v2" is
 	// kept ("https://nexus.corp/repository/docker"). A path after it is put before each repository's name
-	// ("https://harbor.corp/v2/hub" requests hub/library/alpine).
+	// ("https://harbor.corp/v2/hub" requests hub/library/alpine). For another tidepool or proxy.Handler, write
+	// "http://HOST/v2/NAME", because without that path it serves from its default registry.
 	Endpoints []string
 
 	Credentials []Credential // the first that is not refused is used
