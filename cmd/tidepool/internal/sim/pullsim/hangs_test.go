@@ -189,6 +189,7 @@ func TestOverloadedRegistryGetsBoundedRequests(t *testing.T) {
 					m := b.publish()
 					all.Go(func() { b.askBriefly(t, kind, m) })
 					time.Sleep(time.Second)
+					synctest.Wait() // the registry may not have noticed a request that was canceled at this instant
 					mostOpen = max(mostOpen, b.registry.Count(kind, stillOpen))
 				}
 				all.Wait()
