@@ -149,7 +149,8 @@ containerd: {configureNodes: true}`,
 ingress: {enabled: true, className: nginx, hosts: [registry.corp], tls: [{secretName: registry, hosts: [registry.corp]}],
   annotations: {nginx.ingress.kubernetes.io/proxy-body-size: "0"}}`,
 	"a gateway": `
-httpRoute: {enabled: true, parentRefs: [{name: public, namespace: gateways, sectionName: https}], hostnames: [registry.corp]}`,
+httpRoute: {enabled: true, parentRefs: [{name: public, namespace: gateways, sectionName: https}], hostnames: [registry.corp],
+  timeouts: {request: 0s}}`,
 	"five hundred nodes": `
 kind: DaemonSet
 updateStrategy: {maxUnavailable: 50}

@@ -39,7 +39,8 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	r.query("! ls $RIG/node-*/containerd/certs.d/*/hosts.toml")
 }
 
-// TestUpgradesFromEarlierCharts installs each release on a volume that is only a directory, pushes more than its claim, and upgrades.
+// TestUpgradesFromEarlierCharts installs each release on a volume that is only a directory, pushes an image, and upgrades. Before 1.2.0,
+// that image may be larger than the claim.
 func TestUpgradesFromEarlierCharts(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
@@ -51,11 +52,16 @@ func TestUpgradesFromEarlierCharts(t *testing.T) {
 		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
 	const pushed = "10.0.0.11:30500/apps.corp/app:1"
 	r.rig("image", "quay.io/acme/large:1", "20")
+	r.rig("image", "quay.io/acme/small:1", "2")
 	install := func(version, flags string) {
 		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
 		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version " + version + " " + values + " " + flags)
 		r.awaitRollout()
-		r.query("crane copy --insecure quay.io/acme/large:1 " + pushed)
+		source := "quay.io/acme/large:1"
+		if version == "1.2.0" {
+			source = "quay.io/acme/small:1"
+		}
+		r.query("crane copy --insecure " + source + " " + pushed)
 		r.step("installed %s", version)
 	}
 	for _, from := range []struct{ version, flags string }{
