@@ -9,6 +9,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -27,19 +28,25 @@ import (
 
 // incident is a way in which the registry fails.
 type incident struct {
-	name  string
-	begin func(*origintest.Origin) // nil: the network drops the registry's packets
+	name        string
+	begin       func(*origintest.Origin) // nil: the network drops the registry's packets
+	storedWhole bool                     // an empty node has pulled every image through the cache just before
+}
+
+func failWith(status int) func(*origintest.Origin) {
+	return func(o *origintest.Origin) { o.When().Status(status) }
 }
 
 var incidents = []incident{
-	{"503", func(o *origintest.Origin) { o.When().Status(503) }},
-	{"dropped packets", nil},
-	{"reset", func(o *origintest.Origin) { o.When().Drop() }},
-	{"429 for pulls", func(o *origintest.Origin) { o.When(origintest.Manifest, origintest.GET).Status(429) }},
-	{"blobs 503", func(o *origintest.Origin) { o.When(origintest.Blob).Status(503) }},
-	{"401", func(o *origintest.Origin) { o.When().Unauthorized() }},
-	{"403", func(o *origintest.Origin) { o.When().Status(403) }},
-	{"404", func(o *origintest.Origin) { o.When().Status(404) }},
+	{name: "503", begin: failWith(503)},
+	{name: "503, images stored whole (control)", begin: failWith(503), storedWhole: true},
+	{name: "dropped packets"},
+	{name: "reset", begin: func(o *origintest.Origin) { o.When().Drop() }},
+	{name: "429 for pulls", begin: func(o *origintest.Origin) { o.When(origintest.Manifest, origintest.GET).Status(429) }},
+	{name: "blobs 503", begin: func(o *origintest.Origin) { o.When(origintest.Blob).Status(503) }},
+	{name: "401", begin: func(o *origintest.Origin) { o.When().Unauthorized() }},
+	{name: "403", begin: failWith(403)},
+	{name: "404", begin: failWith(404)},
 }
 
 type options struct {
@@ -124,6 +131,9 @@ func trial(ctx context.Context, o options, parent string, c contestant, x incide
 	f := newFleet(origin, s.addresses, o.seed)
 	if err := f.liveMonth(ctx); err != nil {
 		return r, err
+	}
+	if x.storedWhole && f.pullOnNewNode(ctx) != workloads {
+		return r, errors.New("a pull fails while the registry works")
 	}
 	if err := system.Sleep(ctx, quietTime); err != nil {
 		return r, err
