@@ -19,6 +19,9 @@ import (
 const (
 	github  = "https://token.actions.githubusercontent.com"
 	release = "https://github.com/acme/app/.github/workflows/release.yml@refs/tags/v1"
+
+	// A certificate is valid for ten minutes. The virtual log's key expires after an hour, which would fail with another error.
+	afterCertificate = 30 * time.Minute
 )
 
 // identity returns the signer with a subject of GitHub's.
@@ -51,7 +54,7 @@ func TestIdentity(t *testing.T) {
 		"of no repository":            {signaturetest.Signer{NoRepository: true}, "for the repository"},
 		"another Sigstore":            {signaturetest.Signer{Sigstore: signaturetest.New(t)}, "log"},
 		"without an entry":            {signaturetest.Signer{NoEntry: true}, "not enough verified log entries"},
-		"after the certificate":       {signaturetest.Signer{Late: time.Hour}, "outside certificate validity"},
+		"after the certificate":       {signaturetest.Signer{Late: afterCertificate}, "outside certificate validity"},
 		"with neither entry nor time": {signaturetest.Signer{NoEntry: true, NoTime: true}, "not enough verified log entries"},
 	} {
 		t.Run(name, func(t *testing.T) {

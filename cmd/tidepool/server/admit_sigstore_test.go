@@ -88,7 +88,7 @@ func TestImagesSignedWithoutKey(t *testing.T) {
 					"another caller":    {wrong(func(s *signaturetest.Signer) { s.Repository = "https://github.com/eve/app" }), itself},
 					"another root":      {wrong(func(s *signaturetest.Signer) { s.Sigstore = signaturetest.New(t) }), itself},
 					"another digest":    {right, func(content.Digest) content.Digest { return image.Top.Digest }},
-					"too late":          {wrong(func(s *signaturetest.Signer) { s.NoTime, s.Late = true, time.Hour }), itself},
+					"too late":          {wrong(func(s *signaturetest.Signer) { s.NoTime, s.Late = true, 30*time.Minute }), itself},
 					"without log entry": {wrong(func(s *signaturetest.Signer) { s.NoEntry = true }), itself},
 				} {
 					tag, image := signed(x.by, x.said, isBundle)
