@@ -3,6 +3,7 @@ package upstream_test
 import (
 	"encoding/json"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,9 +26,8 @@ func exhaustMemory(store *cache.Cache, duration time.Duration) {
 	}()
 }
 
-// An endpoint has a limited number of open requests, so a crowd of waiting lists would otherwise block its pulls.
-func TestListsWaitForMemoryWithoutLoadingTheRegistry(t *testing.T) {
-	const count = 50_000
+// cacheWithTags returns a cache whose registry lists count tags for every repository, and the rule that sends them.
+func cacheWithTags(t *testing.T, count int) (*cache.Cache, *origintest.Origin, *origintest.Rule) {
 	var list content.TagList
 	for i := range count {
 		list.Tags = append(list.Tags, fmt.Sprintf("build-%034d", i))
@@ -36,32 +36,76 @@ func TestListsWaitForMemoryWithoutLoadingTheRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]content.Want{"a whole list": content.Whole, "a page": {N: -1, Page: count}} {
-		inVirtualTime(t, name, func(t *testing.T) {
-			_, origin, source := overPit(t)
-			origin.When(origintest.Tags).Body("application/json", body)
-			store, err := cache.New(t.Context(), source, cache.Options{Dir: t.TempDir(), ScrubRate: -1})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer store.Close()
+	_, origin, source := overPit(t)
+	rule := origin.When(origintest.Tags).Body("application/json", body)
+	store, err := cache.New(t.Context(), source, cache.Options{Dir: t.TempDir(), ScrubRate: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = store.Close() })
+	return store, origin, rule
+}
 
-			exhaustMemory(store, 18*time.Second)
-			check := time.AfterFunc(17*time.Second, func() {
-				open := origin.Count(origintest.Where(func(r *origintest.Request) bool { return !r.Over }))
-				if sent := origin.Count(origintest.Tags); sent != 1 || open != 0 {
-					t.Errorf("%d requests were sent and %d are open, want one that was closed", sent, open)
-				}
-			})
-			blob, err := store.Open(t.Context(), tagsRef(), want)
-			if wasEarly := check.Stop(); wasEarly || err != nil {
-				t.Fatalf("got %v (before there was memory: %t), want the list once there is memory", err, wasEarly)
-			}
-			defer blob.Close()
-			var got content.TagList
-			if err := json.Unmarshal(blob.Bytes(), &got); err != nil || len(got.Tags) != count {
-				t.Errorf("got %d tags (%v), want %d", len(got.Tags), err, count)
+func wantTags(t *testing.T, store *cache.Cache, ref content.Ref, want content.Want, count int) {
+	blob, err := store.Open(t.Context(), ref, want)
+	if err != nil {
+		t.Errorf("%s: got %v, want the list once there is memory", ref, err)
+		return
+	}
+	defer blob.Close()
+	var got content.TagList
+	if err := json.Unmarshal(blob.Bytes(), &got); err != nil || len(got.Tags) != count {
+		t.Errorf("%s: got %d tags (%v), want %d", ref, len(got.Tags), err, count)
+	}
+}
+
+func TestListWaitsForMemoryWithoutLoadingTheRegistry(t *testing.T) {
+	inVirtualTime(t, "", func(t *testing.T) {
+		const count = 50_000
+		store, origin, _ := cacheWithTags(t, count)
+		exhaustMemory(store, 18*time.Second)
+		check := time.AfterFunc(17*time.Second, func() {
+			open := origin.Count(origintest.Where(func(r *origintest.Request) bool { return !r.Over }))
+			if sent := origin.Count(origintest.Tags); sent != 1 || open != 0 {
+				t.Errorf("%d requests were sent and %d are open, want one that was closed", sent, open)
 			}
 		})
-	}
+		wantTags(t, store, tagsRef(), content.Whole, count)
+		if check.Stop() {
+			t.Error("the list has arrived early, want it to wait for memory")
+		}
+	})
+}
+
+// There are more pages than an endpoint has slots. The registry is slower than a transfer may stall, and does not announce their length.
+func TestPagesWaitForMemoryWithoutBlockingPulls(t *testing.T) {
+	inVirtualTime(t, "", func(t *testing.T) {
+		const pages, count = 300, 1000
+		store, origin, rule := cacheWithTags(t, count)
+		rule.NoLength().Delay(1500 * time.Millisecond)
+		for i := range pages {
+			origin.PutImage(fmt.Sprint("team/app", i), "latest", origintest.Spec{})
+		}
+		exhaustMemory(store, 12*time.Second)
+		var clients sync.WaitGroup
+		for i := range pages {
+			ref := tagsRef()
+			ref.Repo = fmt.Sprint("team/app", i)
+			clients.Go(func() { wantTags(t, store, ref, content.Want{N: -1, Page: count}, count) })
+		}
+		time.Sleep(5 * time.Second)
+
+		began := time.Now()
+		manifest, err := store.Open(t.Context(), tagRef("latest"), content.Whole)
+		if err == nil {
+			_ = manifest.Close()
+		}
+		if took := time.Since(began); err != nil || took > time.Second {
+			t.Errorf("a pull took %v (%v), want it to pass the waiting pages", took, err)
+		}
+		clients.Wait()
+		if sent := origin.Count(origintest.Tags); sent != pages {
+			t.Errorf("the registry got %d requests for %d pages, want one each", sent, pages)
+		}
+	})
 }

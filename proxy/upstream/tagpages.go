@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -127,22 +128,9 @@ type fetchedPage struct {
 	tags   []string // never nil
 	listed int      // how many tags were read, also before these
 	isCut  bool     // the response has more
-
-	header http.Header // only if there was no memory for the response
 }
 
 func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params string) (fetchedPage, error) {
-	page, err := c.requestPage(ctx, key, params, false)
-	if !errors.Is(err, backpressure.ErrMustWait) {
-		return page, err
-	}
-	if err := awaitMemory(ctx, page.header, content.MaxManifest); err != nil {
-		return fetchedPage{}, err
-	}
-	return c.requestPage(ctx, key, params, true)
-}
-
-func (c *registryClient) requestPage(ctx context.Context, key pageKey, params string, waitsForMemory bool) (fetchedPage, error) {
 	e, page := key.at, fetchedPage{params: params, tags: []string{}}
 	ctx, cancel := c.withDocumentTimeout(ctx, e)
 	defer cancel()
@@ -155,14 +143,16 @@ func (c *registryClient) requestPage(ctx context.Context, key pageKey, params st
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
 		return page, broken("%s sent an unusable link to the next page of its list", e.origin)
 	}
-	err = page.read(backpressure.Reader(ctx, body, waitsForMemory), key.after)
-	switch {
-	case errors.Is(err, backpressure.ErrMustWait):
-		return fetchedPage{header: r.Header}, err
-	case err != nil && !errors.Is(err, content.ErrUnavailable):
+	// From its first bytes on, a page may wait for memory with its response open. A crowd of them must not hold the slots that pulls need.
+	buffered := bufio.NewReader(body)
+	_, _ = buffered.Peek(1) // the body repeats its error
+	r.releaseSlot()
+	if err := page.read(backpressure.Reader(ctx, buffered, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
 		return page, broken("%s sent an invalid list of tags", e.origin)
+	} else if err != nil {
+		return page, err
 	}
-	return page, err
+	return page, nil
 }
 
 // read takes the tags from a response of any size. If the tag after is among them, the registry has ignored last or the response was cut
