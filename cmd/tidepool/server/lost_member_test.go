@@ -47,3 +47,32 @@ func TestViewsAgreeOnALostMember(t *testing.T) {
 		})
 	}
 }
+
+func TestLostMemberIsReportedAgainAfterItsReturn(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		f := startFleet(t, origintest.New(), 3, fleetSetup{})
+		await := func(what string, holds func(*ClusterStatus) bool) {
+			t.Helper()
+			for began := time.Now(); !holds(f.members[0].status(t).Cluster); time.Sleep(time.Second) {
+				if time.Since(began) > time.Minute {
+					t.Fatalf("after a minute, want a status in which m2 %s", what)
+				}
+			}
+		}
+		disconnect := func() {
+			t.Helper()
+			address := netip.MustParseAddr
+			f.gossip.Cut([]netip.Addr{address("127.0.1.3")}, []netip.Addr{address("127.0.1.1"), address("127.0.1.2")}, false)
+			await("is unreachable", func(s *ClusterStatus) bool { return len(s.Lost) == 1 })
+		}
+		disconnect()
+		f.members[0].command("lost", `{"member":"m2"}`)
+		await("is omitted", func(s *ClusterStatus) bool { return len(s.Lost) == 0 })
+		f.gossip.Heal()
+		await("is back", func(s *ClusterStatus) bool { return len(s.Members) == 3 })
+		disconnect()
+		f.gossip.Heal()
+	})
+}

@@ -54,7 +54,7 @@ type Node struct {
 	listener     net.Listener // for other members
 	secrets      atomic.Pointer[[][]byte]
 	clocks       clocks
-	declaredLost atomic.Pointer[map[string]time.Time]
+	declaredLost declarations
 	handlers     map[cluster.EventKind]func(context.Context, cluster.Event)
 	serving      chan struct{} // closed by Serve
 	log          *zap.Logger
@@ -190,6 +190,7 @@ func (n *Node) Serve(serve func(*http.Server, net.Listener)) {
 	n.running.Go(func() { _ = n.Copies.Run(n.ends) })
 	n.running.Go(func() { n.OnChange(n.ends, func(v *cluster.View) { n.Router.Remotes.Keep(v.Members) }) })
 	n.running.Go(func() { n.OnChange(n.ends, func(v *cluster.View) { n.departures.observe(v.Ring.All()) }) })
+	n.running.Go(func() { n.OnChange(n.ends, func(*cluster.View) { n.declaredLost.observe(n.IsThere) }) })
 	n.running.Go(func() {
 		n.becomeReady(n.ends)
 		follow := []func([][]byte) error{n.Gossip.Follow}

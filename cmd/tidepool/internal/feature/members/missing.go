@@ -12,10 +12,9 @@ import (
 
 // lostMember is a member with one data directory, as it was when it went missing. The entry does not count any more once it was back.
 type lostMember struct {
-	Name    string    `json:"name"`
-	Disk    string    `json:"disk"`
-	Version uint64    `json:"version"`
-	At      time.Time `json:"at,omitzero"` // of the declaration
+	Name    string `json:"name"`
+	Disk    string `json:"disk"`
+	Version uint64 `json:"version"`
 }
 
 // followLost has the claims follow the list, until ctx ends.
@@ -31,14 +30,12 @@ func (s *service) followLost(ctx context.Context) {
 }
 
 func (s *service) applyLost() {
-	declared := map[string]time.Time{}
-	for _, x := range s.lost.Values() {
-		s.Cluster.Claims.Lose(x.Name, x.Disk, x.Version)
-		if x.At.After(declared[x.Name]) {
-			declared[x.Name] = x.At
+	for _, x := range s.lost.All() {
+		if !x.Undone {
+			s.Cluster.Claims.Lose(x.Value.Name, x.Value.Disk, x.Value.Version)
+			s.Cluster.DeclareLost(x.Value.Name, x.At)
 		}
 	}
-	s.Cluster.DeclareLost(declared)
 }
 
 // lose has all members go on without a missing one. Those that have not confirmed it hear of it later.
@@ -58,7 +55,7 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	}
 	var silent []string
 	for _, x := range lost {
-		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version, time.Now()})
+		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version})
 		s.applyLost() // it counts even if it is not saved
 		if err != nil {
 			return doc, err
