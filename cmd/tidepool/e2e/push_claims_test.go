@@ -40,6 +40,9 @@ func (m target) Name() string { return string(m) }
 
 func (m target) Answer(w http.ResponseWriter, r *http.Request) bool {
 	r.URL.Host, r.Host, r.RequestURI = string(m), string(m), ""
+	if r.ContentLength == 0 { // net/http would send a chunked body if it took over 200 ms to find this one empty
+		r.Body = http.NoBody
+	}
 	res, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return false
