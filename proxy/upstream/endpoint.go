@@ -30,7 +30,7 @@ type endpoint struct {
 	quota      *quota.Quota
 	limiter    *ratelimit.Limiter
 	shares     *share.Policy // of the quota and the limiter
-	smallSlots semaphore
+	smallSlots lanes
 
 	probeTarget  atomic.Pointer[content.Ref]
 	demotedUntil atomic.Pointer[time.Time]
@@ -60,7 +60,7 @@ func parseEndpoint(s string) (base *url.URL, prefix string, err error) {
 }
 
 func (c *registryClient) newEndpoint(base *url.URL, rate Pace) *endpoint {
-	e := &endpoint{base: base, origin: originOf(base), smallSlots: make(semaphore, maxSmallRequests)}
+	e := &endpoint{base: base, origin: originOf(base), smallSlots: newLanes(maxSmallRequests)}
 	e.shares = &share.Policy{Registry: c.name, Reserve: c.conf.Reserve, Shares: c.conf.Shares, Log: c.shared.Log}
 	e.quota = quota.New(base.String(), e.shares, c.shared.signalSpending)
 	e.limiter = ratelimit.New(ratelimit.Rate(rate), e.shares)

@@ -94,6 +94,9 @@ func TestPagesWaitForMemoryWithoutBlockingPulls(t *testing.T) {
 			clients.Go(func() { wantTags(t, store, ref, content.Want{N: -1, Page: count}, count) })
 		}
 		time.Sleep(5 * time.Second)
+		if sent := origin.Count(origintest.Tags); sent != pages {
+			t.Errorf("%d of %d pages were requested, want those that wait for memory to free their slots", sent, pages)
+		}
 
 		began := time.Now()
 		manifest, err := store.Open(t.Context(), tagRef("latest"), content.Whole)

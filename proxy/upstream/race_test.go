@@ -327,6 +327,51 @@ func TestSmallRequestsAreBounded(t *testing.T) {
 	})
 }
 
+// There are more hanging lists than an endpoint has slots or hedges.
+func TestHangingListsDelayNothingElse(t *testing.T) {
+	refs := map[origintest.Kind]content.Ref{
+		origintest.Tags: tagsRef(), origintest.Referrers: referrersRef(content.Sum([]byte("subject"))), origintest.Manifest: tagRef("latest"),
+	}
+	hangs := map[string]func(*origintest.Rule) *origintest.Rule{
+		"before the header": (*origintest.Rule).Hang,
+		"before the body":   func(r *origintest.Rule) *origintest.Rule { return r.StallAt(0) },
+		"within the body":   func(r *origintest.Rule) *origintest.Rule { return r.StallAt(10) },
+	}
+	for _, hanging := range []origintest.Kind{origintest.Tags, origintest.Referrers} {
+		for where, hang := range hangs {
+			inVirtualTime(t, string(hanging)+" "+where, func(t *testing.T) {
+				_, o, h := overPit(t)
+				ctx, leave := context.WithCancel(t.Context())
+				fetch := func(kind origintest.Kind) func() error {
+					return func() error {
+						_, _, err := slurp(ctx, h, refs[kind], content.Whole)
+						return err
+					}
+				}
+				hang(o.When(hanging))
+				var crowd sync.WaitGroup
+				for range 300 {
+					crowd.Go(func() { _ = fetch(hanging)() })
+				}
+				time.Sleep(15 * time.Second)
+
+				if open := o.Count(origintest.Where(func(r *origintest.Request) bool { return !r.Over })); open != 256+8 {
+					t.Errorf("%d lists are open, want 256 and 8 hedges", open)
+				}
+				for kind := range refs {
+					if kind != hanging {
+						mustTake(t, 0, "a request for the "+string(kind), fetch(kind))
+					}
+				}
+				o.When(origintest.Manifest).Once().Hang()
+				mustTake(t, 10*time.Second, "a lost request for a manifest", fetch(origintest.Manifest))
+				leave()
+				crowd.Wait()
+			})
+		}
+	}
+}
+
 // A push's lookups and tokens are repeated like any read, and its writes are sent once, however long they take.
 func TestOnlyTheReadsOfAPushAreRaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

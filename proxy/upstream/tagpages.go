@@ -143,7 +143,7 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
 		return page, broken("%s sent an unusable link to the next page of its list", e.origin)
 	}
-	// From its first bytes on, a page may wait for memory with its response open. A crowd of them must not hold the slots that pulls need.
+	// From its first bytes on, a page may wait for memory with its response open. A crowd of them must not hold the slots of other lists.
 	buffered := bufio.NewReader(body)
 	_, _ = buffered.Peek(1) // the body repeats its error
 	r.releaseSlot()
