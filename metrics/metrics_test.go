@@ -27,7 +27,9 @@ func example() *metrics.Metrics {
 		Saved:   saved,
 		Warmed:  func() metrics.Warmed { return metrics.Warmed{Fetched: 1, Last: time.Unix(1e9, 0)} },
 		Cluster: func() *metrics.Cluster {
-			return &metrics.Cluster{Members: map[string]int{"ready": 3}, Ring: 4, Share: 0.3, Told: 5, Events: map[string]uint64{"sent": 2}}
+			return &metrics.Cluster{
+				Members: map[string]int{"ready": 3}, Ring: 4, Share: 0.3, Told: 5, Events: map[string]uint64{"sent": 2}, LeastReplicas: 2,
+			}
 		},
 		Deltas: func() metrics.Deltas { return metrics.Deltas{Applied: 1, Saved: 2} },
 		InUse: func() *cache.InUseReport {
