@@ -119,15 +119,34 @@ func (d *Store) WriteUnlessStalled(wait time.Duration, write func()) {
 	if d.WriteStall() != nil {
 		return
 	}
+	select {
+	case <-inBackground(write):
+	case <-time.After(wait):
+	}
+}
+
+// WriteUntilStalled is for writes that the caller needs. It waits for a disk that is merely slow, however long that takes, but not for one that
+// is stalled.
+func (d *Store) WriteUntilStalled(write func()) {
+	if d.WriteStall() != nil {
+		return
+	}
+	for done := inBackground(write); d.WriteStall() == nil; {
+		select {
+		case <-done:
+			return
+		case <-time.After(BriefWrite):
+		}
+	}
+}
+
+func inBackground(write func()) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		write()
 	}()
-	select {
-	case <-done:
-	case <-time.After(wait):
-	}
+	return done
 }
 
 // WriteStall returns an error while a write or a read is stuck. Nothing new is stored meanwhile.

@@ -224,7 +224,7 @@ func (s *Store) Restore(ref Ref, d content.Desc, data []byte) {
 		return
 	}
 	if keeping := s.policy.Keeping(ref, false); keeping != disk.Passing {
-		s.write(ref, d, data, keeping)
+		s.Disk.WriteUntilStalled(func() { s.write(ref, d, data, keeping) })
 	}
 }
 
@@ -234,7 +234,7 @@ func (s *Store) Retain(ref Ref, d content.Desc, data []byte) {
 		s.Disk.SetRetention(d.Digest, disk.Kept)
 		return
 	}
-	s.write(ref, d, data, disk.Kept)
+	s.Disk.WriteUntilStalled(func() { s.write(ref, d, data, disk.Kept) })
 }
 
 // writeBriefly is write for a client's pull, which the memory tier can serve while the disk is slow or hangs.

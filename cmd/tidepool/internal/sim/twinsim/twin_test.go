@@ -36,7 +36,7 @@ var (
 
 	quickLocalSeeds = []uint64{0, 5, 11, 20}
 
-	localSeedsThatFoundBugs = []uint64{2, 50}
+	localSeedsThatFoundBugs = []uint64{2, 50, 75, 192}
 )
 
 func TestAHangIsNoWorseThanAnOutage(t *testing.T) {
