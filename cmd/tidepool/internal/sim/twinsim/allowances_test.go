@@ -36,6 +36,12 @@ func (f fault) looksLikeANarrowLink() bool { return f.hang == drips }
 // fails, an open circuit lets trials through to the working registry at random times.
 func (p pair) referenceWasLucky() bool { return p.reference[0].wasTrial }
 
+// referenceMissedTheMove is luck too. An open circuit has hidden that a tag has moved, so the reference run got the bucket's old image. The
+// twin has reached the working registry, and has no earlier image to fall back to, because the bucket's was never in use here.
+func (p pair) referenceMissedTheMove() bool {
+	return p.image.isOnlyInBucket && p.reference[0].wasBarred && p.twin.last().version > p.reference.last().version
+}
+
 // responseHadBegun allows the twin one more attempt. Once a header has left, a failure can only break the response off.
 func (p pair) responseHadBegun() bool { return p.twin[0].brokeOff() }
 

@@ -79,7 +79,7 @@ func (p pair) violation() string {
 	}
 	worksAsWell := got.err == nil && got.version >= want.version && (!got.isPartial || want.isPartial)
 	switch {
-	case want.err != nil:
+	case want.err != nil, p.referenceMissedTheMove():
 		return ""
 	case (!worksAsWell || len(p.twin) > len(p.reference)) && p.referenceWasLucky():
 		return ""

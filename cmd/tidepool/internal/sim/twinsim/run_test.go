@@ -35,6 +35,7 @@ type attempt struct {
 	err       error
 	isPartial bool   // a command has worked, but has left something out
 	wasTrial  bool   // the registry has answered it although a circuit was open
+	wasBarred bool   // an open circuit has kept it from the registry
 	remark    string // for the reader of a failure
 
 	digest  content.Digest // of the tag, if the operation reveals it
@@ -121,6 +122,7 @@ func (w *world) performNotingTrials(s step) outcome {
 	wasOpen := w.hasOpenCircuit()
 	o := w.perform(s)
 	o[0].wasTrial = wasOpen && w.hasAnswered(s.image, began)
+	o[0].wasBarred = wasOpen && !o[0].wasTrial
 	return o
 }
 
