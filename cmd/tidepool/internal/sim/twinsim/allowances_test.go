@@ -39,7 +39,10 @@ func (p pair) referenceWasLucky() bool { return p.reference[0].wasTrial }
 // referenceMissedTheMove is luck too. An open circuit has hidden that a tag has moved, so the reference run got the bucket's old image. The
 // twin has reached the working registry, and has no earlier image to fall back to, because the bucket's was never in use here.
 func (p pair) referenceMissedTheMove() bool {
-	return p.image.isOnlyInBucket && p.reference[0].wasBarred && p.twin.last().version > p.reference.last().version
+	wasUsed := slices.ContainsFunc(p.during, func(s step) bool { return s.image == p.image && s.operation != moveTag && s.at < p.at })
+	isNewHere := p.image.isOnlyInBucket && !wasUsed
+	wasBarred := p.image.registry == p.fault.registry && p.reference[0].wasUnanswered
+	return isNewHere && wasBarred && p.twin.last().version > p.reference.last().version
 }
 
 // responseHadBegun allows the twin one more attempt. Once a header has left, a failure can only break the response off.

@@ -74,14 +74,15 @@ func (p pair) violation() string {
 	want := p.reference.last()
 	got := p.twin.last()
 	limit := p.answerLimit()
-	if p.waitsInsteadOfFailing() {
+	if p.waitsInsteadOfFailing() || p.referenceMissedTheMove() {
 		limit = p.failureLimit()
 	}
 	worksAsWell := got.err == nil && got.version >= want.version && (!got.isPartial || want.isPartial)
+	wasLucky := p.referenceWasLucky() || p.referenceMissedTheMove()
 	switch {
-	case want.err != nil, p.referenceMissedTheMove():
+	case want.err != nil:
 		return ""
-	case (!worksAsWell || len(p.twin) > len(p.reference)) && p.referenceWasLucky():
+	case (!worksAsWell || len(p.twin) > len(p.reference)) && wasLucky:
 		return ""
 	case got.err != nil, got.isPartial && !want.isPartial:
 		return fmt.Sprintf("the twin %v, want it to work as in the reference run", got)

@@ -32,11 +32,11 @@ type outcome []attempt
 func (o outcome) last() attempt { return o[len(o)-1] }
 
 type attempt struct {
-	err       error
-	isPartial bool   // a command has worked, but has left something out
-	wasTrial  bool   // the registry has answered it although a circuit was open
-	wasBarred bool   // an open circuit has kept it from the registry
-	remark    string // for the reader of a failure
+	err           error
+	isPartial     bool   // a command has worked, but has left something out
+	wasTrial      bool   // the registry has answered it although a circuit was open
+	wasUnanswered bool   // a circuit was open, and the faulty registry has not answered it
+	remark        string // for the reader of a failure
 
 	digest  content.Digest // of the tag, if the operation reveals it
 	version int            // which of the tag's versions that is, from 1
@@ -122,7 +122,7 @@ func (w *world) performNotingTrials(s step) outcome {
 	wasOpen := w.hasOpenCircuit()
 	o := w.perform(s)
 	o[0].wasTrial = wasOpen && w.hasAnswered(s.image, began)
-	o[0].wasBarred = wasOpen && !o[0].wasTrial
+	o[0].wasUnanswered = wasOpen && !o[0].wasTrial
 	return o
 }
 
