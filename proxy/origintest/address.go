@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"sync"
+	"syscall"
 )
 
 // The ports are below those that the kernel gives to outgoing connections and to listeners on port 0 (32768 and up, ip(7)), any of which
@@ -50,6 +52,11 @@ func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // isFree tries both TCP and UDP, because members gossip over both.
 func isFree(addr string) bool {
+	// A child that is forked meanwhile would keep these sockets open until its exec. On macOS, opening a socket takes this lock again.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return false

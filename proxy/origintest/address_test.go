@@ -3,6 +3,8 @@ package origintest
 import (
 	"net"
 	"net/netip"
+	"os/exec"
+	"sync"
 	"testing"
 )
 
@@ -19,5 +21,31 @@ func TestFreeAddressesAreClaimed(t *testing.T) {
 			_ = l.Close()
 			t.Fatalf("another process could claim the block of %s, want it to be taken", addr)
 		}
+	}
+}
+
+func TestAddressesAreFreeWhileProgramsStart(t *testing.T) {
+	var starters sync.WaitGroup
+	t.Cleanup(starters.Wait)
+	for range 4 {
+		starters.Go(func() {
+			for t.Context().Err() == nil {
+				if err := exec.Command("true").Run(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	for range 500 {
+		addr, err := FreeAddress()
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			t.Fatalf("%v, want the address to be free", err)
+		}
+		_ = l.Close()
 	}
 }
