@@ -52,7 +52,7 @@ func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // isFree tries both TCP and UDP, because members gossip over both.
 func isFree(addr string) bool {
-	// A child that is forked meanwhile would keep these sockets open until its exec. On macOS, opening a socket takes this lock again.
+	// A child forked meanwhile would keep these sockets open until its exec. On macOS, net.Listen takes this lock itself, so it could deadlock.
 	if runtime.GOOS == "linux" {
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
