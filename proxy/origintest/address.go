@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"runtime"
 	"sync"
 	"syscall"
@@ -54,6 +55,7 @@ func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 func isFree(addr string) bool {
 	// A child forked meanwhile would keep these sockets open until its exec. On macOS, net.Listen takes this lock itself, so it could deadlock.
 	if runtime.GOOS == "linux" {
+		finishPidfdCheck()
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
@@ -67,3 +69,10 @@ func isFree(addr string) bool {
 	}
 	return errors.Join(err, l.Close()) == nil
 }
+
+// The first time that package os deals with a process, it checks for pidfd support by cloning a child without taking syscall.ForkLock.
+var finishPidfdCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
+})
