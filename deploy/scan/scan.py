@@ -17,6 +17,7 @@ TRIVY_SEVERITY        what keeps an image out (default: CRITICAL); Trivy's other
 from __future__ import annotations
 
 import base64
+import collections
 import dataclasses
 import fnmatch
 import hashlib
@@ -50,6 +51,7 @@ STILL_SERVED = "is still served"
 FOUND = 10  # Trivy's exit code for findings; it exits with 1 if it cannot scan
 LONGEST_PAUSE = 3600  # seconds between two attempts
 MOST_ATTEMPTS = 30  # after these, an image is only tried again while tidepool lists it as waiting
+MOST_UNANNOUNCED = 1000  # images whose event is still expected; a lost event never arrives
 
 Json = Dict[str, Any]
 Outcome = Literal["admitted", "rejected", "failed"]
@@ -235,7 +237,7 @@ def scan_and_tell(image: str) -> Outcome:
     except Exception as e:  # one image must not end the service
         state = "is skipped" if isinstance(e, NotForScanner) else tell(image, "failed", str(e))
         outcome, result = "failed", f"{state}: {e}" if isinstance(e, NotAdmitted) else f"{state}, and cannot be scanned: {e}"
-    print(image, result, flush=True)
+    print(f"{image} {result}", flush=True)  # one write, which the log of the listener cannot split
     return outcome
 
 
@@ -257,14 +259,22 @@ def missed() -> list[str]:
 def work_through(events: queue.Queue[str]) -> None:
     """Scans the images of events and those that were missed, and retries failures with growing pauses."""
     due: dict[str, tuple[float, int]] = {}  # when to scan an image, and how often that has failed
+    # Images that were found in the status. Their event may still arrive, and must not start a second scan.
+    unannounced: collections.deque[str] = collections.deque(maxlen=MOST_UNANNOUNCED)
     next_look = 0.0
     while True:
         if time.monotonic() >= next_look:
-            due = {**{image: (0.0, 0) for image in missed()}, **due}
+            found = {image: (0.0, 0) for image in missed() if image not in due}
+            unannounced.extend(found)
+            due = {**found, **due}
             next_look = time.monotonic() + RETRY
         try:
             pause = min([next_look, *(at for at, _ in due.values())]) - time.monotonic()
-            due.setdefault(events.get(timeout=max(0.0, pause)), (0.0, 0))
+            image = events.get(timeout=max(0.0, pause))
+            if image in unannounced:
+                unannounced.remove(image)
+            else:
+                due.setdefault(image, (0.0, 0))
             continue
         except queue.Empty:
             pass

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -46,6 +47,21 @@ const (
 	endOfLifeReport = `"Metadata": {"OS": {"Family": "alpine", "Name": "3.8.0", "EOSL": true}}, "Results": [{"Class": "os-pkgs", "Packages": [{}]}]`
 	noOSReport      = `"Metadata": {}, "Results": [{"Class": "lang-pkgs", "Packages": [{}]}]`
 )
+
+// announceHeld sends the script the event image.held, as tidepool would.
+func announceHeld(t *testing.T, hook, token, subject string, image *origintest.Image) {
+	t.Helper()
+	event := fmt.Sprintf(`{"type": "tidepool.image.held", "subject": %q, "data": {"newest": %q}}`, subject, image.Top.Digest)
+	req, err := http.NewRequest(http.MethodPost, "http://"+hook, strings.NewReader(event))
+	must(t, err)
+	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(token))
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusAccepted {
+		t.Fatalf("the script answers an event with %s, want 202", res.Status)
+	}
+}
 
 // TestScanBeforeUse runs the manual's section about scans: its configuration, its commands and its script.
 func TestScanBeforeUse(t *testing.T) {
@@ -105,8 +121,14 @@ func TestScanBeforeUse(t *testing.T) {
 		script.await(t, text, func() bool { return strings.Contains(read(t, script.Log), text) })
 	}
 	prints(missed.Top.Digest.String() + " is admitted")
+
+	// An event may arrive after the script has found its image in the status. Images are scanned in order, so the next one ends the wait.
+	announceHeld(t, hook, read(t, filepath.Join(dir, "hook")), "docker.io/library/app:missed", missed)
 	get("static/manifests/1", http.StatusForbidden)
 	prints(scratch.Top.Digest.String() + " is admitted")
+	if scans := strings.Count(read(t, script.Log), missed.Top.Digest.String()+" is admitted"); scans != 1 {
+		t.Errorf("an image whose event came late was scanned %d times, want once", scans)
+	}
 
 	harmful := reported("library/app", "harmful", harmfulReport, both...)
 	for _, x := range []struct {
