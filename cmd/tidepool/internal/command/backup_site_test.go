@@ -34,6 +34,7 @@ type memoryBucket struct {
 
 	mu      sync.Mutex
 	objects map[string]memoryObject
+	doomed  string // the key of an object that is deleted as soon as it has been read
 }
 
 type memoryObject struct {
@@ -112,7 +113,18 @@ func (b *memoryBucket) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	default:
 		w.Header().Set("ETag", o.ETag)
 		http.ServeContent(w, req, "", o.LastModified, bytes.NewReader(o.data))
+		if key == b.doomed {
+			delete(b.objects, key)
+			b.doomed = ""
+		}
 	}
+}
+
+// deleteOnceRead acts like a garbage collection that deletes an object right after somebody has found it.
+func (b *memoryBucket) deleteOnceRead(key string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.doomed = key
 }
 
 func (b *memoryBucket) list(w io.Writer, q url.Values) {

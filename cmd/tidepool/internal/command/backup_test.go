@@ -108,6 +108,40 @@ func TestRecalledImagesAreRestoredOnlyWithTheirRecalls(t *testing.T) {
 	restored.wantImage(app, "latest", bad)
 }
 
+func TestRestoreSendsWhatIsCollectedMeanwhile(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const app = "apps.test/other"
+	spec := tinySpec(1)
+	spec.Platforms = []string{"linux/amd64", "linux/arm64"}
+	index := origintest.Build(spec)
+	single := tinyImage(2)
+	clock := newCalendar()
+	objects := newMemoryBucket(t, clock.now)
+	s := startRetaining(t, clock, 1, origintest.New(), objects.config("one"))
+	s.push(app, "index", index)
+	s.push(app, "single", single)
+	file := s.export("--backup")
+
+	layer := single.Variants[0].Layers[0].Digest.Hex()
+	for part, key := range map[string]string{
+		"platform": "repos/" + app + "/-/manifests/sha256-" + index.Variants[0].Manifest.Digest.Hex(),
+		"layer":    "blobs/sha256/" + layer[:2] + "/" + layer,
+	} {
+		t.Run(part, func(t *testing.T) {
+			bucket := objects.clone(t)
+			site := startRetaining(t, clock, 1, origintest.New(), bucket.config("one"))
+			bucket.deleteOnceRead(key)
+			site.run("import", file)
+			if !bucket.has(key) {
+				t.Errorf("after the restore, the bucket lacks %s", key)
+			}
+			site.wantImage(app, "index", index)
+			site.wantImage(app, "single", single)
+		})
+	}
+}
+
 func TestBackupStreamsAndNeedsOnlyAToken(t *testing.T) {
 	testenv.Slow(t)
 	t.Setenv("DOCKER_CONFIG", t.TempDir())

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -87,17 +88,40 @@ func (x Images) run(ctx context.Context, all []image, report func(bundle.Result)
 	for _, isTagged := range []bool{true, false} {
 		for _, i := range all {
 			if (i.name.Tag != "") == isTagged {
-				x.runOne(ctx, i, report)
+				x.restoreOne(ctx, i, report)
 			}
 		}
 	}
 }
 
-func (x Images) runOne(ctx context.Context, i image, report func(bundle.Result)) {
+// lacksPartError is a registry's refusal of an image, or of one of its platforms, for a missing blob or manifest.
+type lacksPartError struct{ error }
+
+func (e lacksPartError) Unwrap() error { return e.error }
+
+// restoreOne sends only what the registry lacks. Garbage collection may delete a part of an old image just after the registry has confirmed
+// it, so an image that is refused for a missing part gets a second attempt, which relies on no earlier answer.
+func (x Images) restoreOne(ctx context.Context, i image, report func(bundle.Result)) {
+	registry := x.Importer.To
+	x.attempt(ctx, target{Registry: registry, Images: x, image: i}, func(first bundle.Result) {
+		if _, lacksPart := errors.AsType[lacksPartError](first.Err); !lacksPart {
+			report(first)
+			return
+		}
+		again := x
+		again.Importer = &bundle.Importer{To: registry, Sessions: x.Importer.Sessions, Moved: x.Importer.Moved}
+		again.attempt(ctx, target{Registry: registry, Images: again, image: i, isRetry: true}, func(second bundle.Result) {
+			second.Sent += first.Sent
+			report(second)
+		})
+	})
+}
+
+func (x Images) attempt(ctx context.Context, to target, report func(bundle.Result)) {
 	im := x.Importer
-	registry := im.To
-	defer func() { im.To = registry }()
-	im.To = target{registry, x, i}
+	i := to.image
+	defer func() { im.To = to.Registry }()
+	im.To = to
 	im.From = []bundle.Archive{only{i.archives[0], []bundle.Image{i.Image}}}
 	for _, a := range i.archives[1:] {
 		im.From = append(im.From, only{Archive: a})
@@ -130,7 +154,8 @@ func (a only) Held() []bundle.Image { return a.images }
 type target struct {
 	bundle.Registry
 	Images
-	image image
+	image   image
+	isRetry bool
 }
 
 // PushManifest leaves out the pushes by digest that are not needed, because the registry would keep such a manifest after its tag is gone.
@@ -140,10 +165,15 @@ func (t target) PushManifest(ctx context.Context, ref content.Ref, mediaType str
 	}
 	m, _ := content.ReadManifest(body) // the registry says what is wrong with it
 	standsAlone := ref == t.image.name || !m.Subject.IsZero()
-	if !standsAlone && (ref.Digest == t.image.Digest || t.digestOf(ctx, ref) == ref.Digest) {
+	if !standsAlone && (ref.Digest == t.image.Digest || t.has(ctx, ref)) {
 		return nil
 	}
 	return t.push(ctx, ref, mediaType, body)
+}
+
+// has reports whether the registry has a manifest. A retry does not ask, because the answer may come from the registry's cache.
+func (t target) has(ctx context.Context, manifest content.Ref) bool {
+	return !t.isRetry && t.digestOf(ctx, manifest) == manifest.Digest
 }
 
 func (t target) pushTag(ctx context.Context, tag content.Ref, mediaType string, body []byte) error {
@@ -154,7 +184,7 @@ func (t target) pushTag(ctx context.Context, tag content.Ref, mediaType string, 
 	if tag != t.image.name {
 		return nil // it has gained signatures since
 	}
-	if image := tag.At(t.image.Digest); t.digestOf(ctx, image).IsZero() {
+	if image := tag.At(t.image.Digest); !t.has(ctx, image) {
 		return cmp.Or(t.push(ctx, image, mediaType, body), ErrNewer)
 	}
 	return ErrNewer
@@ -178,8 +208,18 @@ func (t target) moveTag(ctx context.Context, tag content.Ref, mediaType string, 
 	return err
 }
 
+// isAttachment reports whether a manifest is a referrer or a signature of the image. These cause no retry: it would push the platforms of a
+// complete tag by digest, and the registry would keep them after the tag is gone.
+func (t target) isAttachment(ref content.Ref, body []byte) bool {
+	m, _ := content.ReadManifest(body)
+	return ref != t.image.name && (ref.Tag != "" || !m.Subject.IsZero())
+}
+
 func (t target) push(ctx context.Context, ref content.Ref, mediaType string, body []byte) error {
 	err := t.Registry.PushManifest(ctx, ref, mediaType, body)
+	if err != nil && strings.Contains(err.Error(), "BLOB_UNKNOWN") && !t.isAttachment(ref, body) {
+		return lacksPartError{err}
+	}
 	if t.Admin == nil || !errors.Is(err, content.ErrRecalled) {
 		return err
 	}
