@@ -33,8 +33,11 @@ func (p pair) meetsAnUnnoticedDisk() bool {
 func (f fault) looksLikeANarrowLink() bool { return f.hang == drips }
 
 // referenceWasLucky is no trade-off, but exempts a result that a second reference run might not repeat. While a token server or a CDN
-// fails, an open circuit lets trials through to the working registry at random times.
-func (p pair) referenceWasLucky() bool { return p.reference[0].wasTrial }
+// fails, an open circuit lets trials through to the working registry at random times. And the retries of a push, whose pauses are random,
+// may just outlast the outage.
+func (p pair) referenceWasLucky() bool {
+	return p.reference[0].wasTrial || p.operation == push && p.reference[0].outlasted
+}
 
 // referenceMissedTheMove is luck too. An open circuit has hidden that a tag has moved, so the reference run got the bucket's old image. The
 // twin has reached the working registry, and has no earlier image to fall back to, because the bucket's was never in use here.

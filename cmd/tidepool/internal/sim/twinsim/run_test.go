@@ -36,6 +36,7 @@ type attempt struct {
 	isPartial     bool   // a command has worked, but has left something out
 	wasTrial      bool   // the registry has answered it although a circuit was open
 	wasUnanswered bool   // a circuit was open, and the faulty registry has not answered it
+	outlasted     bool   // its step began during the outage, and ended after it
 	remark        string // for the reader of a failure
 
 	digest  content.Digest // of the tag, if the operation reveals it
@@ -52,11 +53,13 @@ func run(t *testing.T, h *history, how manner) *record {
 	w.prepare()
 	r := &record{during: make([]outcome, len(h.during)), after: make([]outcome, len(h.after))}
 	var clients sync.WaitGroup
+	recovery := time.Now().Add(h.length)
 	start := func(steps []step, outcomes []outcome, perform func(step) outcome) {
 		for i, s := range steps {
 			clients.Go(func() {
 				time.Sleep(s.at)
 				outcomes[i] = perform(s)
+				outcomes[i][0].outlasted = s.at < h.length && time.Now().After(recovery)
 			})
 		}
 	}
