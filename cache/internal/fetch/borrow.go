@@ -18,6 +18,11 @@ func (f *Fetcher) sendOrBorrow(ctx context.Context, req Request, want content.Wa
 	if !f.mayBorrow(req) {
 		return f.send(ctx, req, want, call)
 	}
+	return f.sendHedged(ctx, req, want, call)
+}
+
+// sendHedged is separate from sendOrBorrow so that its large frame is not on the stack of every request that waits for its turn.
+func (f *Fetcher) sendHedged(ctx context.Context, req Request, want content.Want, call sourceCall) (content.Answer, error) {
 	repo := req.For(req.Ref.Repository())
 	borrow := func(ctx context.Context) (content.Answer, error) { return f.borrow(ctx, req, want, call) }
 	if f.InBackoff(repo) {

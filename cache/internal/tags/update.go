@@ -24,11 +24,17 @@ func (t *Tags) update(ctx context.Context, req Request, known store.Result) (sto
 	return got, err
 }
 
-// query returns what the source says about a tag. If the known manifest is stored, the tag moves only together with the new one.
-// Otherwise a registry that responds to HEAD but rejects GET, as under a pull rate limit, would make the old image unavailable and offer
-// nothing instead. A poller is told the new digest, and leaves the tag as it is.
+// query returns what the source says about a tag. Thousands of requests may wait in send, so the rest of the work has a frame of its own:
+// with it, their stacks would grow from 16 to 32 KiB.
 func (t *Tags) query(ctx context.Context, req Request, known store.Result) (store.Result, error) {
 	response, err := t.send(ctx, req, known)
+	return t.interpret(ctx, req, known, response, err)
+}
+
+// interpret turns the outcome of send into a result. If the known manifest is stored, the tag moves only together with the new one.
+// Otherwise a registry that responds to HEAD but rejects GET, as under a pull rate limit, would make the old image unavailable and offer
+// nothing instead. A poller is told the new digest, and leaves the tag as it is.
+func (t *Tags) interpret(ctx context.Context, req Request, known store.Result, response content.Answer, err error) (store.Result, error) {
 	got := known
 	switch {
 	case errors.Is(err, content.ErrUnchanged) && known.Exists():
