@@ -31,7 +31,11 @@ type breakingLine struct {
 	starting     sync.RWMutex // locked while servers start: members that have not met yet each fetch for themselves
 }
 
-const tenMbit = 10e6 / 8
+// Rates of the line, in bytes per second.
+const (
+	tenMbit = 10e6 / 8
+	trickle = 30_000
+)
 
 func newBreakingLine(t *testing.T, members int, old, img *origintest.Image) *breakingLine {
 	o, b := origintest.New(), &breakingLine{T: t, old: old, img: img}
@@ -104,12 +108,15 @@ func (b *breakingLine) kill(servers []*tidepool) func() {
 	}
 }
 
-// afterEach lets each fault happen when the line has carried so many more bytes.
+// afterEach lets each fault happen when the line has carried so many more bytes. During a fault the line only trickles: socket buffers
+// hold megabytes, so the update could otherwise finish while the centre restarts, before the remaining faults.
 func (b *breakingLine) afterEach(bytes int64, faults ...func()) {
 	for _, fault := range faults {
 		next := b.Bytes.Load() + bytes
 		eventually(b.T, "the line carries more", func() bool { return b.Bytes.Load() > next })
+		rate := b.Rate.Swap(trickle)
 		fault()
+		b.Rate.Store(rate)
 	}
 }
 
@@ -142,12 +149,12 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 	for _, members := range []int{1, 3} {
 		t.Run(fmt.Sprint(members, " at either end, deltas early"), func(t *testing.T) {
 			b := newBreakingLine(t, members, old, img)
-			b.Rate.Store(30_000) // until the deltas are made, however busy this machine is
+			b.Rate.Store(trickle) // until the deltas are made, however busy this machine is
 			b.startClients()
-			b.afterEach(30_000, b.Cut, b.kill(b.centre), b.Cut)
+			b.afterEach(trickle, b.Cut, b.kill(b.centre), b.Cut)
 			eventually(t, "the deltas are made", b.hasDeltas)
 			b.Rate.Store(tenMbit)
-			b.afterEach(img.Size()/20, b.Cut, b.kill(b.site), b.Cut, b.kill(b.centre), b.Cut)
+			b.afterEach(img.Size()/25, b.Cut, b.kill(b.site), b.Cut, b.kill(b.centre), b.Cut)
 			b.carriesAtMost(60)
 		})
 		t.Run(fmt.Sprint(members, " at either end, deltas too late"), func(t *testing.T) {
