@@ -17,7 +17,6 @@ TRIVY_SEVERITY        what keeps an image out (default: CRITICAL); Trivy's other
 from __future__ import annotations
 
 import base64
-import collections
 import dataclasses
 import fnmatch
 import hashlib
@@ -51,7 +50,7 @@ STILL_SERVED = "is still served"
 FOUND = 10  # Trivy's exit code for findings; it exits with 1 if it cannot scan
 LONGEST_PAUSE = 3600  # seconds between two attempts
 MOST_ATTEMPTS = 30  # after these, an image is only tried again while tidepool lists it as waiting
-MOST_UNANNOUNCED = 1000  # images whose event is still expected; a lost event never arrives
+LATEST_EVENT = 1200  # seconds after which an event counts as lost; tidepool retries one for 15 minutes
 
 Json = Dict[str, Any]
 Outcome = Literal["admitted", "rejected", "failed"]
@@ -259,21 +258,20 @@ def missed() -> list[str]:
 def work_through(events: queue.Queue[str]) -> None:
     """Scans the images of events and those that were missed, and retries failures with growing pauses."""
     due: dict[str, tuple[float, int]] = {}  # when to scan an image, and how often that has failed
-    # Images that were found in the status. Their event may still arrive, and must not start a second scan.
-    unannounced: collections.deque[str] = collections.deque(maxlen=MOST_UNANNOUNCED)
+    # Images that were found in the status, and until when their event may still arrive. It must not start a second scan.
+    unannounced: dict[str, float] = {}
     next_look = 0.0
     while True:
         if time.monotonic() >= next_look:
             found = {image: (0.0, 0) for image in missed() if image not in due}
-            unannounced.extend(found)
+            unannounced = {image: until for image, until in unannounced.items() if until > time.monotonic()}
+            unannounced.update(dict.fromkeys(found, time.monotonic() + LATEST_EVENT))
             due = {**found, **due}
             next_look = time.monotonic() + RETRY
         try:
             pause = min([next_look, *(at for at, _ in due.values())]) - time.monotonic()
             image = events.get(timeout=max(0.0, pause))
-            if image in unannounced:
-                unannounced.remove(image)
-            else:
+            if unannounced.pop(image, 0.0) < time.monotonic():
                 due.setdefault(image, (0.0, 0))
             continue
         except queue.Empty:
