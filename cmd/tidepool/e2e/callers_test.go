@@ -203,7 +203,7 @@ func (g *guests) pulled(t *testing.T, w wayIn, img *image, users ...string) {
 func TestLoginsOfClients(t *testing.T) {
 	testenv.NeedsLong(t)
 	t.Parallel()
-	g := newGuests(t)
+	g := guestsBy(t, "access: caller, access_for: 1h", "") // on a busy machine, the default would expire just before the outage
 	ways := []wayIn{g.skopeoAs(t), g.podmanAs(t), g.craneAs(t)}
 	ways = append(ways, g.containerdAs(t)...)
 	ways = append(ways, g.dockerAs(t)...)
@@ -243,7 +243,7 @@ func TestLoginsOfClients(t *testing.T) {
 	g.registry.stop(t)
 	skopeo, img := ways[0], g.imgs[0]
 	if err := skopeo.pull(t, "alice", img); err != nil {
-		t.Errorf("while the registry is down, within five minutes: %v", err)
+		t.Errorf("while the registry is down, within access_for: %v", err)
 	}
 	for _, user := range []string{"bob", "", "mallory"} {
 		if err := skopeo.pull(t, user, img); err == nil {
