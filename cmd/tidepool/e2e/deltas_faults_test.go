@@ -98,6 +98,7 @@ func (b *breakingLine) kill(servers []*tidepool) func() {
 		for _, p := range servers {
 			p.Kill()
 		}
+		b.Cut() // or the site would keep reading from socket buffers, and not notice that the centre is gone
 		for _, p := range servers {
 			p.launch()
 		}
@@ -108,8 +109,8 @@ func (b *breakingLine) kill(servers []*tidepool) func() {
 	}
 }
 
-// afterEach lets each fault happen when the line has carried so many more bytes. During a fault the line only trickles: socket buffers
-// hold megabytes, so the update could otherwise finish while the centre restarts, before the remaining faults.
+// afterEach lets each fault happen when the line has carried so many more bytes. During a fault the line only trickles, so that the
+// update cannot finish while servers restart, before the remaining faults.
 func (b *breakingLine) afterEach(bytes int64, faults ...func()) {
 	for _, fault := range faults {
 		next := b.Bytes.Load() + bytes
