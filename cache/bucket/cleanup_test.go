@@ -174,10 +174,9 @@ func TestCleanUpLosesNothing(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1) {
-		synctest.Test(t, func(t *testing.T) { cleanWhilePushing(t, seed) })
-		if t.Failed() {
-			t.Fatalf("the seed is %d", seed)
-		}
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { cleanWhilePushing(t, seed) })
+		})
 	}
 }
 
@@ -224,7 +223,7 @@ func cleanWhilePushing(t *testing.T, seed uint64) {
 		rest := strings.TrimPrefix(key, "test/")
 		d, err := digestAt(rest, "blobs/")
 		if strings.HasPrefix(rest, "blobs/") && (err != nil || !needed[d]) || strings.HasPrefix(rest, "changes/") || strings.Contains(rest, "/-/unused/") {
-			t.Errorf("%s is left", key)
+			t.Errorf("%s is left, want it deleted; the bucket has %q", key, slices.Sorted(maps.Keys(storage.objects)))
 		}
 	}
 }
