@@ -50,7 +50,7 @@ STILL_SERVED = "is still served"
 FOUND = 10  # Trivy's exit code for findings; it exits with 1 if it cannot scan
 LONGEST_PAUSE = 3600  # seconds between two attempts
 MOST_ATTEMPTS = 30  # after these, an image is only tried again while tidepool lists it as waiting
-LATEST_EVENT = 1200  # seconds after which an event counts as lost; tidepool retries one for 15 minutes
+EVENT_TIMEOUT = 1200  # seconds after which an event counts as lost; tidepool retries one for 15 minutes
 
 Json = Dict[str, Any]
 Outcome = Literal["admitted", "rejected", "failed"]
@@ -265,7 +265,7 @@ def work_through(events: queue.Queue[str]) -> None:
         if time.monotonic() >= next_look:
             found = {image: (0.0, 0) for image in missed() if image not in due}
             unannounced = {image: until for image, until in unannounced.items() if until > time.monotonic()}
-            unannounced.update(dict.fromkeys(found, time.monotonic() + LATEST_EVENT))
+            unannounced.update(dict.fromkeys(found, time.monotonic() + EVENT_TIMEOUT))
             due = {**found, **due}
             next_look = time.monotonic() + RETRY
         try:

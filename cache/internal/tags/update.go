@@ -24,8 +24,8 @@ func (t *Tags) update(ctx context.Context, req Request, known store.Result) (sto
 	return got, err
 }
 
-// query returns what the source says about a tag. Thousands of requests may wait in send, so the rest of the work has a frame of its own:
-// with it, their stacks would grow from 16 to 32 KiB.
+// query returns what the source says about a tag. Thousands of requests may wait in send, so interpret is a separate function: its
+// large frame would grow each of their stacks from 16 to 32 KiB.
 func (t *Tags) query(ctx context.Context, req Request, known store.Result) (store.Result, error) {
 	response, err := t.send(ctx, req, known)
 	return t.interpret(ctx, req, known, response, err)

@@ -98,7 +98,7 @@ func (b *breakingLine) kill(servers []*tidepool) func() {
 		for _, p := range servers {
 			p.Kill()
 		}
-		b.Cut() // or the site would keep reading from socket buffers, and not notice that the centre is gone
+		b.Cut() // otherwise the site keeps reading from socket buffers, and does not notice that the central cache is down
 		for _, p := range servers {
 			p.launch()
 		}
@@ -152,7 +152,7 @@ func TestUpdateOverBreakingLine(t *testing.T) {
 			b := newBreakingLine(t, members, old, img)
 			b.Rate.Store(trickle) // until the deltas are made, however busy this machine is
 			b.startClients()
-			b.afterEach(trickle, b.Cut, b.kill(b.centre), b.Cut)
+			b.afterEach(30_000, b.Cut, b.kill(b.centre), b.Cut)
 			eventually(t, "the deltas are made", b.hasDeltas)
 			b.Rate.Store(tenMbit)
 			b.afterEach(img.Size()/25, b.Cut, b.kill(b.site), b.Cut, b.kill(b.centre), b.Cut)
