@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -69,7 +70,7 @@ func (c *cleaner) cleanRepository(ctx context.Context, r *contents) error {
 	if err := c.deleteLayers(ctx, r.Ref, append(layers, more...)); err != nil {
 		return err
 	}
-	return each(ctx, len(records), func(ctx context.Context, i int) error { return c.delete(ctx, records[i]) })
+	return each(ctx, len(records), func(ctx context.Context, i int) error { return c.dropRecord(ctx, records[i]) })
 }
 
 // findUnused returns the manifests that nothing has used for long enough, and records which ones are unused since this run.
@@ -88,9 +89,9 @@ func (c *cleaner) findUnused(ctx context.Context, r *contents) (expired []conten
 		key := c.repo(r.Ref).unused(d)
 		switch {
 		case used && marked:
-			err = c.delete(ctx, key)
+			err = c.unmark(ctx, key)
 		case !used && !marked:
-			err = c.write(ctx, key, []byte(why), Writing{})
+			err = c.mark(ctx, key, why)
 		case !used && c.isOld(record, c.local.UnusedFor(whyUnused(record))):
 			expired = append(expired, d)
 		}
@@ -218,8 +219,11 @@ func (c *cleaner) finishDelete(ctx context.Context, image content.Ref) error {
 	name := image.Digest.String()
 	return c.deleting(ctx, image, []string{name}, func(ctx context.Context, busy map[string]bool) error {
 		_, err := c.stat(ctx, c.repo(image).manifest(image.Digest))
-		if busy[name] || !errors.Is(err, content.ErrNotFound) {
+		switch {
+		case !errors.Is(err, content.ErrNotFound):
 			return err // it was pushed again
+		case busy[name]:
+			return fmt.Errorf("%s: %w: %w", image, errBusy, content.ErrUnavailable)
 		}
 		return c.removeAttached(ctx, image, c.local)
 	})

@@ -170,7 +170,7 @@ func (c *cleaner) suspect(ctx context.Context, change string) error {
 		}
 		key := c.repo(ref).unused(d)
 		if _, err = c.stat(ctx, key); errors.Is(err, content.ErrNotFound) {
-			err = c.write(ctx, key, nil, Writing{})
+			err = c.mark(ctx, key, "")
 		}
 		if err != nil {
 			return err

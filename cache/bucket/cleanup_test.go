@@ -66,7 +66,7 @@ func (p *person) restart() {
 	p.b, p.local = New(Options{Objects: &connection{Objects: p.storage}, Prefix: "test/"}), new(uploads)
 }
 
-// image returns a manifest of the person with some layers.
+// image returns a manifest of the person with some shared layers and one of its own.
 func (p *person) image() (data []byte, parts [][]byte) {
 	type descriptor struct {
 		MediaType string         `json:"mediaType"`
@@ -75,12 +75,15 @@ func (p *person) image() (data []byte, parts [][]byte) {
 	}
 	all := []descriptor{}
 	for range 1 + p.random.IntN(3) {
-		l := layer(p.random.IntN(layers))
-		parts = append(parts, l)
+		parts = append(parts, layer(p.random.IntN(layers)))
+	}
+	number := p.random.IntN(5)
+	parts = append(parts, fmt.Appendf(nil, "%s %d %s", p.name, number, parts)) // no later image hides the leak of this one
+	for _, l := range parts {
 		all = append(all, descriptor{"application/vnd.oci.image.layer.v1.tar", content.Sum(l), len(l)})
 	}
 	data, err := json.Marshal(map[string]any{"schemaVersion": 2, "config": all[0], "layers": all,
-		"annotations": map[string]string{"of": p.name, "number": fmt.Sprint(p.random.IntN(5))}})
+		"annotations": map[string]string{"of": p.name, "number": fmt.Sprint(number)}})
 	if err != nil {
 		p.t.Fatal(err)
 	}
