@@ -11,7 +11,7 @@ import (
 // This file is the cache's side of moving content to another member of a cluster.
 
 // Transferable is Inventory for a move. It includes content whose permission has expired, because that is still served in an outage, and
-// lists private content once for each repository that it may be read from, and public content once for each registry.
+// lists content once for each repository that it may be read from. Public content that is not in use is listed only once for each registry.
 func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 	var registries []string // for which the current object is listed
 	return c.inventory(skip, n, func(ref Ref, confirmed time.Time, isFirst bool) bool {
@@ -24,7 +24,7 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 		if c.policy.ByCaller(ref.Registry) || c.policy.InBucket(ref.Registry) {
 			return isFirst && c.policy.Unexpired(ref.Registry, confirmed)
 		}
-		if slices.Contains(registries, ref.Registry) {
+		if slices.Contains(registries, ref.Registry) && !c.inUse.HasPart(ref) {
 			return false
 		}
 		isServable := c.permissions.IsGranted(Request{Ref: ref}) || c.permissions.Refusals.WithinLimits(ref, confirmed)
@@ -38,8 +38,9 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 // Lacks reports whether this cache needs the bytes of an object, or a permission for it, to serve it in an outage.
 func (c wiring) Lacks(ref Ref) bool {
 	outlastsOutage := !c.policy.ByCaller(ref.Registry) || c.policy.SavesGrants(ref.Registry)
-	needsPermission := c.policy.Private(ref.Registry) && outlastsOutage && !c.permissions.Access.IsConfirmed(Request{Ref: ref})
 	isCached := !c.policy.Hosted(ref.Registry) && !c.permissions.IsPinned(Request{Ref: ref})
+	isUnconfirmed := outlastsOutage && !c.permissions.Access.IsConfirmed(Request{Ref: ref})
+	needsPermission := isUnconfirmed && (c.policy.Private(ref.Registry) || isCached && c.inUse.HasPart(ref))
 	isProven := c.permissions.Access.IsProven(ref.Registry, ref.Digest) // the bytes may have come from another registry
 	needsProof := isCached && outlastsOutage && !isProven
 	return needsPermission || needsProof || !c.disk.Holds(ref.Digest)

@@ -78,6 +78,7 @@ func (a *allotment) allotSecondCopy(c *claim) {
 
 func (a *allotment) grant(n need, shield disk.Shield) {
 	a.free = max(0, a.free-n.missingSize)
+	a.plan.awaited = append(a.plan.awaited, n.missing...)
 	a.plan.copies = append(a.plan.copies, n.copies...)
 	for _, d := range n.parts {
 		a.counted[d.Short()] = true

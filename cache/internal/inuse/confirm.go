@@ -168,20 +168,12 @@ func (u *Tracker) head(ctx context.Context, req Request) error {
 	return err
 }
 
-// renew extends this member's permissions for the parts of an image that its owner has had confirmed. A replica arrives with the
-// permission of one repository only, so for others that share the layer, the layer's owner is asked.
-func (u *Tracker) renew(ctx context.Context, x *Record) {
+// renew extends this member's permissions for the parts of an image that its owner has had confirmed.
+func (u *Tracker) renew(x *Record) {
 	if x == nil || u.policy.ByCaller(x.Registry) {
 		return
 	}
 	if at := x.Confirmed.At; !at.IsZero() && !at.After(u.now().Add(time.Minute)) {
 		u.permissions.Access.Renew(x.Ref(), x.Stored.Parts, at)
-	}
-	for _, d := range x.Stored.Parts[x.Stored.Manifests:][:x.Stored.Blobs] {
-		blob := x.Ref().Blob(d)
-		isReplica := !u.owns(blob) && u.planner.roleFor(blob) != bystander && u.disk.Holds(d)
-		if isReplica && !u.permissions.Access.IsConfirmed(Request{Ref: blob}) {
-			_ = u.fetcher.Download(ctx, background(blob)) // the next confirmation tries again
-		}
 	}
 }

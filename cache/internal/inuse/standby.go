@@ -91,9 +91,9 @@ func (u *Tracker) awaitCalm(ctx context.Context) error {
 func (u *Tracker) fetchCopies(ctx context.Context) (isDone bool) {
 	began := time.Now()
 	isDone = true
-	copied := map[Digest]bool{}
-	defer u.shareCopies(ctx, copied)
-	for copies := range slices.Chunk(u.plan().copies, imagesAtOnce) {
+	p := u.plan()
+	defer u.shareArrivals(p)
+	for copies := range slices.Chunk(p.copies, imagesAtOnce) {
 		var q Question
 		for _, part := range copies {
 			q.Parts = append(q.Parts, part.Ref)
@@ -114,30 +114,24 @@ func (u *Tracker) fetchCopies(ctx context.Context) (isDone bool) {
 			if err := u.fetchCopy(ctx, part); err != nil {
 				u.log.Debug("cannot copy a part of an image in use", zap.Stringer("part", part.Ref), zap.Error(err))
 				isDone = false
-			} else {
-				copied[part.Digest] = true
 			}
 		}
 	}
 	return isDone
 }
 
-// shareCopies gets the permissions of all repositories that use some new copies.
-func (u *Tracker) shareCopies(ctx context.Context, copied map[Digest]bool) {
-	for _, x := range u.plan().records {
-		if len(copied) > 0 && slices.ContainsFunc(x.Stored.Parts, func(d Digest) bool { return copied[d] }) {
-			u.renew(ctx, x)
-		}
+// fetchPart gets the content of a part, or only the permission if it is stored already. That does not count as a use.
+func (u *Tracker) fetchPart(ctx context.Context, part Ref) error {
+	req := Request{Ref: part}.WithUrgency(content.Repair)
+	if part.Kind == content.KindBlob {
+		return u.fetcher.Download(ctx, req)
 	}
+	_, err := u.client.Find(ctx, req)
+	return err
 }
 
-func (u *Tracker) fetchCopy(ctx context.Context, part sizedRef) (err error) {
-	req := Request{Ref: part.Ref}.WithUrgency(content.Repair)
-	if part.Kind == content.KindBlob {
-		err = u.fetcher.Download(ctx, req)
-	} else {
-		_, err = u.client.Find(ctx, req)
-	}
+func (u *Tracker) fetchCopy(ctx context.Context, part sizedRef) error {
+	err := u.fetchPart(ctx, part.Ref)
 	if err == nil && !u.disk.Holds(part.Digest) {
 		return content.ErrNoRoom
 	}

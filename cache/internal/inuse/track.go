@@ -130,8 +130,9 @@ func (u *Tracker) track(ctx context.Context) {
 		}
 		u.interpretSightings(ctx)
 		u.records.prune(u.now())
+		var renewed map[Ref]bool
 		if u.disk.Scanned.Load() {
-			u.checkBacklog(ctx, all)
+			renewed = u.checkBacklog(ctx, all)
 		} else { // not all that is stored is known yet
 			u.RecheckAll()
 		}
@@ -139,6 +140,9 @@ func (u *Tracker) track(ctx context.Context) {
 		u.planner.Update(u.records.All(), u.now())
 		last = u.followPlan(last)
 		pause = max(settleTime, min(pausesPerWork*time.Since(began), time.Minute))
+		for name := range renewed { // after the plan, so that shareArrivals covers any part that is still missing
+			u.schedulePermissions(u.records.Find(name))
+		}
 	}
 }
 
@@ -157,6 +161,7 @@ func (u *Tracker) followPlan(before *plan) *plan {
 			u.mu.Unlock()
 		}
 	}
+	u.shareArrivals(before)
 	wake(u.completers.wake)
 	wake(u.confirmers.wake)
 	if len(p.copies) > 0 {
@@ -165,7 +170,8 @@ func (u *Tracker) followPlan(before *plan) *plan {
 	return p
 }
 
-func (u *Tracker) checkBacklog(ctx context.Context, all bool) {
+// checkBacklog works through the backlog, and returns the images whose permissions it has renewed.
+func (u *Tracker) checkBacklog(ctx context.Context, all bool) (renewed map[Ref]bool) {
 	u.mu.Lock()
 	todo := u.backlog
 	u.backlog = newBacklog()
@@ -186,7 +192,7 @@ func (u *Tracker) checkBacklog(ctx context.Context, all bool) {
 		u.check(ctx, records, changed)
 	}
 	for name := range todo.unrenewed {
-		u.renew(ctx, u.records.Find(name))
+		u.renew(u.records.Find(name))
 	}
 	for name := range todo.used { // a runtime's HEAD request reaches neither the layers nor the members that hold them
 		for _, d := range cmp.Or(u.records.Find(name), &Record{}).Stored.currentParts() {
@@ -196,6 +202,7 @@ func (u *Tracker) checkBacklog(ctx context.Context, all bool) {
 	for name := range todo.pulled { // nor does a pull that another member has served from its local copies
 		u.disk.EndProbation(cmp.Or(u.records.Find(name), &Record{}).Stored.currentParts())
 	}
+	return todo.unrenewed
 }
 
 // changedRecords returns the records whose images may consist of other parts now.

@@ -75,11 +75,13 @@ type Tracker struct {
 	wakeCopier  chan struct{}
 	completers  *lanes
 	confirmers  *lanes
+	permitters  *lanes
 
 	mu          sync.Mutex
 	backlog     backlog
 	tasks       map[Ref]task
 	unconfirmed map[Ref]backoff // by repository
+	unpermitted map[Ref]backoff // by image, see shared_parts.go
 }
 
 const (
@@ -99,6 +101,7 @@ func Open(h Host, o Options) *Tracker {
 		ended: bounded.NewLRU[Ref, time.Time](maxClients), pulls: map[clientRepo]*pull{},
 		wakeTracker: make(chan struct{}, 1), wakeCopier: make(chan struct{}, 1), completers: newLanes(), confirmers: newLanes(),
 		wasUnfit: bounded.NewCooldowns[Ref](maxSightings), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
+		permitters: newLanes(), unpermitted: map[Ref]backoff{},
 	}
 	u.placement, _ = o.Peers.(placement)
 	u.planner.placement = u.placement
@@ -129,6 +132,9 @@ func (u *Tracker) Start(ctx context.Context, client Client, background *sync.Wai
 			u.log.Error("cannot save the state that is needed in an outage: a restart would lose the latest changes", zap.Error(err))
 		})
 	})
+	if u.options.Peers != nil {
+		background.Go(func() { u.permitters.run(ctx, u.duePermissions, u.fetchPermissions) })
+	}
 	if u.placement != nil {
 		background.Go(func() { u.keepCopies(ctx) })
 	}

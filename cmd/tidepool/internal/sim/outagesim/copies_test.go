@@ -11,7 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// zonedSite is a cluster with upstream credentials, whose clients all use one member.
+// zonedSite is a cluster whose clients all use one member.
 type zonedSite struct {
 	*site
 	*agingtest.Site
@@ -19,6 +19,10 @@ type zonedSite struct {
 }
 
 func onZonedSite(t *testing.T, name string, members int, test func(*testing.T, *zonedSite)) {
+	onSiteWith(t, name, setup{members: members, credentials: true}, test)
+}
+
+func onSiteWith(t *testing.T, name string, s setup, test func(*testing.T, *zonedSite)) {
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}
@@ -26,15 +30,16 @@ func onZonedSite(t *testing.T, name string, members int, test func(*testing.T, *
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(func() { time.Sleep(time.Minute) }) // until the last connections have closed
-			const disk = 2 << 20
+			s.disk = 2 << 20
+			s.replicates = true
 			origin := origintest.New()
 			origin.RequireToken(origintest.TokenServer{})
 			origin.Account("site", "secret")
 			network := new(origintest.Net)
 			origintest.ServeIn(t, network, "hub.test:80", origin)
-			z := &zonedSite{site: newSite(t, network, setup{members: members, credentials: true, disk: disk, replicates: true})}
+			z := &zonedSite{site: newSite(t, network, s)}
 			defer z.close()
-			z.Site = &agingtest.Site{T: t, Origin: origin, Budget: disk, Private: true, Request: func(method, path string) int {
+			z.Site = &agingtest.Site{T: t, Origin: origin, Budget: s.disk, Private: s.credentials, Request: func(method, path string) int {
 				return z.running()[z.entry].request("10.3.0.1", containerd, method, path).Code
 			}}
 			test(t, z)

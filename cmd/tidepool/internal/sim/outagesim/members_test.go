@@ -25,11 +25,19 @@ func (c *site) setState(i int, state ...cluster.State) {
 		c.lastDeparture = time.Now()
 	}
 	c.version++
+	close(c.changed)
+	c.changed = make(chan struct{})
 	c.mu.Unlock()
 	for _, s := range c.running() {
 		s.router.Remotes.Keep(s.view().Members)
 		s.cache.InUse().RecheckAll()
 	}
+}
+
+func (c *site) nextChange() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changed
 }
 
 // crash stops members without a handover.

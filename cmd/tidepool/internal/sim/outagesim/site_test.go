@@ -38,6 +38,7 @@ type site struct {
 	dirs          []string
 	states        map[int]cluster.State // as all members see them
 	version       uint64                // of states
+	changed       chan struct{}         // closed and replaced with each version
 	lastDeparture time.Time
 }
 
@@ -70,7 +71,7 @@ type server struct {
 const registry = "docker.io"
 
 func newSite(t *testing.T, network *origintest.Net, s setup) *site {
-	c := &site{t: t, net: network, setup: s, states: map[int]cluster.State{}}
+	c := &site{t: t, net: network, setup: s, states: map[int]cluster.State{}, changed: make(chan struct{})}
 	for range s.members {
 		c.add()
 	}
@@ -121,7 +122,7 @@ func (c *site) start(i int) {
 	c.check(err)
 	remotes := &cluster.Remotes{Identity: id, Dial: c.net.DialContext, Traffic: &s.traffic, Zone: zoneOf(i)}
 	s.router = &cluster.Router{View: s.view, Next: s.registries, Remotes: remotes}
-	s.copies = &cluster.Copies{Router: s.router}
+	s.copies = &cluster.Copies{Router: s.router, Changed: c.nextChange}
 	yes := func() bool { return true }
 	o := cache.Options{
 		Dir: c.dirs[i], Disk: c.setup.disk, Memory: 1 << 20, ScrubRate: -1, FS: agingtest.SteadyDisk{}, Offline: s.registries.IsOffline,

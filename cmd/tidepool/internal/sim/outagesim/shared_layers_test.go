@@ -1,0 +1,110 @@
+package outagesim
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/agingtest"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// Once the members have stopped changing, every image has two copies, however many repositories share its layers or its manifest.
+func TestSharedContentHasTwoCopiesInEveryRepository(t *testing.T) {
+	for _, seed := range tunetest.Seeds(t, 40, 0, 1, 14, 17) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		s := setup{members: 2 + random.IntN(3), credentials: seed%2 == 0}
+		onSiteWith(t, fmt.Sprint("seed=", seed), s, func(t *testing.T, z *zonedSite) {
+			images := z.publishRelatives(random, 12)
+			z.Pull(images...)
+			check := func(after string) {
+				time.Sleep(5 * time.Minute)
+				if r := z.report(); r.Redundant != len(images) {
+					t.Fatalf("after %s, %d images are safe and %d have two copies, want all %d:%s", after, r.Safe, r.Redundant, len(images), z.gaps(images))
+				}
+			}
+			check("the pulls")
+			downloads := z.Origin.Count(origintest.Blob, origintest.GET) + z.Origin.Count(origintest.Manifest, origintest.GET)
+			for range random.IntN(3) {
+				check(z.changeAMember(random))
+			}
+			if n := z.Origin.Count(origintest.Blob, origintest.GET) + z.Origin.Count(origintest.Manifest, origintest.GET); n > downloads {
+				t.Errorf("the changes cost %d downloads from the registry, want none", n-downloads)
+			}
+			z.Origin.When().Status(http.StatusServiceUnavailable)
+			for range 3 {
+				check(z.changeAMember(random) + " in an outage")
+			}
+			z.crash(z.anyMember(random))
+			z.Pull(images...)
+		})
+	}
+}
+
+// publishRelatives returns n images in repositories of their own. They have three base layers between them, and some may be identical.
+func (z *zonedSite) publishRelatives(random *rand.Rand, n int) (images []agingtest.Image) {
+	versions := []int{2, 1 << 20}[random.IntN(2)]
+	family := random.Uint64()
+	for i := range n {
+		base := origintest.LayerVersion(family+random.Uint64N(3), 0, 80<<10)
+		top := origintest.LayerVersion(uint64(random.IntN(versions)), 0, 1<<10)
+		x := agingtest.Image{Image: origintest.ImageOf(base, top), Repo: fmt.Sprint("team/app", i), Tag: "1"}
+		if z.Private {
+			z.Origin.Private(x.Repo)
+		}
+		z.Origin.Put(x.Repo, x.Tag, x.Image)
+		images = append(images, x)
+	}
+	return images
+}
+
+// gaps describes the parts that their owner or their standby cannot serve.
+func (z *zonedSite) gaps(images []agingtest.Image) (text string) {
+	s := z.running()[0]
+	for _, x := range images {
+		parts := []content.Ref{{Registry: registry, Repo: x.Repo, Kind: content.KindManifest, Digest: x.Top.Digest}}
+		for _, blob := range x.Blobs {
+			parts = append(parts, parts[0].Blob(blob.Digest))
+		}
+		for i, hasTwo := range s.HaveTwoCopies(z.t.Context(), parts) {
+			if part := parts[i]; !hasTwo {
+				owners := s.view().Ring.Owners(cluster.KeyOf(part), 2)
+				text += fmt.Sprintf("\n%s %s belongs on %s and %s, and is on %s", part.Kind, part, owners[0].Name, owners[1].Name, z.holders(part.Digest))
+			}
+		}
+	}
+	return text
+}
+
+func (z *zonedSite) anyMember(random *rand.Rand) int {
+	return slices.Sorted(maps.Keys(z.states))[random.IntN(len(z.states))]
+}
+
+// changeAMember leaves at least two members, and returns what has happened.
+func (z *zonedSite) changeAMember(random *rand.Rand) string {
+	i := z.anyMember(random)
+	switch choice := random.IntN(4); {
+	case choice == 0 && len(z.states) > 2:
+		z.crash(i)
+		return "a crash"
+	case choice == 1 && len(z.states) > 2:
+		z.drain(i)
+		return "a departure"
+	case choice == 2:
+		for _, i := range slices.Sorted(maps.Keys(z.states)) {
+			z.drain(i)
+			z.add()
+			time.Sleep(time.Duration(5+random.IntN(60)) * time.Second)
+		}
+		return "a rollout with new disks"
+	}
+	z.add()
+	return "a join"
+}
