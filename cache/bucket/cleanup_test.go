@@ -176,7 +176,7 @@ func (p *person) work(steps int) {
 func TestCleanUpLosesNothing(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
-	for _, seed := range tunetest.Seeds(t, 200, 0, 1) {
+	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 80) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { cleanWhilePushing(t, seed) })
 		})
