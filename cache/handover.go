@@ -11,7 +11,7 @@ import (
 // This file is the cache's side of moving content to another member of a cluster.
 
 // Transferable is Inventory for a move. It includes content whose permission has expired, because that is still served in an outage, and
-// lists content once for each repository that it may be read from. Public content that is not in use is listed only once for each registry.
+// lists private content once for each repository that it may be read from, and public content once for each registry.
 func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 	var registries []string // for which the current object is listed
 	return c.inventory(skip, n, func(ref Ref, confirmed time.Time, isFirst bool) bool {
@@ -24,7 +24,7 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 		if c.policy.ByCaller(ref.Registry) || c.policy.InBucket(ref.Registry) {
 			return isFirst && c.policy.Unexpired(ref.Registry, confirmed)
 		}
-		if slices.Contains(registries, ref.Registry) && !c.inUse.HasPart(ref) {
+		if slices.Contains(registries, ref.Registry) {
 			return false
 		}
 		isServable := c.permissions.IsGranted(Request{Ref: ref}) || c.permissions.Refusals.WithinLimits(ref, confirmed)
@@ -35,15 +35,35 @@ func (c wiring) Transferable(skip, n int) (objects []StoredObject, more bool) {
 	})
 }
 
+// PublicInUse lists the stored parts of public images in use, once for each repository, the most important first.
+func (c wiring) PublicInUse() (objects []StoredObject) {
+	for _, ref := range c.inUse.StoredParts() {
+		req := Request{Ref: ref}
+		if c.policy.Private(ref.Registry) || !c.permissions.IsGranted(req) {
+			continue
+		}
+		size, isProven := c.permissions.Access.ProvenSize(ref.Registry, ref.Digest)
+		if confirmed := c.permissions.Access.ConfirmedAt(req); isProven && !confirmed.IsZero() {
+			objects = append(objects, StoredObject{Ref: ref, Size: size, Confirmed: confirmed})
+		}
+	}
+	return objects
+}
+
 // Lacks reports whether this cache needs the bytes of an object, or a permission for it, to serve it in an outage.
 func (c wiring) Lacks(ref Ref) bool {
 	outlastsOutage := !c.policy.ByCaller(ref.Registry) || c.policy.SavesGrants(ref.Registry)
-	isCached := !c.policy.Hosted(ref.Registry) && !c.permissions.IsPinned(Request{Ref: ref})
 	isUnconfirmed := outlastsOutage && !c.permissions.Access.IsConfirmed(Request{Ref: ref})
-	needsPermission := isUnconfirmed && (c.policy.Private(ref.Registry) || isCached && c.inUse.HasPart(ref))
+	isCached := !c.policy.Hosted(ref.Registry) && !c.permissions.IsPinned(Request{Ref: ref})
 	isProven := c.permissions.Access.IsProven(ref.Registry, ref.Digest) // the bytes may have come from another registry
 	needsProof := isCached && outlastsOutage && !isProven
-	return needsPermission || needsProof || !c.disk.Holds(ref.Digest)
+	switch {
+	case needsProof || !c.disk.Holds(ref.Digest):
+		return true
+	case c.policy.Private(ref.Registry):
+		return isUnconfirmed
+	}
+	return isUnconfirmed && isCached && c.inUse.HasPart(ref)
 }
 
 // Adopt calls fetch to store an object that another member gives up. The error is ErrNoRoom if that would displace the only copy of

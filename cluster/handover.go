@@ -33,6 +33,7 @@ func (c *Copies) HandOver(ctx context.Context) (accepted int, all bool) {
 		pass := c.handOverOnce(ctx, v, sentPins)
 		accepted += pass.accepted
 		if !pass.hasFailed && slices.EqualFunc(v.Ring.All(), c.Router.View().Ring.All(), sameMember) {
+			c.offerPermissions(ctx, v, nil, true)
 			return accepted, pushed && pass.refused == 0
 		}
 		patience := handoverPatience
@@ -67,6 +68,7 @@ func (c *Copies) handOverOnce(ctx context.Context, v *View, sentPins map[string]
 // mover is a store that moves content together with its permissions and its rank, as a cache.Cache does.
 type mover interface {
 	Transferable(skip, n int) (objects []cache.StoredObject, more bool)
+	PublicInUse() []cache.StoredObject
 	Lacks(cache.Ref) bool
 	Adopt(x cache.StoredObject, fetch func() error) error
 }
@@ -86,6 +88,34 @@ func (c *Copies) transferable(yield func([]cache.StoredObject) bool) {
 		}
 		if !more {
 			return
+		}
+	}
+}
+
+// offerPermissions follows a move, in which public content has taken along the permission of only one repository. It offers those of
+// the other images in use to the owners that have changed since an earlier ring. They come last and are not retried, because public
+// content is served in an outage even without them, although only after a request to the registry has failed.
+func (c *Copies) offerPermissions(ctx context.Context, v *View, before *Ring, urgent bool) {
+	store, ok := wiringOf(c.Store).(mover)
+	if !ok || before == v.Ring {
+		return
+	}
+	lists := map[Member][]cache.StoredObject{}
+	for _, x := range store.PublicInUse() {
+		for _, m := range without(c.ownersOf(v.Ring, x.Ref), v.Self) {
+			if !isAmong(c.ownersOf(before, x.Ref), m.Name) {
+				lists[m] = append(lists[m], x)
+			}
+		}
+	}
+	for m, list := range lists {
+		for batch := range slices.Chunk(list, maxObjects) {
+			if now := c.Router.View(); !urgent && (now == nil || now.Ring != v.Ring) {
+				return // the next rebalance must not wait
+			}
+			if result, lacks := c.offerTo(ctx, m, batch, urgent); result.accepted == 0 && len(lacks) > 0 { // it is full or unreachable
+				break
+			}
 		}
 	}
 }

@@ -98,6 +98,9 @@ func (c *Copies) rebalance(ctx context.Context, v *View, before *Ring) (pass out
 		c.count.repaired.Add(uint64(batch.accepted))
 		pass.add(batch)
 	}
+	if !pass.hasFailed {
+		c.offerPermissions(ctx, v, before, false)
+	}
 	return pass
 }
 

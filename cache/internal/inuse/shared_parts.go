@@ -15,9 +15,41 @@ import (
 // layers and promoted images, and for them the copy is useless in an outage. A part's owner and its standby therefore request the missing
 // permissions as they would for a pull: the standby from the owner, and the owner from the registry or, if that is down, from other members.
 
+// roundsBeforeRegistry is how many attempts an owner skips, which takes about a minute. A previous owner usually sends the permissions by then.
+const roundsBeforeRegistry = 3
+
+// StoredParts returns the parts of complete images that are stored here, once for each repository, the most important first.
+func (u *Tracker) StoredParts() (parts []Ref) {
+	if u == nil {
+		return nil
+	}
+	seen := map[Ref]bool{}
+	for _, x := range u.plan().records {
+		for _, part := range u.storedPartsOf(x) {
+			if !seen[part] {
+				seen[part] = true
+				parts = append(parts, part)
+			}
+		}
+	}
+	return parts
+}
+
+func (u *Tracker) storedPartsOf(x *Record) (parts []Ref) {
+	if u.options.Peers == nil || !x.isActive(u.now()) || u.policy.ByCaller(x.Registry) {
+		return nil
+	}
+	for i, d := range x.Stored.Parts[:x.Stored.Manifests+x.Stored.Blobs] {
+		if u.disk.Holds(d) {
+			parts = append(parts, x.Stored.entry(i).in(x.Ref()))
+		}
+	}
+	return parts
+}
+
 // schedulePermissions queues an image if this member lacks the permission for a part that it stores for the cluster.
 func (u *Tracker) schedulePermissions(x *Record) {
-	if len(u.unpermittedParts(x)) == 0 {
+	if !slices.ContainsFunc(u.storedPartsOf(x), u.lacksPermission) {
 		return
 	}
 	u.mu.Lock()
@@ -42,18 +74,6 @@ func (u *Tracker) shareArrivals(since *plan) {
 			u.schedulePermissions(x)
 		}
 	}
-}
-
-func (u *Tracker) unpermittedParts(x *Record) (parts []Ref) {
-	if u.options.Peers == nil || !x.isActive(u.now()) || u.policy.ByCaller(x.Registry) {
-		return nil
-	}
-	for i := range x.Stored.Manifests + x.Stored.Blobs {
-		if part := x.Stored.entry(i).in(x.Ref()); u.lacksPermission(part) {
-			parts = append(parts, part)
-		}
-	}
-	return parts
 }
 
 func (u *Tracker) lacksPermission(part Ref) bool {
@@ -90,7 +110,7 @@ func (u *Tracker) fetchPermissions(ctx context.Context, images []*Record) {
 		retry := u.unpermitted[name]
 		delete(u.unpermitted, name) // first, because further parts may arrive meanwhile
 		u.mu.Unlock()
-		if u.permit(ctx, u.records.Find(name)) {
+		if u.permit(ctx, u.records.Find(name), retry.failures >= roundsBeforeRegistry) {
 			continue
 		}
 		retry.fail(quietTime, lastRetry)
@@ -103,15 +123,23 @@ func (u *Tracker) fetchPermissions(ctx context.Context, images []*Record) {
 }
 
 // permit requests the missing permissions of an image, and reports whether nothing has to be tried again.
-func (u *Tracker) permit(ctx context.Context, x *Record) (isDone bool) {
-	for _, part := range u.unpermittedParts(x) {
-		if u.owns(part) {
+func (u *Tracker) permit(ctx context.Context, x *Record, mayAskRegistry bool) (isDone bool) {
+	isDone = true
+	for _, part := range u.storedPartsOf(x) {
+		switch {
+		case !u.lacksPermission(part):
+			continue
+		case u.owns(part) && !mayAskRegistry:
+			isDone = false
+			continue
+		case u.owns(part):
 			_ = system.Sleep(ctx, fetchPause) // the request reports a cancellation
 		}
-		if err := u.fetchPart(ctx, part); err != nil {
+		// In an outage, a request for public content succeeds even without a permission.
+		if err := u.fetchPart(ctx, part); !content.IsAbsent(err) && u.lacksPermission(part) {
 			u.log.Debug("cannot get the permission for a part of an image in use", zap.Stringer("part", part), zap.Error(err))
-			return content.IsAbsent(err)
+			return false
 		}
 	}
-	return len(u.unpermittedParts(x)) == 0 // in an outage, a request for public content succeeds even without a permission
+	return isDone
 }

@@ -48,6 +48,43 @@ func TestSharedContentHasTwoCopiesInEveryRepository(t *testing.T) {
 	}
 }
 
+func TestJoiningMemberGetsPermissionsWithoutTheRegistry(t *testing.T) {
+	onSiteWith(t, "", setup{members: 2}, func(t *testing.T, z *zonedSite) {
+		images := z.publishRelatives(rand.New(rand.NewPCG(1, 0)), 12)
+		z.Pull(images...)
+		time.Sleep(5 * time.Minute)
+		z.Origin.Forget()
+		for range 3 {
+			z.add()
+			time.Sleep(5 * time.Minute)
+		}
+		if n, r := z.Origin.Count(origintest.Blob), z.report(); n > 0 || r.Redundant != len(images) {
+			t.Errorf("%d images have two copies after %d requests for blobs, want all %d without any", r.Redundant, n, len(images))
+		}
+	})
+}
+
+// A handover may run out of time, so each only copy has to leave before the many permissions for a shared layer.
+func TestHandoverSendsContentBeforeFurtherPermissions(t *testing.T) {
+	onSiteWith(t, "", setup{members: 2}, func(t *testing.T, z *zonedSite) {
+		z.drain(1)
+		images := z.publishRelatives(rand.New(rand.NewPCG(1, 0)), 12)
+		z.Pull(images...)
+		time.Sleep(5 * time.Minute)
+		distinct := map[content.Digest]bool{}
+		for _, x := range images {
+			for _, part := range slices.Concat(x.Manifests, x.Blobs) {
+				distinct[part.Digest] = true
+			}
+		}
+		z.add()
+		z.setState(0, cluster.Draining)
+		if sent, all := z.servers[0].copies.HandOver(t.Context()); sent != len(distinct) || !all {
+			t.Errorf("the content took %d transfers (complete: %t), want one for each of the %d digests", sent, all, len(distinct))
+		}
+	})
+}
+
 // publishRelatives returns n images in repositories of their own. They have three base layers between them, and some may be identical.
 func (z *zonedSite) publishRelatives(random *rand.Rand, n int) (images []agingtest.Image) {
 	versions := []int{2, 1 << 20}[random.IntN(2)]
