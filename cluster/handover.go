@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/tidepool-oci/tidepool/cache"
 )
 
@@ -113,7 +115,8 @@ func (c *Copies) offerPermissions(ctx context.Context, v *View, before *Ring, ur
 			if now := c.Router.View(); !urgent && (now == nil || now.Ring != v.Ring) {
 				return // the next rebalance must not wait
 			}
-			if result, lacks := c.offerTo(ctx, m, batch, urgent); result.accepted == 0 && len(lacks) > 0 { // it is full or unreachable
+			if result, _ := c.offerTo(ctx, m, batch, offer{Hurry: urgent, onlyPermissions: true}); result.hasFailed {
+				orNop(c.Log).Info("a member did not get all permissions for shared layers, and will request them itself", zap.String("member", m.Name))
 				break
 			}
 		}

@@ -128,7 +128,7 @@ func (c *Copies) offer(ctx context.Context, v *View, before *Ring, objects []cac
 	}
 	missed := map[content.Digest]bool{}
 	for m, list := range lists {
-		own, lacks := c.offerTo(ctx, m, list, urgent)
+		own, lacks := c.offerTo(ctx, m, list, offer{Hurry: urgent})
 		result.add(own)
 		maps.Copy(missed, lacks)
 	}
@@ -152,9 +152,9 @@ func (c *Copies) ownersOf(r *Ring, ref content.Ref) []Member {
 func sameMember(a, b Member) bool { return a.Name == b.Name }
 
 // offerTo offers objects to one member and sends those that it lacks. It also returns those that it still lacks.
-func (c *Copies) offerTo(ctx context.Context, m Member, list []cache.StoredObject, urgent bool) (result outcome, lacks map[content.Digest]bool) {
+func (c *Copies) offerTo(ctx context.Context, m Member, list []cache.StoredObject, o offer) (result outcome, lacks map[content.Digest]bool) {
 	lacks = map[content.Digest]bool{}
-	o := offer{Hurry: urgent, Things: make([]transport.Object, len(list))}
+	o.Things = make([]transport.Object, len(list))
 	for i, x := range list {
 		o.Things[i] = c.docOf(x.Ref, x.Size)
 	}
@@ -181,10 +181,14 @@ func (c *Copies) offerTo(ctx context.Context, m Member, list []cache.StoredObjec
 	var transfers errgroup.Group
 	transfers.SetLimit(writers)
 	for _, i := range a.Lacks {
+		isHeld := slices.Contains(a.Held, i)
+		if o.onlyPermissions && !isHeld && list[i].Ref.Kind == content.KindBlob { // a manifest has another owner in each repository
+			continue
+		}
 		transfers.Go(func() error {
 			err := ctx.Err()
 			if err == nil {
-				err = c.replicate(ctx, m, o.Things[i], offer{Hurry: urgent, Confirmed: list[i].Confirmed})
+				err = c.replicate(ctx, m, o.Things[i], offer{Hurry: o.Hurry, Confirmed: list[i].Confirmed, onlyPermissions: isHeld})
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -34,12 +34,15 @@ type offer struct {
 	Hurry  bool               `json:"hurry,omitempty"` // the sender will leave soon, or has the only copy
 	// Confirmed is set when one object moves to a new owner: it says when the registry last allowed it.
 	Confirmed time.Time `json:"confirmed,omitzero"`
+
+	onlyPermissions bool // known only to the sender: no blob is to be transferred
 }
 
 type missingDoc struct {
 	Lacks   []int `json:"lacks"`             // indexes of the missing objects
 	Full    bool  `json:"full,omitempty"`    // more are missing, but there is no disk space
 	Refused []int `json:"refused,omitempty"` // their indexes; release 1.0.0 omits them
+	Held    []int `json:"held,omitempty"`    // those of Lacks that need only a permission; releases before 1.3.0 omit them
 }
 
 // named is a tag and its manifest.

@@ -202,7 +202,9 @@ func (c *Copies) replicate(ctx context.Context, to Member, x transport.Object, o
 		orNop(c.Log).Debug("not taken", zap.String("member", to.Name), zap.String("digest", x.Digest), zap.Error(err))
 		return err
 	}
-	c.count.bytes.Add(uint64(x.Size))
+	if !o.onlyPermissions {
+		c.count.bytes.Add(uint64(x.Size))
+	}
 	return nil
 }
 

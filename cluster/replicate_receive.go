@@ -126,7 +126,10 @@ func (t *CopyReceiver) offer(_ context.Context, body *json.Decoder) (any, error)
 			return nil, err
 		case !t.lacks(ref):
 			t.Store.Rank(ref.Digest, false) // this member owns it now
-		case o.Hurry || t.Store.Holds(ref.Digest) || t.Store.Room() > minFree:
+		case t.Store.Holds(ref.Digest):
+			a.Lacks = append(a.Lacks, i)
+			a.Held = append(a.Held, i)
+		case o.Hurry || t.Store.Room() > minFree:
 			a.Lacks = append(a.Lacks, i)
 		default:
 			a.Full = true

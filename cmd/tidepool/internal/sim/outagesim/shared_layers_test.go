@@ -71,9 +71,13 @@ func TestHandoverSendsContentBeforeFurtherPermissions(t *testing.T) {
 		images := z.publishRelatives(rand.New(rand.NewPCG(1, 0)), 12)
 		z.Pull(images...)
 		time.Sleep(5 * time.Minute)
+		var size int64
 		distinct := map[content.Digest]bool{}
 		for _, x := range images {
 			for _, part := range slices.Concat(x.Manifests, x.Blobs) {
+				if !distinct[part.Digest] {
+					size += part.Size
+				}
 				distinct[part.Digest] = true
 			}
 		}
@@ -81,6 +85,29 @@ func TestHandoverSendsContentBeforeFurtherPermissions(t *testing.T) {
 		z.setState(0, cluster.Draining)
 		if sent, all := z.servers[0].copies.HandOver(t.Context()); sent != len(distinct) || !all {
 			t.Errorf("the content took %d transfers (complete: %t), want one for each of the %d digests", sent, all, len(distinct))
+		}
+		if counted := z.servers[0].copies.Stats().Bytes; counted != uint64(size) {
+			t.Errorf("%d bytes count as copied, want the %d of the content", counted, size)
+		}
+	})
+}
+
+func TestRejectedLayerIsNotSentAgainForEachRepository(t *testing.T) {
+	onSiteWith(t, "", setup{members: 2}, func(t *testing.T, z *zonedSite) {
+		z.drain(1)
+		x := z.Publish("team/base", 1, 30)[0]
+		for i := range 10 {
+			x.Repo = fmt.Sprint("team/app", i)
+			z.Origin.Put(x.Repo, x.Tag, x.Image)
+			z.Pull(x)
+		}
+		time.Sleep(5 * time.Minute)
+		z.setup.disk /= 4
+		z.add()
+		z.setState(0, cluster.Draining)
+		z.servers[0].copies.HandOver(t.Context())
+		if rejected := z.servers[0].copies.Stats().Failed; rejected != 1 {
+			t.Errorf("%d transfers were rejected, want one for the layer that does not fit", rejected)
 		}
 	})
 }
