@@ -63,6 +63,7 @@ var waits = map[string]string{
 	"download.writeWindow":     "for readers to make room",
 	"inflight.Await":           "for memory, while it watches for transfers that have stalled",
 	"inuse.awaitCalm":          "for members that may be restarting",
+	"inuse.permit":             "between requests for different parts, to limit their rate",
 	"node.Close":               "for connections to end",
 	"ratelimit.awaitShare":     "for room in a client's share of the request rate",
 	"receiver.awaitFlights":    "for a layer that was just downloaded to be stored",

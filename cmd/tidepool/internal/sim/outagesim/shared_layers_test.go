@@ -138,7 +138,8 @@ func (z *zonedSite) gaps(images []agingtest.Image) (text string) {
 			parts = append(parts, parts[0].Blob(blob.Digest))
 		}
 		for i, hasTwo := range s.HaveTwoCopies(z.t.Context(), parts) {
-			if part := parts[i]; !hasTwo {
+			if !hasTwo {
+				part := parts[i]
 				owners := s.view().Ring.Owners(cluster.KeyOf(part), 2)
 				text += fmt.Sprintf("\n%s %s belongs on %s and %s, and is on %s", part.Kind, part, owners[0].Name, owners[1].Name, z.holders(part.Digest))
 			}
