@@ -77,7 +77,11 @@ func (c wiring) Adopt(x StoredObject, fetch func() error) error {
 		}
 	}
 	earlier := c.permissions.Access.ConfirmedAt(Request{Ref: x.Ref})
-	if err := fetch(); err != nil || x.Confirmed.IsZero() {
+	err := fetch()
+	if err == nil && c.Lacks(x.Ref) { // it has joined another repository's transfer too late for its own permission to be recorded
+		err = fetch()
+	}
+	if err != nil || x.Confirmed.IsZero() {
 		return err
 	}
 	c.permissions.Access.Backdate(x.Ref, earlier, x.Confirmed)
