@@ -338,11 +338,15 @@ func (r *Router) fetchOffered(ctx context.Context, v *View, q peerRequest) (a co
 	q.authorized = content.CallerOf(ctx) == cache.Member
 	q.isDown = content.RequestOf(ctx, q.ref).IsDown
 	if there && q.corruptRetries == 0 { // otherwise, it has just sent corrupt bytes
-		ask := r.askStored
-		if r.claims != nil && r.claims.protocol.Active() { // it may be pushed content, which some earlier versions forget after a refusal
-			ask = r.claims.askStored
+		switch {
+		case r.claims != nil && r.claims.protocol.Active(): // it may be pushed content, which some earlier versions forget after a refusal
+			a, err = r.claims.askStored(ctx, m, q)
+		case q.authorized:
+			a, err = askByOpening(q, func(q peerRequest) (content.Answer, error) { return r.askStored(ctx, m, q) })
+		default:
+			a, err = r.askStored(ctx, m, q)
 		}
-		if a, err = ask(ctx, m, q); err == nil {
+		if err == nil {
 			return a, true, nil
 		}
 	}

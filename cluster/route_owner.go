@@ -75,13 +75,21 @@ func (r *Router) askRegistryOrHolders(ctx context.Context, holders []Member, q p
 // over otherwise: the registry cannot renew their permissions, nor give one to a member that has just become the owner.
 func (r *Router) askDuringOutage(ctx context.Context, members []Member, q peerRequest) (content.Answer, error) {
 	q.isDown = true
+	return askByOpening(q, func(q peerRequest) (content.Answer, error) { return r.askAllStored(ctx, members, q) })
+}
+
+// askByOpening turns a request for a description into one for zero bytes. Only a request for content can be limited to what a member
+// has stored, and members accept no other kind on behalf of a client with its own credentials.
+func askByOpening(q peerRequest, ask func(peerRequest) (content.Answer, error)) (content.Answer, error) {
 	if !q.resolve {
-		return r.askAllStored(ctx, members, q)
+		return ask(q)
 	}
-	q.resolve, q.want = false, content.Want{} // none of its bytes
-	a, err := r.askAllStored(ctx, members, q)
+	q.resolve = false
+	q.want = content.Want{}
+	a, err := ask(q)
 	if err == nil {
-		err, a.Body = a.Body.Close(), nil
+		err = a.Body.Close()
+		a.Body = nil
 	}
 	return a, err
 }

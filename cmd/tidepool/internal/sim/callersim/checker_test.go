@@ -48,6 +48,7 @@ func TestOutageServesThePermittedAndNobodyWhoWasDenied(t *testing.T) {
 					w.work()
 					w.outage()
 				}
+				w.scaleDown()
 				if w.served == 0 || w.refused == 0 {
 					t.Errorf("outages served %d pulls and refused %d, want some of each", w.served, w.refused)
 				}
@@ -152,6 +153,19 @@ func (w *world) pullWhileUp(m *member, a access) {
 	}
 }
 
+// scaleDown removes half of the members after further pulls. Their handovers must change nothing about who gets what in an outage.
+func (w *world) scaleDown() {
+	w.work()
+	time.Sleep(settling)
+	if w.oneIn(2) {
+		w.origin.When().Status(http.StatusServiceUnavailable)
+	}
+	for range len(w.members) / 2 {
+		anyOf(w, w.running()).leave()
+	}
+	w.outage()
+}
+
 // outage has every client pull every image at every member. None of that may extend a permission.
 func (w *world) outage() {
 	rule := w.origin.When()
@@ -166,7 +180,7 @@ func (w *world) outage() {
 		})()
 	}
 	time.Sleep(time.Second)
-	for _, m := range w.members {
+	for _, m := range w.running() {
 		if w.oneIn(3) {
 			m.stop()
 			m.start()
@@ -178,7 +192,7 @@ func (w *world) outage() {
 		at, ok := w.granted[a]
 		return ok && now-at < accessIfDown
 	}
-	for _, m := range w.members {
+	for _, m := range w.running() {
 		for _, repo := range repos {
 			for _, user := range users {
 				a := access{user, repo}

@@ -28,10 +28,12 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
-// member is a real handler, cache, router, upstream client and list exchange. Instead of gossiping, it has a fixed view.
+// member is a real handler, cache, router, upstream client and list exchange. Instead of gossiping, it is given its view.
 type member struct {
 	*world
-	view          *cluster.View
+	name          string
+	view          atomic.Pointer[cluster.View]
+	copies        *cluster.Copies
 	dir           string
 	handler       *proxy.Handler
 	lists         atomic.Pointer[shared.Lists] // nil while it is stopped
@@ -54,14 +56,42 @@ func (w *world) startCluster(size int) {
 		name := fmt.Sprint("m", i)
 		all[name] = cluster.Member{Name: name, Addr: name + ":5002", State: cluster.Ready, Weight: 1}
 	}
-	ring := cluster.NewRing(slices.Collect(maps.Values(all)))
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		w.members = append(w.members, &member{world: w, dir: w.t.TempDir(), view: &cluster.View{Self: name, Ring: ring, Members: all, Version: 1}})
+		w.members = append(w.members, &member{world: w, dir: w.t.TempDir(), name: name})
 	}
+	w.announce(all, 1)
 	for _, m := range w.members {
 		m.start()
 		w.t.Cleanup(func() { m.stop() })
 	}
+}
+
+// announce gives every member a new view, as gossip would.
+func (w *world) announce(all map[string]cluster.Member, version uint64) {
+	ring := cluster.NewRing(slices.Collect(maps.Values(all)))
+	for _, m := range w.members {
+		m.view.Store(&cluster.View{Self: m.name, Ring: ring, Members: maps.Clone(all), Version: version})
+	}
+}
+
+// leave hands the member's content over, and stops it for good.
+func (m *member) leave() {
+	view := m.view.Load()
+	all := maps.Clone(view.Members)
+	self := all[m.name]
+	self.State = cluster.Draining
+	all[m.name] = self
+	m.announce(all, view.Version+1)
+	if _, isComplete := m.copies.HandOver(m.t.Context()); !isComplete {
+		m.t.Errorf("%s gave up after %d failed transfers, want a complete handover", m.name, m.copies.Stats().Failed)
+	}
+	m.stop()
+	delete(all, m.name)
+	m.announce(all, view.Version+2)
+}
+
+func (w *world) running() []*member {
+	return slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool { return m.lists.Load() == nil })
 }
 
 func (m *member) start() {
@@ -72,8 +102,7 @@ func (m *member) start() {
 	id, err := cluster.Identify(m.Self(), [][]byte{[]byte("a secret of sixteen bytes and more")})
 	must(t, err)
 	remotes := &cluster.Remotes{Identity: id, Dial: m.dial}
-	router := &cluster.Router{View: func() *cluster.View { return m.view }, Next: registries, Remotes: remotes,
-		Alone: func(string) bool { return true }}
+	router := &cluster.Router{View: m.view.Load, Next: registries, Remotes: remotes, Alone: func(string) bool { return true }}
 	store, err := cache.New(context.Background(), router, cache.Options{
 		Dir: m.dir, Disk: 64 << 20, Memory: 64 << 10, ScrubRate: -1, FS: agingtest.SteadyDisk{}, Keep: router.Keep, Owns: router.Owns,
 		Now:           func() time.Time { return time.Now().Add(time.Duration(m.skipped.Load())) },
@@ -89,7 +118,8 @@ func (m *member) start() {
 	m.lists.Store(lists)
 	listener, err := m.network.Listen(m.Self() + ":5002")
 	must(t, err)
-	peers := (&cluster.Peer{Store: store, Identity: id}).Server()
+	m.copies = &cluster.Copies{Router: router, Store: store}
+	peers := (&cluster.Peer{Store: store, Identity: id, Taker: &cluster.CopyReceiver{Store: store}}).Server()
 	go func() { _ = peers.ServeTLS(listener, "", "") }() // it runs until it is closed
 	m.stop = func() {
 		if m.lists.Swap(nil) != nil {
@@ -128,11 +158,11 @@ func (m *member) dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
-func (m *member) Self() string             { return m.view.Self }
+func (m *member) Self() string             { return m.name }
 func (m *member) Changed() <-chan struct{} { return nil }
 
 func (m *member) Others() []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(m.view.Members)), func(name string) bool { return name == m.Self() })
+	return slices.DeleteFunc(slices.Collect(maps.Keys(m.view.Load().Members)), func(name string) bool { return name == m.Self() })
 }
 
 func (m *member) Each(ctx context.Context, _ time.Duration, ask func(context.Context, string) error) (silent []string) {
