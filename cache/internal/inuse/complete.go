@@ -200,6 +200,7 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 	at := look{x.Ref().At(version), u.audienceOf(x)}
 	wasComplete := x.Stored.Complete == version && x.Stored.Platforms == string(at.audience)
 	fetched := map[Ref]bool{}
+	wasFetched := func(e Entry) bool { return fetched[e.in(at.image)] }
 	for {
 		s := u.inspect(ctx, []subject{{look: at, record: x}})[0]
 		switch {
@@ -217,8 +218,10 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 			return Problem{Reason: CompletionOff}
 		case u.plan().verdicts[x.Ref()] == noRoom:
 			return Problem{Reason: NoRoom}
-		case slices.ContainsFunc(s.missing, func(e Entry) bool { return fetched[e.in(at.image)] }):
+		case slices.ContainsFunc(s.missing, func(e Entry) bool { return wasFetched(e) && !slices.Contains(s.lapsed, e) }):
 			return Problem{Reason: NoRoom, Detail: "what was fetched could not be stored"}
+		case slices.ContainsFunc(s.lapsed, wasFetched): // in an outage, a request for public content succeeds even without a permission
+			return Problem{Reason: Unavailable, Detail: x.Registry + " has not confirmed a stored part for this repository", IsOfOnePart: true}
 		}
 		if err := u.client.Check(ctx, background(at.image)); err != nil {
 			return ProblemOf(err)

@@ -34,6 +34,7 @@ type state struct {
 	manifests, blobs []Entry // that it needs, as far as its manifests are there to tell
 	lists            []Entry // its referrers lists, by the digest of their content
 	missing          []Entry // a referrers list has the digest of its subject here
+	lapsed           []Entry // the missing parts that lack only a permission
 	isExposed        bool    // there is no room to protect a part
 	isLazy           bool    // a client reads a missing layer in ranges
 	needsDownload    bool    // a missing part lacks more than a permission
@@ -170,6 +171,9 @@ func (s *state) add(part Entry, found Holding, isCertain bool) bool {
 		s.isLazy = s.isLazy || found.Ranged
 		s.needsDownload = s.needsDownload || !found.Lapsed
 		s.isUncertain = s.isUncertain || !isCertain
+		if found.Lapsed {
+			s.lapsed = append(s.lapsed, part)
+		}
 	}
 	return true
 }

@@ -112,6 +112,30 @@ func TestRejectedLayerIsNotSentAgainForEachRepository(t *testing.T) {
 	})
 }
 
+// Public layers are served in an outage without their repository's permission, so waiting for one must not look like a lack of room.
+func TestImageThatOnlyLacksPermissionsStaysInUseInAnOutage(t *testing.T) {
+	for _, members := range []int{1, 3} {
+		onSiteWith(t, fmt.Sprint("members=", members), setup{members: members}, func(t *testing.T, z *zonedSite) {
+			x := z.Publish("team/base", 1, 5)[0]
+			z.Pull(x)
+			time.Sleep(5 * time.Minute)
+			x.Repo = "team/promoted"
+			z.Origin.Put(x.Repo, x.Tag, x.Image)
+			z.Request(http.MethodGet, "/v2/"+x.Repo+"/manifests/"+x.Tag) // by a node that has the layers
+			z.Origin.When().Status(http.StatusServiceUnavailable)
+			time.Sleep(time.Hour)
+			if r := z.report(); r.InUse != 2 || r.Reasons["no room"] > 0 {
+				t.Errorf("in the outage, %d images are in use (at risk: %v), want 2 that have room", r.InUse, r.Reasons)
+			}
+			z.Origin.Heal()
+			time.Sleep(2 * time.Hour)
+			if r := z.report(); r.Safe != 2 {
+				t.Errorf("after the outage, %d images are safe (at risk: %v), want 2", r.Safe, r.Reasons)
+			}
+		})
+	}
+}
+
 // publishRelatives returns n images in repositories of their own. They have three base layers between them, and some may be identical.
 func (z *zonedSite) publishRelatives(random *rand.Rand, n int) (images []agingtest.Image) {
 	versions := []int{2, 1 << 20}[random.IntN(2)]
