@@ -79,6 +79,25 @@ func deltaTo(t *testing.T, layer []byte, d content.Digest) []byte {
 	return delta.Bytes()
 }
 
+// damageFirstBlock flips a bit so that a delta yields none of its layer, because a site keeps the blocks that precede the damage. Which bit
+// does that depends on the Go release that compressed the layer.
+func damageFirstBlock(t *testing.T, delta []byte, layer origintest.Item) []byte {
+	t.Helper()
+	old := []cache.DeltaLayer{{ReaderAt: layerOf(versions()[0]).Content, Size: layerOf(versions()[0]).Size}}
+	for i := len(delta) / 2; i > 0; i = i * 9 / 10 {
+		damaged := slices.Clone(delta)
+		damaged[i] ^= 1
+		var rebuilt bytes.Buffer
+		err := cache.ApplyDelta(t.Context(), &rebuilt, bytes.NewReader(damaged), cache.DeltaTarget{Digest: layer.Digest, Size: layer.Size}, old)
+		t.Logf("with byte %d of %d damaged, the delta yields %d of %d bytes: %v", i, len(delta), rebuilt.Len(), layer.Size, err)
+		if err != nil && rebuilt.Len() == 0 {
+			return damaged
+		}
+	}
+	t.Fatal("every damaged delta yields a part of its layer, want one that yields nothing")
+	return nil
+}
+
 // sends answers with bytes, and with the digest of others.
 func sends(data, named []byte) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -93,8 +112,9 @@ func TestHostilePeer(t *testing.T) {
 	t.Parallel()
 	layer, other := layerOf(versions()[1]), layerOf(versions()[2])
 	good, ofOther := deltaTo(t, layer.Content.Bytes(), layer.Digest), deltaTo(t, other.Content.Bytes(), other.Digest)
-	flipped, half, huge := slices.Clone(good), good[:len(good)/2], make([]byte, 10<<20)
-	flipped[len(flipped)/2] ^= 1
+	flipped := damageFirstBlock(t, good, layer)
+	half := good[:len(good)/2]
+	huge := make([]byte, 10<<20)
 	afterHead := func(get http.HandlerFunc) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			map[string]http.HandlerFunc{http.MethodHead: sends(good, good), http.MethodGet: get}[r.Method](w, r)
