@@ -3,14 +3,12 @@ package inuse
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -200,7 +198,6 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 	at := look{x.Ref().At(version), u.audienceOf(x)}
 	wasComplete := x.Stored.Complete == version && x.Stored.Platforms == string(at.audience)
 	fetched := map[Ref]bool{}
-	wasFetched := func(e Entry) bool { return fetched[e.in(at.image)] }
 	for {
 		s := u.inspect(ctx, []subject{{look: at, record: x}})[0]
 		switch {
@@ -218,16 +215,17 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 			return Problem{Reason: CompletionOff}
 		case u.plan().verdicts[x.Ref()] == noRoom:
 			return Problem{Reason: NoRoom}
-		case slices.ContainsFunc(s.missing, func(e Entry) bool { return wasFetched(e) && !slices.Contains(s.lapsed, e) }):
+		case slices.ContainsFunc(s.missing, func(e Entry) bool { return fetched[e.in(at.image)] }):
 			return Problem{Reason: NoRoom, Detail: "what was fetched could not be stored"}
-		case slices.ContainsFunc(s.lapsed, wasFetched): // in an outage, a request for public content succeeds even without a permission
-			return Problem{Reason: Unavailable, Detail: x.Registry + " has not confirmed a stored part for this repository", IsOfOnePart: true}
 		}
 		if err := u.client.Check(ctx, background(at.image)); err != nil {
 			return ProblemOf(err)
 		}
 		if slices.ContainsFunc(s.missing, isDocument) {
 			s.missing = slices.DeleteFunc(s.missing, func(e Entry) bool { return !isDocument(e) })
+		} else { // downloads come first, because they matter more in an outage than permissions
+			downloads := slices.DeleteFunc(s.missing, func(e Entry) bool { return slices.Contains(s.lapsed, e) })
+			s.missing = append(downloads, s.lapsed...)
 		}
 		for _, part := range s.missing {
 			if !u.records.Find(x.Ref()).IsLive(u.now()) {
@@ -242,85 +240,4 @@ func (u *Tracker) fetchImage(ctx context.Context, x *Record, version Digest) Pro
 			}
 		}
 	}
-}
-
-// Order asks the owner of a part to fetch it.
-type Order struct {
-	Part Ref   `json:"part"`
-	Size int64 `json:"size"`
-	// WasEvicted says that the part belongs to an evicted one-off. Only members of release 1.0.0 send such orders.
-	WasEvicted bool `json:"was_evicted,omitempty"`
-}
-
-// order has a part fetched by its owner.
-func (u *Tracker) order(ctx context.Context, o Order) Problem {
-	if err := system.Sleep(ctx, fetchPause); err != nil {
-		return ProblemOf(err)
-	}
-	if !u.options.HasPulls(o.Part.Registry) {
-		return Problem{Reason: RateLimit}
-	}
-	if u.owns(o.Part) {
-		return u.fetch(ctx, o)
-	}
-	problem, err := u.options.Peers.Fetch(ctx, o)
-	if err != nil {
-		return Problem{Reason: MemberSilent, Detail: content.OneLine(err.Error())}
-	}
-	return problem
-}
-
-// Fetch carries out another member's order.
-func (u *Tracker) Fetch(ctx context.Context, o Order) Problem {
-	if err := o.Part.Check(); err != nil || o.Part.Mutable() || o.Size < 0 {
-		return Problem{Reason: Unavailable, Detail: "another member's request is invalid"}
-	}
-	return u.fetch(ctx, o)
-}
-
-// fetch gets a part if the plan has room for it, or the permission for it if it is stored already.
-func (u *Tracker) fetch(ctx context.Context, o Order) Problem {
-	switch u.admit(o) {
-	case noRoom:
-		return Problem{Reason: NoRoom}
-	case unplanned:
-		wake(u.wakeTracker)
-		return Problem{Reason: Pending}
-	}
-	if o.Part.Kind == content.KindBlob {
-		err := u.fetcher.Download(ctx, background(o.Part))
-		problem := ProblemOf(err)
-		problem.IsOfOnePart = problem.Reason == Unavailable && !affectsRegistry(err)
-		return problem
-	}
-	req := background(o.Part)
-	req.Reads = true
-	_, err := u.client.Find(ctx, req)
-	return ProblemOf(err)
-}
-
-// affectsRegistry reports whether an error applies to all of a registry's content. A registry that fails for several blobs soon has its circuit
-// opened, which is an OutageError.
-func affectsRegistry(err error) bool {
-	_, isOutage := errors.AsType[*content.OutageError](err)
-	return isOutage || errors.Is(err, content.ErrRefusing) || errors.Is(err, content.ErrOffline)
-}
-
-func (u *Tracker) admit(o Order) verdict {
-	p := u.plan()
-	sums := u.disk.Sums()
-	planned := p.missing[o.Part.Digest.Short()]
-	switch {
-	case u.disk.Holds(o.Part.Digest):
-		return keep
-	case o.WasEvicted && p.budget.isFull, o.Size > sums.Budget-sums.Pinned:
-		return noRoom
-	case o.Part.Kind != content.KindBlob:
-		return toFetch
-	case !u.disk.Scanned.Load():
-		return unplanned
-	case planned == unplanned && o.Size <= sums.Budget/2-sums.Used: // with so much free space there is no need to wait for the next plan
-		return toFetch
-	}
-	return planned
 }

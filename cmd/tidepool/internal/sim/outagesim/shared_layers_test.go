@@ -136,6 +136,37 @@ func TestImageThatOnlyLacksPermissionsStaysInUseInAnOutage(t *testing.T) {
 	}
 }
 
+// However long a repository takes to confirm stored layers, downloads are not held up, and the confirmations count once they arrive.
+func TestSlowPermissionsDoNotHoldUpCompletion(t *testing.T) {
+	for _, delay := range []time.Duration{25 * time.Second, 100 * time.Second} {
+		onSiteWith(t, delay.String(), setup{members: 1}, func(t *testing.T, z *zonedSite) {
+			var layers [][]byte
+			for seed := range uint64(4) {
+				layers = append(layers, origintest.LayerVersion(seed, 0, 1<<10))
+			}
+			base := agingtest.Image{Image: origintest.ImageOf(layers[:3]...), Repo: "team/base", Tag: "1"}
+			slow := agingtest.Image{Image: origintest.ImageOf(layers...), Repo: "team/slow", Tag: "1"}
+			z.Origin.Put(base.Repo, base.Tag, base.Image)
+			z.Origin.Put(slow.Repo, slow.Tag, slow.Image)
+			z.Pull(base)
+			z.Origin.When(origintest.Repo(slow.Repo), origintest.Blob, origintest.HEAD).Delay(delay)
+			for _, x := range append([]agingtest.Image{slow}, z.publishApps(10, 1)...) {
+				z.Request(http.MethodGet, "/v2/"+x.Repo+"/manifests/"+x.Tag)
+				time.Sleep(40 * time.Second)
+				for _, blob := range x.Blobs {
+					if len(z.holders(blob.Digest)) == 0 {
+						t.Fatalf("%s lacks %s after 40 seconds, want it stored", x.Repo, blob.Digest)
+					}
+				}
+			}
+			time.Sleep(time.Hour)
+			if r := z.report(); r.Safe != 12 {
+				t.Errorf("%d images are safe (at risk: %v), want all 12", r.Safe, r.AtRisk)
+			}
+		})
+	}
+}
+
 // publishRelatives returns n images in repositories of their own. They have three base layers between them, and some may be identical.
 func (z *zonedSite) publishRelatives(random *rand.Rand, n int) (images []agingtest.Image) {
 	versions := []int{2, 1 << 20}[random.IntN(2)]
