@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -52,26 +51,17 @@ func (u *Tracker) fetch(ctx context.Context, o Order) Problem {
 		wake(u.wakeTracker)
 		return Problem{Reason: Pending}
 	}
-	if u.isServedUnconfirmed(o.Part) {
-		return u.confirmPart(ctx, o.Part)
+	wasUnconfirmed := u.isServedUnconfirmed(o.Part)
+	problem := u.requestPart(ctx, o.Part)
+	if wasUnconfirmed && problem.Reason == "" && u.isServedUnconfirmed(o.Part) { // the request also succeeds if the registry is down or slow
+		return Problem{Reason: Unavailable, Detail: "the registry has not confirmed " + o.Part.String(), IsOfOnePart: true}
 	}
-	return u.requestPart(ctx, o.Part)
+	return problem
 }
 
 // isServedUnconfirmed reports whether a part lacks its repository's permission, but would be served in an outage, as public content is.
 func (u *Tracker) isServedUnconfirmed(part Ref) bool {
 	return u.Answer(Question{Parts: []Ref{part}})[0].Lapsed && u.permissions.ServesIfDown(Request{Ref: part})
-}
-
-// confirmPart gets the permission for such a part. That is not worth holding up other images, so a slow request continues in the background.
-func (u *Tracker) confirmPart(ctx context.Context, part Ref) Problem {
-	problem, _, err := u.confirming.Do(ctx, part, waiting.Limit, func(ctx context.Context) (Problem, error) {
-		return u.requestPart(ctx, part), nil
-	})
-	if err != nil || problem.Reason == "" && u.isServedUnconfirmed(part) { // the request also succeeds if the registry is down
-		return Problem{Reason: Unavailable, Detail: "the registry has not confirmed " + part.String(), IsOfOnePart: true}
-	}
-	return problem
 }
 
 func (u *Tracker) requestPart(ctx context.Context, part Ref) Problem {

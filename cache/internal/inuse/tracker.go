@@ -69,7 +69,6 @@ type Tracker struct {
 	pulls      map[clientRepo]*pull                   // used only by track
 	looks      merge.Group[look, state]
 	probes     waiting.Group[Ref, struct{}]
-	confirming waiting.Group[Ref, Problem]
 	reports    reports
 
 	wakeTracker chan struct{}
@@ -104,7 +103,6 @@ func Open(h Host, o Options) *Tracker {
 		wasUnfit: bounded.NewCooldowns[Ref](maxSightings), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
 		permitters: newLanes(), unpermitted: map[Ref]backoff{},
 	}
-	u.confirming.CallTimeout = fetch.LongestRequest
 	u.placement, _ = o.Peers.(placement)
 	u.planner.placement = u.placement
 	var err error
@@ -146,7 +144,6 @@ func (u *Tracker) Start(ctx context.Context, client Client, background *sync.Wai
 func (u *Tracker) Close() {
 	if u != nil {
 		u.probes.Close()
-		u.confirming.Close()
 		u.looks.Close()
 		u.reports.making.Close()
 	}

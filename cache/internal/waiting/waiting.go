@@ -65,6 +65,9 @@ func scopeOf(ctx context.Context) *Scope {
 	return nil
 }
 
+// HasPasses reports whether ctx belongs to a running Answer, which limits its waits.
+func HasPasses(ctx context.Context) bool { return scopeOf(ctx) != nil }
+
 // Answer runs the passes of a request. Within another call of Answer it calls pass only once, because the outer caller may have further
 // fallbacks, and repeats the whole request if it has none.
 func Answer(ctx context.Context, pass func(context.Context) error) error {
