@@ -41,6 +41,7 @@ func IsProvisional(ctx context.Context, err error) bool { return waiting.IsProvi
 func Commit(ctx context.Context) { waiting.Commit(ctx) }
 
 // WithoutLimit returns a context whose requests wait for as long as the source does, because the result of an outage is useless to them.
+// Limit still applies to the permission for stored content that would be served in an outage.
 func WithoutLimit(ctx context.Context) context.Context { return waiting.WithoutLimit(ctx) }
 
 // Hedge is for a source's fallback, because a source never sees the passes. It calls primary, and also calls fallback if primary is unreachable or

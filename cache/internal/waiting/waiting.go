@@ -115,7 +115,7 @@ func IsProvisional(ctx context.Context, err error) bool {
 }
 
 // WithoutLimit returns a context whose waits never give up, even in Answer. It is for work that outlives the request of ctx, and for
-// callers to whom the result of an outage is useless.
+// callers to whom the result of an outage is useless. A timeout that is passed to Group.Do still applies.
 func WithoutLimit(ctx context.Context) context.Context {
 	return context.WithValue(ctx, scopeKey{}, unlimited{})
 }

@@ -74,7 +74,7 @@ func (w *world) announce(all map[string]cluster.Member, version uint64) {
 	}
 }
 
-// leave hands the member's content over, and stops it for good.
+// leave hands the member's content over, and stops it permanently.
 func (m *member) leave() {
 	view := m.view.Load()
 	all := maps.Clone(view.Members)
