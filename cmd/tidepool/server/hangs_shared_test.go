@@ -1,0 +1,53 @@
+package server
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// In these tests, public content is stored from one repository, and another one hangs when it is asked to confirm that content.
+// Neither a mount nor a revalidation has a pull's time limit.
+
+// promote has team/base:1 pulled, and publishes the same image as team/app:1.
+func (s *wholeSite) promote() *origintest.Image {
+	image := s.hub.PutImage("team/base", "1", origintest.Spec{Seed: 1})
+	for _, w := range s.members {
+		w.pullsFrom("/v2/docker.io/team/base", image)
+	}
+	s.settle()
+	s.hub.Put("team/app", "1", image)
+	return image
+}
+
+func TestStoredLayerIsMountedFromHangingRepository(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startSite(t, siteSetup{members: 1, access: "shared", bucket: "none", pushes: true})
+		layer := s.promote().Blobs[0]
+		s.hub.When(origintest.Repo("team/app")).Hang()
+		w := s.members[0]
+		within(t, outageAnswerTime, "the mount", func() {
+			w.send(http.MethodPost, "/v2/apps.test/a/blobs/uploads/?from=docker.io/team/app&mount="+layer.Digest.String(), nil).is(t, http.StatusCreated)
+		})
+		w.get("/v2/apps.test/a/blobs/"+layer.Digest.String()).brings(t, layer.Content)
+	})
+}
+
+func TestTagMovesToStoredManifestWhoseConfirmationHangs(t *testing.T) {
+	inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {
+		w := s.members[0]
+		w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
+		image := s.promote()
+		s.hub.When(origintest.Repo("team/app"), origintest.Ref(image.Top.Digest.String())).Hang()
+		within(t, outageAnswerTime, "serving the new image", func() {
+			for range 300 {
+				if string(w.get(hubApp+"/manifests/1", asRuntime...).body) == string(image.Top.Content.Bytes()) {
+					return
+				}
+				time.Sleep(time.Second)
+			}
+		})
+	})
+}
