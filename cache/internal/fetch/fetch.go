@@ -70,7 +70,7 @@ type Fetcher struct {
 	manifests    *Merger
 	heads        waiting.Group[mergeKey, store.Found]
 	samples      waiting.Group[mergeKey, struct{}]
-	steps        waiting.Group[stepKey, struct{}]
+	lateConfirms waiting.Group[mergeKey, struct{}]
 	callerChecks waiting.Group[content.RequestKey, struct{}]
 
 	missing    bounded.Cooldowns[content.RequestKey]          // cached 404s
@@ -93,7 +93,7 @@ func New(o Options) *Fetcher {
 	}
 	f.heads.CallTimeout = LongestRequest
 	f.samples.CallTimeout = LongestRequest
-	f.steps.CallTimeout = LongestRequest
+	f.lateConfirms.CallTimeout = LongestRequest
 	f.callerChecks.CallTimeout = LongestRequest
 	f.Downloads = download.New(f, download.Options{Source: f, Disk: o.Store.Disk, Log: o.Log, Fill: o.Fill, ProvenRanges: o.ProvenRanges})
 	return f
@@ -104,7 +104,7 @@ func (f *Fetcher) Close() {
 	f.manifests.Close()
 	f.heads.Close()
 	f.samples.Close()
-	f.steps.Close()
+	f.lateConfirms.Close()
 	f.callerChecks.Close()
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -18,12 +19,12 @@ const SampleSize = 4 << 10
 var errNoProof = errors.New("the registry has not proven that it has this content")
 
 // prove requests a random sample of a stored blob from a registry that never sent these bytes.
-func (f *Fetcher) prove(ctx context.Context, req Request, size int64) error {
+func (f *Fetcher) prove(ctx context.Context, req Request, size int64, timeout time.Duration) error {
 	if req.Ref.Kind != content.KindBlob || size <= store.SmallBlob {
 		return errNoProof // small enough to download it instead
 	}
 	req = f.Mergeable(req)
-	_, _, err := f.samples.Do(ctx, mergeKeyOf(req), 0, func(ctx context.Context) (struct{}, error) {
+	_, _, err := f.samples.Do(ctx, mergeKeyOf(req), timeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, f.compareSample(ctx, req, size)
 	})
 	return err

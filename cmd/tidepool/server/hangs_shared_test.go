@@ -35,6 +35,20 @@ func TestStoredLayerIsMountedFromHangingRepository(t *testing.T) {
 	})
 }
 
+func TestOverdueConfirmationIsNotWaitedForAgain(t *testing.T) {
+	inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {
+		w := s.members[0]
+		w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
+		manifest := s.promote().Top
+		s.hub.When(origintest.Repo("team/app"), origintest.Ref(manifest.Digest.String())).Hang()
+		for _, w := range s.members {
+			w.get(hubApp+"/manifests/"+manifest.Digest.String(), asRuntime...).brings(t, manifest.Content)
+		}
+		time.Sleep(5 * time.Second)
+		w.get(hubApp+"/manifests/1", asRuntime...).brings(t, manifest.Content)
+	})
+}
+
 func TestTagMovesToStoredManifestWhoseConfirmationHangs(t *testing.T) {
 	inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {
 		w := s.members[0]
