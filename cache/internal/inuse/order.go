@@ -16,6 +16,10 @@ type Order struct {
 	WasEvicted bool `json:"was_evicted,omitempty"`
 }
 
+// unconfirmed is the owner's reply for a stored part whose permission has not arrived. It has no reason, so that members before 1.3.0
+// take it for a success: they stop at the first problem, and would never download the layers that follow.
+var unconfirmed = Problem{IsOfOnePart: true}
+
 // order has a part fetched by its owner.
 func (u *Tracker) order(ctx context.Context, o Order) Problem {
 	if err := system.Sleep(ctx, fetchPause); err != nil {
@@ -24,6 +28,15 @@ func (u *Tracker) order(ctx context.Context, o Order) Problem {
 	if !u.options.HasPulls(o.Part.Registry) {
 		return Problem{Reason: RateLimit}
 	}
+	problem := u.askOwner(ctx, o)
+	if problem == unconfirmed {
+		problem.Reason = Unavailable
+		problem.Detail = "the registry has not confirmed " + o.Part.String()
+	}
+	return problem
+}
+
+func (u *Tracker) askOwner(ctx context.Context, o Order) Problem {
 	if u.owns(o.Part) {
 		return u.fetch(ctx, o)
 	}
@@ -54,7 +67,7 @@ func (u *Tracker) fetch(ctx context.Context, o Order) Problem {
 	wasUnconfirmed := u.isServedUnconfirmed(o.Part)
 	problem := u.requestPart(ctx, o.Part)
 	if wasUnconfirmed && problem.Reason == "" && u.isServedUnconfirmed(o.Part) { // the request also succeeds if the registry is down or slow
-		return Problem{Reason: Unavailable, Detail: "the registry has not confirmed " + o.Part.String(), IsOfOnePart: true}
+		return unconfirmed
 	}
 	return problem
 }

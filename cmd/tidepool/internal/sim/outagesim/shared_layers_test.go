@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster"
@@ -165,6 +166,20 @@ func TestSlowPermissionsDoNotHoldUpCompletion(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A member before 1.3.0 orders an image's parts in the order of its manifest, and stops at the first reply that has a reason.
+func TestMissingPermissionDoesNotStopAnEarlierMember(t *testing.T) {
+	onSiteWith(t, "", setup{members: 1}, func(t *testing.T, z *zonedSite) {
+		x := z.Publish("team/base", 1, 5)[0]
+		z.Pull(x)
+		time.Sleep(time.Minute)
+		z.Origin.When(origintest.Repo("team/slow")).Hang()
+		part := content.Ref{Registry: registry, Repo: "team/slow"}.Blob(x.Blobs[0].Digest)
+		if reply := z.servers[0].cache.InUse().Fetch(t.Context(), cache.InUseOrder{Part: part}); reply.Reason != "" {
+			t.Errorf("the order for a stored public layer got %+v, want a reply without a reason", reply)
+		}
+	})
 }
 
 // publishRelatives returns n images in repositories of their own. They have three base layers between them, and some may be identical.
