@@ -327,6 +327,7 @@ func (c *Cleaner) keepContained(p *purge) {
 func (c *Cleaner) forgetNames(p *purge) {
 	if p.from == nil {
 		c.fetcher.ForgetMissing(p.scope)
+		c.access.EndEpoch(p.scope)
 	}
 	if p.from == nil && p.scope.Digest.IsZero() {
 		c.tags.Invalidate(p.scope, p.upTo)

@@ -2,7 +2,10 @@ package permission
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
@@ -24,10 +27,17 @@ type Access struct {
 
 	renewed  bounded.Cooldowns[content.RequestKey] // images whose parts were renewed a moment ago
 	revoking sync.Mutex                            // keeps a renewal from bringing back a record that was just revoked
+
+	epochs    simplelru.LRUCache[Ref, uint64] // by repository
+	lastEpoch atomic.Uint64
 }
 
 func newAccess(p *policy.Policy, s *store.Store) *Access {
-	return &Access{policy: p, db: s.Metadata, catalog: s.Catalog, renewed: bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize)}
+	return &Access{
+		policy: p, db: s.Metadata, catalog: s.Catalog,
+		renewed: bounded.NewCooldowns[content.RequestKey](bounded.DefaultSize),
+		epochs:  bounded.NewLRU[Ref, uint64](bounded.DefaultSize),
+	}
 }
 
 // IsConfirmed reports whether the registry has had the digest in the repository, however long ago.
@@ -155,10 +165,20 @@ func (a *Access) Delete(c Confirmation) { a.db.Put(accessKey(c.Ref, c.Caller), n
 // ForgetProof deletes a registry's proof that it has some content.
 func (a *Access) ForgetProof(registry string, d Digest) { a.db.Put(proofKey(registry, d), nil) }
 
+// Epoch returns a number that changes when the repository of ref is denied or purged.
+func (a *Access) Epoch(ref Ref) uint64 {
+	epoch, _ := a.epochs.Peek(ref.Repository())
+	return epoch
+}
+
+// EndEpoch marks the confirmations that are still in flight for the repository of ref as outdated.
+func (a *Access) EndEpoch(ref Ref) { a.epochs.Add(ref.Repository(), a.lastEpoch.Add(1)) }
+
 // revoke deletes a caller's confirmations in a repository that were given up to a time, except those of kept content.
 func (a *Access) revoke(req Request, upTo time.Time, kept map[Digest]bool) {
 	a.revoking.Lock()
 	defer a.revoking.Unlock()
+	a.EndEpoch(req.Ref)
 	var revoked []Confirmation
 	a.Each(req.Ref, func(c Confirmation) bool {
 		if c.Caller == req.Caller && !kept[c.Ref.Digest] && !c.At.After(upTo) {

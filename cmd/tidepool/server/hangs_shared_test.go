@@ -1,10 +1,13 @@
 package server
 
 import (
+	"context"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -64,4 +67,34 @@ func TestTagMovesToStoredManifestWhoseConfirmationHangs(t *testing.T) {
 			}
 		})
 	})
+}
+
+func TestLateConfirmationDoesNotOutlastDenialOrPurge(t *testing.T) {
+	for name, endPermissions := range map[string]func(*pool){
+		"denial": func(w *pool) { w.get(hubApp+"/manifests/2").is(w.t, http.StatusForbidden) },
+		"purge":  func(w *pool) { w.purged(admin.PurgeOrder{Images: []string{"docker.io/team/app:*"}}) },
+	} {
+		for _, members := range []int{1, 3} {
+			for _, delay := range []time.Duration{14 * time.Second, 28 * time.Second} {
+				bubble(t, fmt.Sprintf("%s/members=%d/%v", name, members, delay), func(t *testing.T) {
+					s := startSite(t, siteSetup{members: members, access: "shared", bucket: "none"})
+					w := s.members[0]
+					w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
+					layer := s.promote().Blobs[1]
+					s.hub.When(origintest.Repo("team/app"), origintest.Of(layer.Digest)).Once().Delay(delay)
+					w.get(hubApp+"/manifests/1", asRuntime...).is(t, http.StatusOK) // completion asks for the layer's permission
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+					defer cancel()
+					if s.hub.Await(ctx, 1, origintest.Repo("team/app"), origintest.Of(layer.Digest)) != nil {
+						t.Fatal("the layer's permission was not requested, want completion to request it")
+					}
+					time.Sleep(delay - 3*time.Second)
+					s.hub.When(origintest.Repo("team/app")).Status(http.StatusForbidden)
+					endPermissions(w)
+					time.Sleep(4 * time.Second)
+					w.get(hubApp+"/blobs/"+layer.Digest.String()).is(t, http.StatusForbidden)
+				})
+			}
+		}
+	}
 }
