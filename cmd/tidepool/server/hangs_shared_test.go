@@ -1,9 +1,9 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +13,8 @@ import (
 
 // In these tests, public content is stored from one repository, and another one hangs when it is asked to confirm that content.
 // Neither a mount nor a revalidation has a pull's time limit.
+
+const mountFromHubApp = "/v2/apps.test/a/blobs/uploads/?from=docker.io/team/app&mount="
 
 // promote has team/base:1 pulled, and publishes the same image as team/app:1.
 func (s *wholeSite) promote() *origintest.Image {
@@ -32,7 +34,7 @@ func TestStoredLayerIsMountedFromHangingRepository(t *testing.T) {
 		s.hub.When(origintest.Repo("team/app")).Hang()
 		w := s.members[0]
 		within(t, outageAnswerTime, "the mount", func() {
-			w.send(http.MethodPost, "/v2/apps.test/a/blobs/uploads/?from=docker.io/team/app&mount="+layer.Digest.String(), nil).is(t, http.StatusCreated)
+			w.send(http.MethodPost, mountFromHubApp+layer.Digest.String(), nil).is(t, http.StatusCreated)
 		})
 		w.get("/v2/apps.test/a/blobs/"+layer.Digest.String()).brings(t, layer.Content)
 	})
@@ -70,31 +72,30 @@ func TestTagMovesToStoredManifestWhoseConfirmationHangs(t *testing.T) {
 }
 
 func TestLateConfirmationDoesNotOutlastDenialOrPurge(t *testing.T) {
+	const refused = http.StatusNotFound // how an upstream that accepts pushes reports a denial
 	for name, endPermissions := range map[string]func(*pool){
-		"denial": func(w *pool) { w.get(hubApp+"/manifests/2").is(w.t, http.StatusForbidden) },
+		"denial": func(w *pool) { w.get(hubApp+"/manifests/1").is(w.t, refused) },
 		"purge":  func(w *pool) { w.purged(admin.PurgeOrder{Images: []string{"docker.io/team/app:*"}}) },
 	} {
-		for _, members := range []int{1, 3} {
-			for _, delay := range []time.Duration{14 * time.Second, 28 * time.Second} {
-				bubble(t, fmt.Sprintf("%s/members=%d/%v", name, members, delay), func(t *testing.T) {
-					s := startSite(t, siteSetup{members: members, access: "shared", bucket: "none"})
-					w := s.members[0]
-					w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))
-					layer := s.promote().Blobs[1]
-					s.hub.When(origintest.Repo("team/app"), origintest.Of(layer.Digest)).Once().Delay(delay)
-					w.get(hubApp+"/manifests/1", asRuntime...).is(t, http.StatusOK) // completion asks for the layer's permission
-					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-					defer cancel()
-					if s.hub.Await(ctx, 1, origintest.Repo("team/app"), origintest.Of(layer.Digest)) != nil {
-						t.Fatal("the layer's permission was not requested, want completion to request it")
-					}
-					time.Sleep(delay - 3*time.Second)
-					s.hub.When(origintest.Repo("team/app")).Status(http.StatusForbidden)
-					endPermissions(w)
-					time.Sleep(4 * time.Second)
-					w.get(hubApp+"/blobs/"+layer.Digest.String()).is(t, http.StatusForbidden)
-				})
-			}
+		for _, delay := range []time.Duration{5 * time.Second, 20 * time.Second} { // before and after the mount stops waiting
+			bubble(t, fmt.Sprintf("%s/%v", name, delay), func(t *testing.T) {
+				s := startSite(t, siteSetup{members: 1, access: "shared", bucket: "none", pushes: true})
+				w := s.members[0]
+				layer := s.promote().Blobs[1].Digest.String()
+				slow := s.hub.When(origintest.Repo("team/app"), origintest.Blob).Hang()
+				var mount sync.WaitGroup
+				mount.Go(func() { w.send(http.MethodPost, mountFromHubApp+layer, nil) })
+				time.Sleep(delay)
+				if slow.Seen() == 0 {
+					t.Error("the registry has seen no request, want one for the layer's permission")
+				}
+				s.hub.When(origintest.Repo("team/app")).Status(http.StatusForbidden)
+				endPermissions(w)
+				slow.Release()
+				mount.Wait()
+				w.settled()
+				w.get(hubApp+"/blobs/"+layer).is(t, refused)
+			})
 		}
 	}
 }
