@@ -224,10 +224,13 @@ func TestThrottledRegistry(t *testing.T) {
 			defer h.mu.Unlock()
 			took := h.last.Sub(began).Seconds()
 			used := float64(h.allowed) / (c.rate * took)
+			// A refusal rests on an estimate from the queue's length, which is too high if requests ahead expire unsent. At one request
+			// a second, the limiter's margin covers only two of those, so that case passes narrowly.
 			early := 0
 			for _, r := range k.refusals {
 				if came := h.passed[r.name]; came.After(r.asked) && came.Sub(r.asked) < hold {
 					early++
+					t.Logf("%s was requested at %v and refused with %d, but arrived %v later", r.name, r.asked.Sub(began), r.status, came.Sub(r.asked))
 				}
 			}
 			t.Logf("%d requests allowed in %.1f s, %.2f of what there is; %d refused by the registry, %d by us, %d of them too early, the longest wait %v",
