@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"sync"
 	"testing"
 
@@ -47,17 +48,52 @@ func (s *stock) pull(t *testing.T, members []*tidepool) {
 	all.Wait()
 }
 
-// once fails where anything was sent more than once, or more often than members that are well have excluded one another.
-func (s *stock) once(t *testing.T, when string, well []*tidepool) {
+// wantDownloads runs a phase of a test, during which the registry must send each blob want times. Each time that one of the
+// healthy members excludes another permits one more download.
+func (s *stock) wantDownloads(t *testing.T, want int, when string, healthy []*tidepool, phase func()) {
 	t.Helper()
-	excluded := exclusions(t, well...)
-	for _, img := range s.images {
-		for _, b := range img.Blobs {
-			if n := s.Sent(b.Digest).Most(); n < 1 || n > 1+excluded {
-				t.Errorf("%s: %s was sent %d times; excluded: %d", when, b.Digest, n, excluded)
-			}
+	sentBefore := s.downloads()
+	phase()
+	excluded := exclusions(t, healthy...) // including earlier ones, which may still be in effect
+	for digest, total := range s.downloads() {
+		if n := total - sentBefore[digest]; n < want || n > want+excluded {
+			t.Errorf("%s: %s was sent %d times, want %d; exclusions: %d", when, digest, n, want, excluded)
 		}
 	}
+}
+
+// downloads returns how often the registry has sent each blob, by its hexadecimal digest.
+func (s *stock) downloads() map[string]int {
+	sent := map[string]int{}
+	for _, img := range s.images {
+		for _, b := range img.Blobs {
+			sent[b.Digest.Hex()] = s.Sent(b.Digest).Most()
+		}
+	}
+	return sent
+}
+
+// isReplicated reports whether the members have sent their replicas. The totals include local copies and objects that were sent twice, so
+// it also looks for each blob on two disks.
+func (s *stock) isReplicated(t *testing.T, members []*tidepool) bool {
+	t.Helper()
+	var sent, stored int
+	holders := map[string]int{}
+	for _, p := range members {
+		n, m := copied(t, p)
+		sent += int(n)
+		stored += m
+		for _, file := range glob(t, filepath.Join(p.data, "store", "blobs", "*", "*", "*")) {
+			holders[filepath.Base(file)]++
+		}
+	}
+	for digest := range s.downloads() {
+		if holders[digest] < 2 {
+			return false
+		}
+	}
+	objects := 4 * len(s.images) // a manifest, its config and two layers each
+	return sent >= objects && stored >= 2*objects
 }
 
 // copied returns how many objects p has sent to other members, and how many it stores.
@@ -86,30 +122,26 @@ func TestClusterCopies(t *testing.T) {
 		t.Parallel()
 		s := newStock(8)
 		c := gather(t, 3, origintest.Serve(t, s.Origin).URL, "--replicas", "2")
-		s.pull(t, c.members)
-		eventually(t, "each object has two copies", func() bool {
-			const objects = 8 * 4 // a manifest, its config and two layers each
-			sent, stored := uint64(0), 0
-			for _, p := range c.members {
-				n, m := copied(t, p)
-				sent, stored = sent+n, stored+m
-			}
-			return sent >= objects && stored >= 2*objects // an object may be sent twice
+		s.wantDownloads(t, 1, "the first pull", c.members, func() {
+			s.pull(t, c.members)
+			eventually(t, "each object has two copies", func() bool { return s.isReplicated(t, c.members) })
 		})
-		c.members[0].Kill()
-		s.pull(t, c.members[1:])
-		c.settle(2)
-		s.pull(t, c.members[1:])
-		s.once(t, "one of three was killed", c.members[1:])
+		s.wantDownloads(t, 0, "one of three was killed", c.members[1:], func() {
+			c.members[0].Kill()
+			s.pull(t, c.members[1:])
+			c.settle(2)
+			s.pull(t, c.members[1:])
+		})
 	})
 	t.Run("leave", func(t *testing.T) {
 		t.Parallel()
 		s := newStock(8)
 		c := gather(t, 3, origintest.Serve(t, s.Origin).URL)
-		s.pull(t, c.members[:1])
-		c.members[0].stop(t)
-		c.settle(2)
-		s.pull(t, c.members[1:])
-		s.once(t, "one of three has left", c.members[1:])
+		s.wantDownloads(t, 1, "the first pull", c.members, func() { s.pull(t, c.members[:1]) })
+		s.wantDownloads(t, 0, "one of three has left", c.members[1:], func() {
+			c.members[0].stop(t)
+			c.settle(2)
+			s.pull(t, c.members[1:])
+		})
 	})
 }
