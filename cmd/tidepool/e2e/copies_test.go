@@ -16,6 +16,7 @@ import (
 type stock struct {
 	*origintest.Origin
 	images []*origintest.Image
+	budget int // downloads of each blob that the phases so far permit in total
 }
 
 func newStock(n int) *stock {
@@ -49,15 +50,22 @@ func (s *stock) pull(t *testing.T, members []*tidepool) {
 }
 
 // wantDownloads runs a phase of a test, during which the registry must send each blob want times. Each time that one of the
-// healthy members excludes another permits one more download.
+// healthy members excludes another permits one more download, in that phase or a later one.
 func (s *stock) wantDownloads(t *testing.T, want int, when string, healthy []*tidepool, phase func()) {
 	t.Helper()
 	sentBefore := s.downloads()
+	alreadyCounted := 0
+	if s.budget > 0 {
+		alreadyCounted = exclusions(t, healthy...)
+	}
 	phase()
 	excluded := exclusions(t, healthy...) // including earlier ones, which may still be in effect
+	s.budget += want + excluded - alreadyCounted
 	for digest, total := range s.downloads() {
 		if n := total - sentBefore[digest]; n < want || n > want+excluded {
 			t.Errorf("%s: %s was sent %d times, want %d; exclusions: %d", when, digest, n, want, excluded)
+		} else if total > s.budget {
+			t.Errorf("%s: %s was sent %d times in total, want at most %d", when, digest, total, s.budget)
 		}
 	}
 }
