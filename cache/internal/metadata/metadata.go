@@ -55,8 +55,12 @@ type DB struct {
 // their goroutines behind.
 type dbHandle struct {
 	db     *bbolt.DB
+	opened *os.File    // db's own descriptor
 	file   fs.FileInfo // nil: unknown
 	broken chan struct{}
+
+	overdueReads atomic.Int32
+	bypassing    sync.Mutex // see bypass
 }
 
 const (
@@ -270,38 +274,30 @@ func factSum(key, value []byte) uint32 {
 func (t *DB) Close() {
 	_ = t.Flush()
 	if b := t.handle.Swap(nil); b != nil {
+		b.bypassing.Lock()
+		defer b.bypassing.Unlock()
 		if err := recoverPanic(b.db.Close); err != nil {
 			t.log.Warn("cannot close the metadata database", zap.Error(err))
 		}
 	}
 }
 
-// view calls fn in a read transaction and returns its result.
-func view[T any](t *DB, fn func(*bbolt.Bucket) T) (v T, err error) {
-	answer := make(chan T, 1)
-	err = t.withDB(func(db *bbolt.DB) error {
-		return db.View(func(tx *bbolt.Tx) error {
-			if b := tx.Bucket(factsBucket); b != nil { // otherwise nothing was written yet
-				answer <- fn(b)
-			}
-			return nil
-		})
-	})
-	select {
-	case v = <-answer:
-	default:
-	}
-	return v, err
-}
-
-// withDB calls fn with the database. If the database turns out to be damaged, it is replaced.
+// withDB calls fn with the database, for at most one commit.
 func (t *DB) withDB(fn func(*bbolt.DB) error) error {
 	b := t.handle.Load()
 	if b == nil {
 		return errNoDatabase
 	}
 	done := make(chan error, 1)
-	go func() { done <- recoverPanic(func() error { return fn(b.db) }) }()
+	go func() {
+		b.awaitBypass()
+		done <- recoverPanic(func() error { return fn(b.db) })
+	}()
+	return t.await(b, done)
+}
+
+// await returns the result of a use of the database. If the database turns out to be damaged, it is replaced.
+func (t *DB) await(b *dbHandle, done <-chan error) error {
 	select {
 	case err := <-done:
 		if damaged(err) && t.handle.CompareAndSwap(b, nil) {

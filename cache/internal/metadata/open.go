@@ -30,14 +30,14 @@ func (t *DB) open() {
 	t.opening.Lock()
 	defer t.opening.Unlock()
 	for t.handle.Load() == nil && t.resets <= maxResets {
-		db, err := t.openFile(false)
+		h, err := t.openFile(false)
 		if errors.Is(err, syscall.EROFS) {
-			db, err = t.openFile(true)
+			h, err = t.openFile(true)
 		}
 		switch {
 		case err == nil:
-			file, _ := os.Lstat(t.path) // it only serves a warning
-			t.handle.Store(&dbHandle{db: db, file: file, broken: make(chan struct{})})
+			h.file, _ = os.Lstat(t.path) // it only serves a warning
+			t.handle.Store(h)
 			t.openError = ""
 		case damaged(err):
 			t.setAside(err)
@@ -77,25 +77,32 @@ func (t *DB) setAside(err error) {
 }
 
 // openFile opens the file.
-func (t *DB) openFile(readOnly bool) (db *bbolt.DB, err error) {
+func (t *DB) openFile(readOnly bool) (h *dbHandle, err error) {
 	err = recoverPanic(func() error {
 		err := checkFile(t.path)
 		if err == nil {
-			db, err = openBolt(t.path, readOnly)
+			h, err = openBolt(t.path, readOnly)
 		}
 		if err == nil {
-			db, err = t.compact(db)
+			h, err = t.compact(h)
 		}
 		return err
 	})
-	return db, err
+	return h, err
 }
 
-func openBolt(path string, readOnly bool) (*bbolt.DB, error) {
+func openBolt(path string, readOnly bool) (h *dbHandle, err error) {
+	h = &dbHandle{broken: make(chan struct{})}
+	open := func(name string, flag int, mode os.FileMode) (*os.File, error) {
+		file, err := os.OpenFile(name, flag, mode)
+		h.opened = file
+		return file, err
+	}
 	// The list of free pages must be written, which is bbolt's default; see checkFile.
-	return bbolt.Open(path, 0o600, &bbolt.Options{
-		Timeout: time.Second, FreelistType: bbolt.FreelistMapType, ReadOnly: readOnly,
+	h.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
+		Timeout: time.Second, FreelistType: bbolt.FreelistMapType, ReadOnly: readOnly, OpenFile: open,
 	})
+	return h, err
 }
 
 // checkFile refuses a file that bbolt cannot open safely. This is anything but a regular file, and a database without
@@ -132,28 +139,29 @@ func checkFile(path string) error {
 
 // compact copies a large and mostly empty database to a smaller file, and replaces the old one. If that fails, it changes
 // nothing.
-func (t *DB) compact(db *bbolt.DB) (*bbolt.DB, error) {
+func (t *DB) compact(h *dbHandle) (*dbHandle, error) {
+	db := h.db
 	fi, err := os.Stat(t.path)
 	free := int64(db.Stats().FreePageN) * int64(db.Info().PageSize)
 	if err != nil || fi.Size() <= t.compactSize || free <= fi.Size()/2 || db.IsReadOnly() {
-		return db, nil
+		return h, nil
 	}
 	path := t.path + ".new"
 	_ = os.RemoveAll(path)
 	defer func() { _ = os.RemoveAll(path) }() // if it does not replace the old one
 	small, err := openBolt(path, false)
 	if err != nil {
-		return db, nil
+		return h, nil
 	}
-	small.NoSync = true // one sync at the end is enough
+	small.db.NoSync = true // one sync at the end is enough
 	const step = 1 << 20
-	err = errors.Join(bbolt.Compact(small, db, step), small.Sync(), small.Close())
+	err = errors.Join(bbolt.Compact(small.db, db, step), small.db.Sync(), small.db.Close())
 	if err == nil {
 		err = os.Rename(path, t.path)
 	}
 	if err != nil {
 		t.log.Warn("cannot compact the metadata database", zap.Error(err))
-		return db, nil
+		return h, nil
 	}
 	_ = db.Close()
 	return openBolt(t.path, false)

@@ -1,0 +1,94 @@
+package metadata
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"reflect"
+	"sync"
+	"syscall"
+	"testing"
+
+	"go.etcd.io/bbolt"
+	"go.uber.org/zap"
+)
+
+// TestReadsBypassAStuckCommit holds bbolt's lock as a commit on a frozen file system does.
+func TestReadsBypassAStuckCommit(t *testing.T) {
+	path, facts := writtenDB(t, 500, 100)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	h := tab.handle.Load()
+	metalock := (*sync.Mutex)(reflect.ValueOf(h.db).Elem().FieldByName("metalock").Addr().UnsafePointer())
+	metalock.Lock()
+	defer metalock.Unlock()
+	within(t, "reading", func() {
+		if n, err := checkRecords(tab, facts); n != len(facts) || err != nil {
+			t.Errorf("read %d records with error %v, want all %d", n, err, len(facts))
+		}
+	})
+	if n := h.overdueReads.Load(); n != 1 {
+		t.Errorf("%d reads are stuck, want only the first", n)
+	}
+	other, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if err := syscall.Flock(int(other.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
+		t.Errorf("locking the file returned %v, want it still locked exclusively", err)
+	}
+}
+
+// TestBypassSeesOneCommit reads slowly while commits rewrite every record and grow the file.
+func TestBypassSeesOneCommit(t *testing.T) {
+	path, _ := writtenDB(t, 0, 0)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	h := tab.handle.Load()
+	h.db.NoSync = true // so that several commits fit into one read
+	commit := func(records int) {
+		for i := range records {
+			tab.Put(fmt.Sprintf("%0100d", i), fmt.Append(nil, records))
+		}
+		tab.Flush()
+	}
+	commit(1)
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		for records := 2; records <= 200; records++ {
+			commit(records)
+		}
+	}()
+	for isLast := false; !isLast; {
+		select {
+		case <-written:
+			isLast = true
+		default:
+		}
+		hasRun := false
+		err := h.bypass(func(tx *bbolt.Tx) error {
+			hasRun = true
+			return checkOneCommit(tx.Bucket(factsBucket))
+		})
+		if err != nil && (hasRun || isLast) { // it may decline while the file grows
+			<-written
+			t.Fatalf("%v, want the records of one commit", err)
+		}
+	}
+}
+
+// checkOneCommit checks repeatedly that every value is the number of records.
+func checkOneCommit(b *bbolt.Bucket) error {
+	want := fmt.Sprint(b.Stats().KeyN)
+	for range 100 {
+		c := b.Cursor()
+		for k, v := c.First(); k != nil; k, v = c.Next() {
+			if got := string(unseal(k, v)); got != want {
+				return fmt.Errorf("one of %s records is %q", want, got)
+			}
+		}
+	}
+	return nil
+}
