@@ -8,21 +8,28 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.etcd.io/bbolt"
 	"go.uber.org/zap"
 )
 
-// TestReadsBypassAStuckCommit holds bbolt's lock as a commit on a frozen file system does.
+// metalockOf returns the lock that bbolt holds while a commit is stuck on a frozen file system.
+func metalockOf(h *dbHandle) *sync.Mutex {
+	return (*sync.Mutex)(reflect.ValueOf(h.db).Elem().FieldByName("metalock").Addr().UnsafePointer())
+}
+
 func TestReadsBypassAStuckCommit(t *testing.T) {
 	path, facts := writtenDB(t, 500, 100)
 	tab := Open(path, zap.NewNop())
 	defer tab.Close()
 	h := tab.handle.Load()
-	metalock := (*sync.Mutex)(reflect.ValueOf(h.db).Elem().FieldByName("metalock").Addr().UnsafePointer())
+	metalock := metalockOf(h)
 	metalock.Lock()
 	defer metalock.Unlock()
 	within(t, "reading", func() {
+		tab.Scan("", func(string, []byte) bool { return true }) // first, so that the race detector sees an overdue scan
 		if n, err := checkRecords(tab, facts); n != len(facts) || err != nil {
 			t.Errorf("read %d records with error %v, want all %d", n, err, len(facts))
 		}
@@ -30,6 +37,7 @@ func TestReadsBypassAStuckCommit(t *testing.T) {
 	if n := h.overdueReads.Load(); n != 1 {
 		t.Errorf("%d reads are stuck, want only the first", n)
 	}
+	h.awaitBypass()
 	other, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
@@ -38,6 +46,35 @@ func TestReadsBypassAStuckCommit(t *testing.T) {
 	if err := syscall.Flock(int(other.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 		t.Errorf("locking the file returned %v, want it still locked exclusively", err)
 	}
+}
+
+func TestReadEndsWhenACommitGetsStuckDuringIt(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	metalock := metalockOf(tab.handle.Load())
+	defer metalock.Unlock()
+	within(t, "reading", func() {
+		if ok, err := view(tab, func(*bbolt.Bucket) bool { metalock.Lock(); return true }); !ok || err != nil {
+			t.Errorf("got %v and error %v, want the read's result", ok, err)
+		}
+	})
+}
+
+// The bypass serves one read at a time and delays commits, so a read that merely waits for the disk must not use it.
+func TestSlowReadIsNotOverdue(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	synctest.Test(t, func(t *testing.T) {
+		tab := Open(path, zap.NewNop())
+		defer tab.Close()
+		overdue, err := view(tab, func(*bbolt.Bucket) int32 {
+			time.Sleep(time.Minute)
+			return tab.handle.Load().overdueReads.Load()
+		})
+		if overdue != 0 || err != nil {
+			t.Errorf("%d reads are overdue, with error %v, want none", overdue, err)
+		}
+	})
 }
 
 // TestBypassSeesOneCommit reads slowly while commits rewrite every record and grow the file.
