@@ -72,8 +72,8 @@ func (p *pushHandler) handles(r *http.Request) bool {
 		return true
 	case http.MethodGet, http.MethodHead:
 		_, _, isUpload := cutUpload(r.URL.Path)
-		hasCatalog := len(p.Hosted) > 0 || fromMember(r)
-		return isUpload || hasCatalog && strings.HasSuffix(r.URL.Path, catalogPath)
+		isOwnCatalog := strings.HasSuffix(r.URL.Path, catalogPath) && (len(p.Hosted) > 0 || fromMember(r))
+		return isUpload || isOwnCatalog
 	}
 	return false
 }

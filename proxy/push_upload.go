@@ -22,10 +22,10 @@ const uploadsPath = "/blobs/uploads"
 
 // cutUpload splits the address of an upload. base is the path of its repository. id is "" for a new upload.
 func cutUpload(path string) (base, id string, ok bool) {
-	i := strings.LastIndex(path, uploadsPath)
-	if i < 0 {
+	if !strings.Contains(path, uploadsPath) { // every pull gets here, and LastIndex is much slower
 		return "", "", false
 	}
+	i := strings.LastIndex(path, uploadsPath)
 	id = path[i+len(uploadsPath):]
 	if id != "" && id[0] != '/' || strings.Count(id, "/") > 1 {
 		return "", "", false // a part of a repository's name
