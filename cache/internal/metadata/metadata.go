@@ -58,9 +58,11 @@ type dbHandle struct {
 	opened *os.File    // db's own descriptor
 	file   fs.FileInfo // nil: unknown
 	broken chan struct{}
+	damage chan error // from a read that nobody may be waiting for anymore; the next use acts on it
 
 	overdueReads atomic.Int32
 	bypassing    sync.Mutex // see bypass
+	lostFileLock bool       // another program locked the file during a bypass; guarded by bypassing
 }
 
 const (
@@ -273,7 +275,7 @@ func factSum(key, value []byte) uint32 {
 // Close writes the waiting records, if possible, and closes the database.
 func (t *DB) Close() {
 	_ = t.Flush()
-	if b := t.handle.Swap(nil); b != nil {
+	if b := t.handle.Swap(nil); b != nil && len(b.damage) == 0 { // a damaged database may never release its locks
 		b.bypassing.Lock()
 		defer b.bypassing.Unlock()
 		if err := recoverPanic(b.db.Close); err != nil {
@@ -297,18 +299,19 @@ func (t *DB) withDB(fn func(*bbolt.DB) error) error {
 }
 
 // await returns the result of a use of the database. If the database turns out to be damaged, it is replaced.
-func (t *DB) await(b *dbHandle, done <-chan error) error {
+func (t *DB) await(b *dbHandle, done <-chan error) (err error) {
 	select {
-	case err := <-done:
-		if damaged(err) && t.handle.CompareAndSwap(b, nil) {
-			close(b.broken)
-			t.setAside(err)
-			t.open()
-		}
-		return err
+	case err = <-done:
+	case err = <-b.damage:
 	case <-b.broken:
 		return errNoDatabase
 	}
+	if damaged(err) && t.handle.CompareAndSwap(b, nil) {
+		close(b.broken)
+		t.setAside(err)
+		t.open()
+	}
+	return err
 }
 
 // recoverPanic calls fn. If bbolt panics or causes a memory fault because of a damaged file, it returns an error.

@@ -92,7 +92,7 @@ func (t *DB) openFile(readOnly bool) (h *dbHandle, err error) {
 }
 
 func openBolt(path string, readOnly bool) (h *dbHandle, err error) {
-	h = &dbHandle{broken: make(chan struct{})}
+	h = &dbHandle{broken: make(chan struct{}), damage: make(chan error, 1)}
 	open := func(name string, flag int, mode os.FileMode) (*os.File, error) {
 		file, err := os.OpenFile(name, flag, mode)
 		h.opened = file

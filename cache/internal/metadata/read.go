@@ -63,6 +63,12 @@ func (h *dbHandle) read(done chan<- error, fn func(*bbolt.Tx) error) {
 	if !watchdog.Stop() {
 		h.overdueReads.Add(-1)
 	}
+	if damaged(err) {
+		select {
+		case h.damage <- err:
+		default:
+		}
+	}
 	if err != nil {
 		done <- err
 		return
@@ -76,8 +82,8 @@ func (h *dbHandle) read(done chan<- error, fn func(*bbolt.Tx) error) {
 func (h *dbHandle) bypass(fn func(*bbolt.Tx) error) error {
 	h.bypassing.Lock()
 	defer h.bypassing.Unlock()
-	if h.db.IsReadOnly() {
-		return errors.ErrUnsupported // no commit can be in the way
+	if h.db.IsReadOnly() || h.overdueReads.Load() == 0 {
+		return errors.New("no commit is in the way")
 	}
 	mapped, err := h.opened.Stat()
 	if err != nil {
@@ -88,7 +94,7 @@ func (h *dbHandle) bypass(fn func(*bbolt.Tx) error) error {
 	}
 	// A duplicate descriptor shares the file's lock instead of waiting for it. bbolt downgrades that lock, so it is restored afterwards.
 	reopen := func(string, int, os.FileMode) (*os.File, error) { return duplicate(h.opened) }
-	defer func() { _ = system.Lock(h.opened) }() // the data directory has its own lock too
+	defer h.restoreFileLock()
 	return recoverPanic(func() error {
 		db, err := bbolt.Open(h.opened.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: reopen})
 		if err != nil {
@@ -108,4 +114,9 @@ func (h *dbHandle) bypass(fn func(*bbolt.Tx) error) error {
 func (h *dbHandle) awaitBypass() {
 	h.bypassing.Lock()
 	defer h.bypassing.Unlock()
+	if h.lostFileLock {
+		h.restoreFileLock()
+	}
 }
+
+func (h *dbHandle) restoreFileLock() { h.lostFileLock = system.Lock(h.opened) != nil }

@@ -61,6 +61,48 @@ func TestReadEndsWhenACommitGetsStuckDuringIt(t *testing.T) {
 	})
 }
 
+func TestDamageFoundByABypassedReadReplacesTheFile(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	tab := Open(path, zap.NewNop())
+	h := tab.handle.Load()
+	within(t, "using the damaged database", func() {
+		defer tab.Close()
+		metalockOf(h).Lock()
+		tab.Get("first")
+		h.awaitBypass()
+		if err := os.Truncate(path, 0); err != nil {
+			t.Error(err)
+		}
+		metalockOf(h).Unlock()
+		h.damage <- <-h.damage // the stuck read has found it
+		tab.Get("second")
+		if err := checkUsable(tab); err != nil || tab.resets != 1 {
+			t.Errorf("got error %v after %d replacements, want a working database after one", err, tab.resets)
+		}
+	})
+}
+
+func TestFileLockReturnsAfterAnotherReader(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	other, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	flock := func(how int) error { return syscall.Flock(int(other.Fd()), how|syscall.LOCK_NB) }
+	h := tab.handle.Load()
+	h.overdueReads.Store(1)
+	err = h.bypass(func(*bbolt.Tx) error { return flock(syscall.LOCK_SH) })
+	if err := errors.Join(err, flock(syscall.LOCK_UN), checkUsable(tab)); err != nil {
+		t.Fatal(err)
+	}
+	if err := flock(syscall.LOCK_SH); !errors.Is(err, syscall.EWOULDBLOCK) {
+		t.Errorf("locking the file returned %v, want it locked again by the next commit", err)
+	}
+}
+
 // The bypass serves one read at a time and delays commits, so a read that merely waits for the disk must not use it.
 func TestSlowReadIsNotOverdue(t *testing.T) {
 	path, _ := writtenDB(t, 1, 100)
@@ -83,6 +125,7 @@ func TestBypassSeesOneCommit(t *testing.T) {
 	tab := Open(path, zap.NewNop())
 	defer tab.Close()
 	h := tab.handle.Load()
+	h.overdueReads.Store(1)
 	h.db.NoSync = true // so that several commits fit into one read
 	commit := func(records int) {
 		for i := range records {
