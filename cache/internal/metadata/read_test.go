@@ -103,6 +103,38 @@ func TestFileLockReturnsAfterAnotherReader(t *testing.T) {
 	}
 }
 
+func TestBypassLeavesAnEmptyFileAlone(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	h := tab.handle.Load()
+	h.overdueReads.Store(1)
+	if err := os.Truncate(path, 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.bypass(func(*bbolt.Tx) error { return nil }); err == nil {
+		t.Error("the bypass succeeded, want it to decline")
+	}
+	if data, err := os.ReadFile(path); len(data) != 0 || err != nil {
+		t.Errorf("the file has %d bytes, with error %v, want it still empty", len(data), err)
+	}
+}
+
+// Reads that are still queued for the bypass after a thaw must return to ordinary transactions, which run in parallel.
+func TestBypassDeclinesOnceNoReadIsOverdue(t *testing.T) {
+	path, _ := writtenDB(t, 1, 100)
+	tab := Open(path, zap.NewNop())
+	defer tab.Close()
+	h := tab.handle.Load()
+	for _, overdue := range []int32{1, 0} {
+		h.overdueReads.Store(overdue)
+		err := h.bypass(func(*bbolt.Tx) error { return nil })
+		if wantRead := overdue > 0; (err == nil) != wantRead {
+			t.Errorf("with %d overdue reads the bypass returned %v, want success to be %v", overdue, err, wantRead)
+		}
+	}
+}
+
 // The bypass serves one read at a time and delays commits, so a read that merely waits for the disk must not use it.
 func TestSlowReadIsNotOverdue(t *testing.T) {
 	path, _ := writtenDB(t, 1, 100)
