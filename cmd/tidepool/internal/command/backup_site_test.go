@@ -262,18 +262,29 @@ func awaitRetention(days int, sites ...*retaining) {
 			}
 		}
 	}
-	tick := tinyImage(0)
+	for skipped := time.Now(); days > 0 && time.Since(skipped) < listsFreshFor; {
+		awaitTagDeletion(sites) // these runs may still keep an image whose listing expired during the skipped days
+	}
 	for range 2 {
-		outdated := "tick-" + rand.Text()
-		for _, s := range sites {
-			for _, repo := range []string{byCount, byAge} {
-				s.push(repo, outdated, tick)
-				s.push(repo, "tick-newest", tick)
-			}
+		awaitTagDeletion(sites)
+	}
+}
+
+// listsFreshFor mirrors the constant in package inuse: for this long, by the real clock, retention reuses the lists that it read from a bucket.
+const listsFreshFor = time.Second
+
+// awaitTagDeletion pushes an outdated tag to all sites, and waits until retention has deleted it.
+func awaitTagDeletion(sites []*retaining) {
+	tick := tinyImage(0)
+	outdated := "tick-" + rand.Text()
+	for _, s := range sites {
+		for _, repo := range []string{byCount, byAge} {
+			s.push(repo, outdated, tick)
+			s.push(repo, "tick-newest", tick)
 		}
-		for _, s := range sites {
-			s.await("retention", func() bool { return !slices.Contains(append(s.tags(byCount), s.tags(byAge)...), outdated) })
-		}
+	}
+	for _, s := range sites {
+		s.await("retention", func() bool { return !slices.Contains(append(s.tags(byCount), s.tags(byAge)...), outdated) })
 	}
 }
 
