@@ -56,6 +56,7 @@ func _(v *bucket.Bucket)                                   { _ = v.Send }
 func _(v *bucket.Bucket) func() bucket.State               { return v.State }
 func _(v *bucket.Bucket) func(folder string) *bucket.Texts { return v.Texts }
 func _(v *bucket.Bucket) func(ctx context.Context)         { return v.Watch }
+func _(v *bucket.Bucket) func() any                        { return v.Wiring }
 
 var _ bucket.Cached
 

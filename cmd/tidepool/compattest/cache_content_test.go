@@ -235,6 +235,7 @@ var _ func() *content.ReferrerList = content.NewReferrerList
 
 const _ = content.NewerRecalled
 const _ = content.NewerUnavailable
+const _ = content.NewerUnsigned
 const _ = content.NewerWaits
 
 var _ func(layer content.Ref) error = content.NoDelta
@@ -308,6 +309,8 @@ func _(v content.Cause) content.Cause                { return content.Reason{Cau
 func _(v content.Digest) content.Digest              { return content.Reason{Newest: v}.Newest }
 func _(v time.Time) time.Time                        { return content.Reason{Time: v}.Time }
 func _(v string) string                              { return content.Reason{Detail: v}.Detail }
+func _(v string) string                              { return content.Reason{Rejected: v}.Rejected }
+func _(v bool) bool                                  { return content.Reason{Early: v}.Early }
 func _(v *content.Reason) func(c content.Cause) bool { return v.Is }
 func _(v *content.Reason) func() bool                { return v.IsVanished }
 
@@ -403,6 +406,7 @@ func _(v string) string                   { return content.Requester{Share: v}.S
 func _(v bool) bool                       { return content.Requester{Bulk: v}.Bulk }
 func _(v bool) bool                       { return content.Requester{Runs: v}.Runs }
 func _(v content.Purpose) content.Purpose { return content.Requester{Purpose: v}.Purpose }
+func _(v bool) bool                       { return content.Requester{Prefetches: v}.Prefetches }
 
 var _ func(ctx context.Context) content.Requester = content.RequesterOf
 

@@ -5,6 +5,7 @@ import (
 	x509 "crypto/x509"
 	textfile "github.com/tidepool-oci/tidepool/cache/textfile"
 	io "io"
+	time "time"
 )
 
 var _ func(file string) (*x509.CertPool, error) = textfile.Authorities
@@ -17,9 +18,12 @@ func _(v int) int                       { return textfile.Error{Line: v}.Line }
 func _(v string) string                 { return textfile.Error{What: v}.What }
 func _(v *textfile.Error) func() string { return v.Error }
 
+var _ func() (names []string) = textfile.Hanging
 var _ func(b []byte) []byte = textfile.PEM
 var _ func(r io.Reader, most int64) ([]byte, error) = textfile.ReadAll
 var _ func(name string, most int64) ([]byte, error) = textfile.ReadFile
+var _ func(name string, most int64) (content []byte, modified time.Time, err error) = textfile.ReadLatest
+var _ func(name string) ([]byte, error) = textfile.ReadSecret
 var _ func(b []byte) string = textfile.Secret
 var _ textfile.TooLarge
 

@@ -171,6 +171,7 @@ func _(v int64) int64                         { return cluster.Doing{Busy: v}.Bu
 func _(v int64) int64                         { return cluster.Doing{Disk: v}.Disk }
 func _(v int64) int64                         { return cluster.Doing{Budget: v}.Budget }
 func _(v time.Time) time.Time                 { return cluster.Doing{Now: v}.Now }
+func _(v string) string                       { return cluster.Doing{DiskError: v}.DiskError }
 func _(v string) string                       { return cluster.Doing{Offline: v}.Offline }
 func _(v []cluster.Rollout) []cluster.Rollout { return cluster.Doing{Rollouts: v}.Rollouts }
 

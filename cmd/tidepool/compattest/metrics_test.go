@@ -211,6 +211,8 @@ var _ metrics.TrafficRow
 func _(v string) string           { return metrics.TrafficRow{Name: v}.Name }
 func _(v metrics.Sum) metrics.Sum { return metrics.TrafficRow{Saved: v}.Saved }
 func _(v uint64) uint64           { return metrics.TrafficRow{Spent: v}.Spent }
+func _(v uint64) uint64           { return metrics.TrafficRow{Served: v}.Served }
+func _(v uint64) uint64           { return metrics.TrafficRow{Downloaded: v}.Downloaded }
 
 var _ metrics.Upstream
 

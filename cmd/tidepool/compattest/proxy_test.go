@@ -11,6 +11,7 @@ import (
 	zap "go.uber.org/zap"
 	net "net"
 	http "net/http"
+	netip "net/netip"
 	time "time"
 )
 
@@ -92,6 +93,7 @@ func _(v func(proxy.Exchange)) func(proxy.Exchange)                   { return p
 func _(v *proxy.Handler) func(w http.ResponseWriter, r *http.Request) { return v.ServeHTTP }
 
 var _ func(l net.Listener, perClient int, log *zap.Logger) net.Listener = proxy.Limit
+var _ func(l net.Listener, perClient int, isExempt func(netip.Addr) bool, log *zap.Logger) net.Listener = proxy.LimitExcept
 var _ func(ctx context.Context, network string, addr string) (net.Listener, error) = proxy.Listen
 var _ proxy.LoginMapper
 

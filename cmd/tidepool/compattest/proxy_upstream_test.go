@@ -295,6 +295,7 @@ func _(v []upstream.EndpointStats) []upstream.EndpointStats {
 	return upstream.Stats{Endpoints: v}.Endpoints
 }
 func _(v []string) []string { return upstream.Stats{Refused: v}.Refused }
+func _(v string) string     { return upstream.Stats{CredentialsError: v}.CredentialsError }
 
 var _ upstream.Timeouts
 
