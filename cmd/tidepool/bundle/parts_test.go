@@ -16,7 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // load reads yaml as a file called c.yaml in a directory of its own.

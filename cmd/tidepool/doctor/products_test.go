@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/habits"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // TestConnectionsPerClient checks that connections_per_client limits the connections of one address, unless it is 0 or

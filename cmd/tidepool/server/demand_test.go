@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/agingtest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/agingtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -3,7 +3,7 @@ package server
 import (
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // TestFault has a case for each single fault of a client, a registry or the disk that a tidepool must survive.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

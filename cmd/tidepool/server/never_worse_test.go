@@ -13,7 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// These are examples of the promise that internal/sim/pullsim checks at random.
+// These are examples of the promise that internal/test/sim/pullsim checks at random.
 
 var withoutLogin = origintest.Where(func(r *origintest.Request) bool { return !r.Authorized() })
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/sim/habits"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/habits"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )

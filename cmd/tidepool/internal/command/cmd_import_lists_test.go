@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/command/transfer"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/command/monitor"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/timings"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/testenv"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // TestCollectAt checks that much memory in use does not bring several times as much garbage.

@@ -1,3 +1,0 @@
-package containerdtest
-
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

@@ -1,6 +1,0 @@
-// Package repotest checks the repository as a whole: imports, style, security advisories and the files for deployment. It links no server,
-// so its tests build quickly.
-package repotest
-
-// repoRoot is the top of the repository, relative to this package.
-const repoRoot = "../../../../"

@@ -1,0 +1,6 @@
+// Package repo checks the repository as a whole: imports, style, security advisories and the files for deployment. It links no server,
+// so its tests build quickly.
+package repo
+
+// repoRoot is the top of the repository, relative to this package.
+const repoRoot = "../../../../../"
