@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"crypto/ecdsa"
@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // office issues certificates, like a site's own CA.
@@ -56,14 +56,14 @@ func (o *office) make(template, by *x509.Certificate, with *ecdsa.PrivateKey) (*
 var forBoth = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 
 // files writes a certificate for names into a directory.
-func (o *office) files(dir string, uses []x509.ExtKeyUsage, names ...string) cluster.TLSFiles {
+func (o *office) files(dir string, uses []x509.ExtKeyUsage, names ...string) membership.TLSFiles {
 	o.t.Helper()
 	cert, key := o.make(&x509.Certificate{DNSNames: names, ExtKeyUsage: uses}, o.ca, o.key)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	p := cluster.TLSFiles{Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"), CA: filepath.Join(dir, "ca")}
+	p := membership.TLSFiles{Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"), CA: filepath.Join(dir, "ca")}
 	for file, block := range map[string]pem.Block{
 		p.Cert: {Type: "CERTIFICATE", Bytes: cert.Raw}, p.Key: {Type: "PRIVATE KEY", Bytes: der}, p.CA: {Type: "CERTIFICATE", Bytes: o.ca.Raw},
 	} {
@@ -74,9 +74,9 @@ func (o *office) files(dir string, uses []x509.ExtKeyUsage, names ...string) clu
 	return p
 }
 
-func given(t *testing.T, name string, p cluster.TLSFiles) *cluster.Identity {
+func given(t *testing.T, name string, p membership.TLSFiles) *membership.Identity {
 	t.Helper()
-	id, err := cluster.IdentifyBy(name, p)
+	id, err := membership.IdentifyBy(name, p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,14 +104,14 @@ func TestPapers(t *testing.T) {
 			t.Errorf("%s is believed", name)
 		}
 	}
-	for say, p := range map[string]cluster.TLSFiles{
+	for say, p := range map[string]membership.TLSFiles{
 		"this member's name is":  site.files(t.TempDir(), forBoth, "b"),
 		"no DNS name":            site.files(t.TempDir(), forBoth),
 		"valid for servers":      site.files(t.TempDir(), forBoth[:1], "a"),
 		"no such file":           {Cert: "/nowhere", Key: "/nowhere", CA: "/nowhere"},
 		"is not valid in a cert": site.files(t.TempDir(), forBoth, "A B"),
 	} {
-		if _, err := cluster.IdentifyBy("a", p); err == nil || !strings.Contains(err.Error(), say) {
+		if _, err := membership.IdentifyBy("a", p); err == nil || !strings.Contains(err.Error(), say) {
 			t.Errorf("%v, want %q", err, say)
 		}
 	}

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 func secrets(s ...string) [][]byte {
@@ -25,9 +25,9 @@ func secrets(s ...string) [][]byte {
 	return all
 }
 
-func identify(t *testing.T, name string, s ...string) *cluster.Identity {
+func identify(t *testing.T, name string, s ...string) *membership.Identity {
 	t.Helper()
-	id, err := cluster.Identify(name, secrets(s...))
+	id, err := membership.Identify(name, secrets(s...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,10 +93,10 @@ func TestMembersKnowEachOther(t *testing.T) {
 	if saw.Version != tls.VersionTLS13 || saw.NegotiatedProtocol != "h2" {
 		t.Errorf("version %x, protocol %q", saw.Version, saw.NegotiatedProtocol)
 	}
-	if _, err := a.Member(nil); !errors.Is(err, cluster.ErrStranger) {
+	if _, err := a.Member(nil); !errors.Is(err, membership.ErrStranger) {
 		t.Errorf("without TLS: %v", err)
 	}
-	if _, err := a.Member(&tls.ConnectionState{PeerCertificates: seen.PeerCertificates}); !errors.Is(err, cluster.ErrStranger) {
+	if _, err := a.Member(&tls.ConnectionState{PeerCertificates: seen.PeerCertificates}); !errors.Is(err, membership.ErrStranger) {
 		t.Errorf("with a certificate that nobody verified: %v", err)
 	}
 }
@@ -168,7 +168,7 @@ func TestIdentitiesFollowTheSecrets(t *testing.T) {
 	server := a.Server() // created once, as for the listener
 	first, _, _ := meet(t, server, b.Client("a"))
 	for i, step := range [][][]byte{secrets(secretA, secretB), secrets(secretB, secretA), secrets(secretB)} {
-		for _, id := range []*cluster.Identity{b, a} {
+		for _, id := range []*membership.Identity{b, a} {
 			if err := id.Follow(step); err != nil {
 				t.Fatal(err)
 			}
@@ -180,7 +180,7 @@ func TestIdentitiesFollowTheSecrets(t *testing.T) {
 			}
 		}
 	}
-	if _, err := a.Member(&first); !errors.Is(err, cluster.ErrStranger) {
+	if _, err := a.Member(&first); !errors.Is(err, membership.ErrStranger) {
 		t.Errorf("a connection of before, whose secret is out, is still believed: %v", err)
 	}
 	removed := identify(t, "c", secretA)
@@ -241,10 +241,10 @@ func TestTheSameSecretGivesTheSameAuthority(t *testing.T) {
 }
 
 func TestIdentifyRefuses(t *testing.T) {
-	if _, err := cluster.Identify("*", secrets(secretA)); err == nil {
+	if _, err := membership.Identify("*", secrets(secretA)); err == nil {
 		t.Error("a star passes for a name")
 	}
-	if _, err := cluster.Identify("a", secrets("short")); err == nil {
+	if _, err := membership.Identify("a", secrets("short")); err == nil {
 		t.Error("a short secret passes")
 	}
 	if _, _, err := meet(t, identify(t, "a").Server(), identify(t, "b").Client("a")); err != nil {

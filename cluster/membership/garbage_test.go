@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"bytes"
@@ -16,30 +16,30 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // real starts two members on loopback with real UDP and TCP.
-func real(t *testing.T, adjustOne ...func(*cluster.Options)) (one, two *cluster.Members, at string) {
+func real(t *testing.T, adjustOne ...func(*membership.Options)) (one, two *membership.Members, at string) {
 	t.Helper()
 	at, err := origintest.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
-	join := func(name, bind string, seeds ...string) *cluster.Members {
-		o := cluster.Options{Name: name, Bind: bind, Secrets: secrets(secretA), Join: seeds, PeerAddr: ":5002", Rejoin: 50 * time.Millisecond}
+	join := func(name, bind string, seeds ...string) *membership.Members {
+		o := membership.Options{Name: name, Bind: bind, Secrets: secrets(secretA), Join: seeds, PeerAddr: ":5002", Rejoin: 50 * time.Millisecond}
 		if name == "one" {
 			for _, adjust := range adjustOne {
 				adjust(&o)
 			}
 		}
-		m, err := cluster.Join(t.Context(), o)
+		m, err := membership.Join(t.Context(), o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { m.Close() })
-		m.SetState(cluster.Ready)
+		m.SetState(membership.Ready)
 		return m
 	}
 	one, two = join("one", at), join("two", "127.0.0.1:0", at)
@@ -52,7 +52,7 @@ func real(t *testing.T, adjustOne ...func(*cluster.Options)) (one, two *cluster.
 const patience = time.Minute
 
 // both waits until m knows two ready members.
-func both(t *testing.T, m *cluster.Members) {
+func both(t *testing.T, m *membership.Members) {
 	t.Helper()
 	late := time.After(patience)
 	for {
@@ -133,13 +133,13 @@ func send(t *testing.T, to string, packet, stream []byte) {
 }
 
 // stillHears checks that the members still receive each other's changes.
-func stillHears(t *testing.T, one, two *cluster.Members) {
+func stillHears(t *testing.T, one, two *membership.Members) {
 	t.Helper()
-	two.SetState(cluster.Draining)
+	two.SetState(membership.Draining)
 	late := time.After(patience)
 	for {
 		changed := one.Changed()
-		if one.View().Members["two"].State == cluster.Draining {
+		if one.View().Members["two"].State == membership.Draining {
 			return
 		}
 		select {

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 func TestMembersConverge(t *testing.T) {
@@ -19,7 +19,7 @@ func TestMembersConverge(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				f.joinAll(n)
 				v := f.all["m2"].View()
-				want := cluster.Member{Name: "m1", Addr: "10.0.0.1:5002", Zone: "r1", Weight: 1, State: cluster.Ready, Version: "v1"}
+				want := membership.Member{Name: "m1", Addr: "10.0.0.1:5002", Zone: "r1", Weight: 1, State: membership.Ready, Version: "v1"}
 				if v.Self != "m2" || v.Members["m1"] != want {
 					t.Errorf("%s takes m1 for %+v, want %+v", v.Self, v.Members["m1"], want)
 				}
@@ -35,20 +35,20 @@ func TestAMemberNeedsNobodyAndIsReadyWhenTold(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		m := f.join("m2", 2) // m1, which it is to join, does not run yet
 		changed := m.Changed()
-		if v := m.View(); v.Members["m2"].State != cluster.Joining || v.Ring.Owners(1, 1) != nil {
+		if v := m.View(); v.Members["m2"].State != membership.Joining || v.Ring.Owners(1, 1) != nil {
 			t.Errorf("before it is told, it is %+v", v.Members["m2"])
 		}
 		before := m.View()
-		m.SetState(cluster.Ready)
-		if v := m.View(); v.Members["m2"].State != cluster.Ready || len(v.Ring.Owners(1, 1)) != 1 || v.Version != before.Version+1 {
+		m.SetState(membership.Ready)
+		if v := m.View(); v.Members["m2"].State != membership.Ready || len(v.Ring.Owners(1, 1)) != 1 || v.Version != before.Version+1 {
 			t.Errorf("after it is told, it is %+v", v)
 		}
-		if before.Members["m2"].State != cluster.Joining {
+		if before.Members["m2"].State != membership.Joining {
 			t.Error("a view that was taken has changed")
 		}
 		<-changed
 		time.Sleep(time.Hour)
-		f.join("m1", 1).SetState(cluster.Ready)
+		f.join("m1", 1).SetState(membership.Ready)
 		f.until("the one it waited for is there", exchanged, f.agree)
 	})
 }
@@ -64,7 +64,7 @@ func TestADeathIsSeen(t *testing.T) {
 				t.Errorf("%s has lost %v, want only m3, and not before %v", name, m.Lost(), killed)
 			}
 		}
-		f.join("m3", 3).SetState(cluster.Ready)
+		f.join("m3", 3).SetState(membership.Ready)
 		f.until("it is back", exchanged, func() bool { return f.agree() && len(f.all["m1"].Lost()) == 0 })
 	})
 }
@@ -72,7 +72,7 @@ func TestADeathIsSeen(t *testing.T) {
 func TestLeavingInGoodOrder(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
-		f.all["m3"].SetState(cluster.Draining)
+		f.all["m3"].SetState(membership.Draining)
 		f.drains("m3")
 		start := time.Now()
 		if err := f.all["m3"].Leave(t.Context()); err != nil {
@@ -87,7 +87,7 @@ func TestLeavingInGoodOrder(t *testing.T) {
 		if n := f.dials(3); n > 0 || len(f.all["m1"].Lost()) > 0 {
 			t.Errorf("one that left was looked for %d times; lost: %v", n, f.all["m1"].Lost())
 		}
-		f.join("m3", 9).SetState(cluster.Ready)
+		f.join("m3", 9).SetState(membership.Ready)
 		// Usually at once. A member that misses the gossip, or gets the leave message after it, learns it at the next
 		// state exchange.
 		f.until("it is back at another address", exchanged, f.agree)
@@ -133,7 +133,7 @@ func TestLeavingAlone(t *testing.T) {
 		if err := m.Leave(t.Context()); err == nil {
 			t.Error("what is closed left in good order")
 		}
-		m.SetState(cluster.Ready) // this is harmless
+		m.SetState(membership.Ready) // this is harmless
 		if err := m.Close(); err != nil {
 			t.Error(err)
 		}
@@ -150,7 +150,7 @@ func TestAPartitionHeals(t *testing.T) {
 	for _, apart := range times {
 		t.Run(apart.String(), func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
-				f.joinAll(5, func(o *cluster.Options) { o.Join = []string{host(1).String(), host(2).String()} })
+				f.joinAll(5, func(o *membership.Options) { o.Join = []string{host(1).String(), host(2).String()} })
 				f.net.Cut(addrs(1, 2), addrs(3, 4, 5), false)
 				time.Sleep(apart)
 				if apart >= time.Minute && (!f.agreeAmong("m1", "m2") || !f.agreeAmong("m3", "m4", "m5")) {
@@ -215,7 +215,7 @@ func TestStreamsAlone(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.net.Lose(1)
 		for i := range 3 {
-			f.join(fmt.Sprint("m", i+1), i+1).SetState(cluster.Ready)
+			f.join(fmt.Sprint("m", i+1), i+1).SetState(membership.Ready)
 		}
 		f.until("all agree", 2*time.Minute, f.agree)
 		time.Sleep(10 * time.Minute)
@@ -229,7 +229,7 @@ func TestAllRestartWithNewAddresses(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		var now atomic.Pointer[[]netip.Addr]
 		now.Store(new(addrs(1, 2, 3)))
-		named := func(o *cluster.Options) {
+		named := func(o *membership.Options) {
 			o.Join = []string{"tidepool.cache.svc"}
 			o.Lookup = clustertest.Names(map[string]func() []netip.Addr{"tidepool.cache.svc": func() []netip.Addr { return *now.Load() }})
 		}
@@ -239,7 +239,7 @@ func TestAllRestartWithNewAddresses(t *testing.T) {
 		}
 		now.Store(new(addrs(11, 12, 13)))
 		for i := range 3 {
-			f.join(fmt.Sprint("m", i+1), 11+i, named).SetState(cluster.Ready)
+			f.join(fmt.Sprint("m", i+1), 11+i, named).SetState(membership.Ready)
 		}
 		f.until("all are back", exchanged, f.agree)
 
@@ -249,7 +249,7 @@ func TestAllRestartWithNewAddresses(t *testing.T) {
 			next := slices.Clone(*now.Load())
 			next[i] = host(21 + i).Addr()
 			now.Store(&next)
-			f.join(fmt.Sprint("m", i+1), 21+i, named).SetState(cluster.Ready)
+			f.join(fmt.Sprint("m", i+1), 21+i, named).SetState(membership.Ready)
 			f.until("one is back", exchanged, f.agree)
 		}
 	})
@@ -260,15 +260,15 @@ func TestAllRestartWithNewAddresses(t *testing.T) {
 func TestBackBeforeItWasMissed(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(3)
-		f.all["m2"].SetState(cluster.Draining) // so that the last gossip about it differs from the first
-		f.all["m2"].SetState(cluster.Ready)
+		f.all["m2"].SetState(membership.Draining) // so that the last gossip about it differs from the first
+		f.all["m2"].SetState(membership.Ready)
 		f.until("all agree", exchanged, f.agree)
 		f.kill("m2")
 		f.join("m2", 2)
 		f.until("it is joining", exchanged, func() bool {
-			return f.all["m1"].View().Members["m2"].State == cluster.Joining && f.agree()
+			return f.all["m1"].View().Members["m2"].State == membership.Joining && f.agree()
 		})
-		f.all["m2"].SetState(cluster.Ready)
+		f.all["m2"].SetState(membership.Ready)
 		f.until("it is ready", exchanged, f.agree)
 	})
 }
@@ -293,7 +293,7 @@ func TestTwoWithOneName(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(3)
 		first := f.all["m2"]
-		f.join("m2", 9).SetState(cluster.Ready)
+		f.join("m2", 9).SetState(membership.Ready)
 		time.Sleep(time.Minute)
 		for _, name := range []string{"m1", "m3"} {
 			if m := f.all[name].View().Members["m2"]; m.Addr != "10.0.0.2:5002" {

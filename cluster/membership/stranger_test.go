@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // TestStrangersNeverJoin checks that a process without the right key or with another label never joins, however often
@@ -26,18 +26,18 @@ func TestStrangersNeverJoin(t *testing.T) {
 		attempts = 10000
 	}
 	// These are hosts 1 to 3.
-	inside := func(o *cluster.Options) { o.Networks = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/30")} }
-	for what, change := range map[string]func(*cluster.Options){
-		"another key":   func(o *cluster.Options) { o.Secrets = secrets(secretB) },
-		"another label": func(o *cluster.Options) { o.Label = "other" },
-		"elsewhere":     func(o *cluster.Options) { o.PeerAddr = "10.0.0.2:5002" }, // its peer listener would be allowed
+	inside := func(o *membership.Options) { o.Networks = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/30")} }
+	for what, change := range map[string]func(*membership.Options){
+		"another key":   func(o *membership.Options) { o.Secrets = secrets(secretB) },
+		"another label": func(o *membership.Options) { o.Label = "other" },
+		"elsewhere":     func(o *membership.Options) { o.PeerAddr = "10.0.0.2:5002" }, // its peer listener would be allowed
 	} {
 		t.Run(what, func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				f.joinAll(3, inside)
 				before := f.all["m1"].View()
-				stranger := f.join("m4", 4, change, func(o *cluster.Options) { o.Rejoin = 100 * time.Millisecond })
-				stranger.SetState(cluster.Ready)
+				stranger := f.join("m4", 4, change, func(o *membership.Options) { o.Rejoin = 100 * time.Millisecond })
+				stranger.SetState(membership.Ready)
 				time.Sleep(time.Duration(attempts) * 120 * time.Millisecond)
 				if f.all["m1"].View() != before {
 					t.Errorf("it is in: %s", f)
@@ -99,8 +99,8 @@ func TestGossipIsEncrypted(t *testing.T) {
 				}
 			}
 		})
-		f.join("marsh", 1).SetState(cluster.Ready)
-		f.join("mallow", 2).SetState(cluster.Ready)
+		f.join("marsh", 1).SetState(membership.Ready)
+		f.join("mallow", 2).SetState(membership.Ready)
 		f.until("they agree", exchanged, f.agree)
 		time.Sleep(5 * time.Minute)
 		f.net.Tap(nil)
@@ -137,14 +137,14 @@ func TestRotationDropsNobody(t *testing.T) {
 			}
 		}
 		members := f.all
-		f.all = map[string]*cluster.Members{}
-		f.join("m9", 9).SetState(cluster.Ready) // with the old secret
+		f.all = map[string]*membership.Members{}
+		f.join("m9", 9).SetState(membership.Ready) // with the old secret
 		time.Sleep(10 * time.Minute)
 		if len(f.all["m9"].View().Members) != 1 || len(members["m1"].View().Members) != 5 {
 			t.Error("one with the old secret joined")
 		}
 		f.kill("m9")
-		f.join("m9", 9, func(o *cluster.Options) { o.Secrets = secrets(secretB) }).SetState(cluster.Ready)
+		f.join("m9", 9, func(o *membership.Options) { o.Secrets = secrets(secretB) }).SetState(membership.Ready)
 		for name, m := range members {
 			f.all[name] = m
 		}

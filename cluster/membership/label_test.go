@@ -1,15 +1,15 @@
-package cluster_test
+package membership_test
 
 import (
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
-func labelled(label string) func(*cluster.Options) {
-	return func(o *cluster.Options) { o.Cluster = label }
+func labelled(label string) func(*membership.Options) {
+	return func(o *membership.Options) { o.Cluster = label }
 }
 
 // TestLabelsKeepClustersApart has two clusters with the same secret and the same member names, like pods of two
@@ -19,16 +19,16 @@ func TestLabelsKeepClustersApart(t *testing.T) {
 	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		for i, name := range []string{"pool-0", "pool-1", "pool-2"} {
-			f.join(name, i+1, labelled("a/pool")).SetState(cluster.Ready)
+			f.join(name, i+1, labelled("a/pool")).SetState(membership.Ready)
 		}
 		f.until("the first agree", exchanged, f.agree)
 		f.kill("pool-2")
 		f.until("the death is known", time.Minute, f.agree)
 		first := f.all
-		f.all = map[string]*cluster.Members{}
-		join := func(o *cluster.Options) { o.Join = []string{host(3).String()} }
-		f.join("pool-0", 3, labelled("b/pool"), join).SetState(cluster.Ready)
-		f.join("pool-1", 4, labelled("b/pool"), join).SetState(cluster.Ready)
+		f.all = map[string]*membership.Members{}
+		join := func(o *membership.Options) { o.Join = []string{host(3).String()} }
+		f.join("pool-0", 3, labelled("b/pool"), join).SetState(membership.Ready)
+		f.join("pool-1", 4, labelled("b/pool"), join).SetState(membership.Ready)
 		f.until("the second agree", exchanged, f.agree)
 		before := f.all["pool-0"].View().Version
 		time.Sleep(time.Hour)
@@ -50,13 +50,13 @@ func TestLabelsKeepClustersApart(t *testing.T) {
 func TestNamesakeInAnotherCluster(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		for i, name := range []string{"pool-0", "pool-1", "pool-2"} {
-			f.join(name, i+1, labelled("a/pool")).SetState(cluster.Ready)
+			f.join(name, i+1, labelled("a/pool")).SetState(membership.Ready)
 		}
 		f.until("the first agree", exchanged, f.agree)
 		f.kill("pool-2")
-		second := f.join("pool-2", 3, labelled("b/pool"), func(o *cluster.Options) { o.Join = nil })
+		second := f.join("pool-2", 3, labelled("b/pool"), func(o *membership.Options) { o.Join = nil })
 		delete(f.all, "pool-2")
-		f.join("pool-2", 9, labelled("a/pool")).SetState(cluster.Ready)
+		f.join("pool-2", 9, labelled("a/pool")).SetState(membership.Ready)
 		f.until("the first agree again", time.Minute, f.agree)
 		f.all["second"] = second // so that it is closed
 		if n := len(second.View().Members); n != 1 {
@@ -73,7 +73,7 @@ func TestLabelIsGivenToARunningCluster(t *testing.T) {
 		for _, label := range []string{"a/pool", ""} {
 			for n, name := range []string{"m1", "m2", "m3", "m4"} {
 				f.kill(name)
-				f.join(name, n+1, labelled(label), func(o *cluster.Options) { o.Join = []string{host(1).String(), host(2).String()} }).SetState(cluster.Ready)
+				f.join(name, n+1, labelled(label), func(o *membership.Options) { o.Join = []string{host(1).String(), host(2).String()} }).SetState(membership.Ready)
 				f.until("all agree", exchanged, f.agree)
 			}
 			time.Sleep(5 * time.Minute) // until they use a key of their own
@@ -88,11 +88,11 @@ func TestIdentitiesOfOtherClusters(t *testing.T) {
 	}{
 		{"a/pool", "a/pool", true}, {"a/pool", "b/pool", false}, {"a/pool", "", true}, {"", "b/pool", true}, {"", "", true}, {"a b", "a%20b", false},
 	} {
-		client, err := cluster.IdentifyIn(c.client, "one", secrets(secretA))
+		client, err := membership.IdentifyIn(c.client, "one", secrets(secretA))
 		if err != nil {
 			t.Fatal(err)
 		}
-		server, err := cluster.IdentifyIn(c.server, "two", secrets(secretA))
+		server, err := membership.IdentifyIn(c.server, "two", secrets(secretA))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestIdentitiesOfOtherClusters(t *testing.T) {
 		}
 	}
 	for _, label := range []string{strings.Repeat("l", 129), "a\nb"} {
-		if _, err := cluster.IdentifyIn(label, "one", secrets(secretA)); err == nil {
+		if _, err := membership.IdentifyIn(label, "one", secrets(secretA)); err == nil {
 			t.Errorf("the label %q was taken", label)
 		}
 	}

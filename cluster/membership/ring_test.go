@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"fmt"
@@ -10,16 +10,16 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 const keys = 20000
 
 // ready returns n ready members, distributed over the given number of zones a, b, c …
-func ready(n, zones int) []cluster.Member {
-	all := make([]cluster.Member, n)
+func ready(n, zones int) []membership.Member {
+	all := make([]membership.Member, n)
 	for i := range all {
-		all[i] = cluster.Member{Name: fmt.Sprintf("tidepool-%d", i), Weight: 1, State: cluster.Ready}
+		all[i] = membership.Member{Name: fmt.Sprintf("tidepool-%d", i), Weight: 1, State: membership.Ready}
 		if zones > 0 {
 			all[i].Zone = string(rune('a' + i%zones))
 		}
@@ -43,9 +43,9 @@ func TestARingIsTheSameForAnyOrder(t *testing.T) {
 		for i := range members {
 			members[i].Weight = 1 + random.IntN(4)
 		}
-		one := cluster.NewRing(members)
+		one := membership.NewRing(members)
 		random.Shuffle(n, func(i, j int) { members[i], members[j] = members[j], members[i] })
-		other := cluster.NewRing(append(members, members...)) // duplicate members change nothing
+		other := membership.NewRing(append(members, members...)) // duplicate members change nothing
 		each(func(key uint64) {
 			if a, b := one.Owners(key, 3), other.Owners(key, 3); !slices.Equal(a, b) {
 				t.Fatalf("%d members: key %x: %v in one order, %v in another", n, key, a, b)
@@ -59,17 +59,17 @@ func TestARingIsTheSameForAnyOrder(t *testing.T) {
 
 func TestOnlyWhoIsReadyOwns(t *testing.T) {
 	members := ready(3, 0)
-	members[0].State, members[1].State = cluster.Joining, cluster.Draining
-	ring := cluster.NewRing(members)
+	members[0].State, members[1].State = membership.Joining, membership.Draining
+	ring := membership.NewRing(members)
 	each(func(key uint64) {
 		if o := ring.Owners(key, 3); len(o) != 1 || o[0] != members[2] {
 			t.Fatalf("the owners are %v", o)
 		}
 	})
-	if o := cluster.NewRing(members[:2]).Owners(1, 3); o != nil {
+	if o := membership.NewRing(members[:2]).Owners(1, 3); o != nil {
 		t.Errorf("nobody is ready, and %v own", o)
 	}
-	if o := new(cluster.Ring).Owners(1, 1); o != nil {
+	if o := new(membership.Ring).Owners(1, 1); o != nil {
 		t.Errorf("on the zero ring %v own", o)
 	}
 }
@@ -77,7 +77,7 @@ func TestOnlyWhoIsReadyOwns(t *testing.T) {
 func TestAJoinMovesNoMoreThanItMust(t *testing.T) {
 	for _, n := range []int{1, 3, 5, 10, 49} {
 		all := ready(n+1, 3)
-		before, after := cluster.NewRing(all[:n]), cluster.NewRing(all)
+		before, after := membership.NewRing(all[:n]), membership.NewRing(all)
 		joined, moved := all[n].Name, 0
 		each(func(key uint64) {
 			was, is := before.Owners(key, 1)[0], after.Owners(key, 4) // one of each zone, and the next
@@ -113,7 +113,7 @@ func TestJoinsMoveTheirShareOnAverage(t *testing.T) {
 			for i := range all {
 				all[i].Name = fmt.Sprintf("c%d-%d", c, i)
 			}
-			sum += cluster.NewRing(all).Shares()[all[n].Name]
+			sum += membership.NewRing(all).Shares()[all[n].Name]
 		}
 		mean := sum / clusters * float64(n+1)
 		t.Logf("%d members and one more: %.3f of its even share on average of %d clusters", n, mean, clusters)
@@ -125,9 +125,9 @@ func TestJoinsMoveTheirShareOnAverage(t *testing.T) {
 
 func TestAMoreHeavyMemberOnlyGains(t *testing.T) {
 	members := ready(5, 0)
-	before := cluster.NewRing(members)
+	before := membership.NewRing(members)
 	members[2].Weight = 3
-	after := cluster.NewRing(members)
+	after := membership.NewRing(members)
 	each(func(key uint64) {
 		was, is := before.Owners(key, 1)[0].Name, after.Owners(key, 1)[0].Name
 		if was != is && is != members[2].Name {
@@ -138,7 +138,7 @@ func TestAMoreHeavyMemberOnlyGains(t *testing.T) {
 		t.Errorf("of weights 3 and four of 1, the 3 owns %.3f, want about %.3f", share, 3./7)
 	}
 	members[2].Weight = 1 << 20
-	if n := cluster.NewRing(members).Shares()[members[0].Name]; n < 1./(4+2*cluster.MaxWeight) {
+	if n := membership.NewRing(members).Shares()[members[0].Name]; n < 1./(4+2*membership.MaxWeight) {
 		t.Errorf("a weight without bound leaves %.5f to the others", n)
 	}
 }
@@ -147,13 +147,13 @@ func TestTheSecondOwnerIsInAnotherZone(t *testing.T) {
 	skipInShort(t)
 	for _, zones := range []int{0, 1, 2, 3, 7} {
 		members := ready(7, zones)
-		ring := cluster.NewRing(members)
-		bare := make([]cluster.Member, len(members))
+		ring := membership.NewRing(members)
+		bare := make([]membership.Member, len(members))
 		for i, m := range members {
 			m.Zone = ""
 			bare[i] = m
 		}
-		plain := cluster.NewRing(bare)
+		plain := membership.NewRing(bare)
 		each(func(key uint64) {
 			owners := ring.Owners(key, 9)
 			names := map[string]bool{}
@@ -181,7 +181,7 @@ func TestTheSecondOwnerIsInAnotherZone(t *testing.T) {
 func TestSharesAreEven(t *testing.T) {
 	reach := map[int]float64{3: 1.25, 10: 1.35, 50: 1.45, 1000: 1.6}
 	for _, n := range []int{3, 10, 50, 1000} {
-		shares := cluster.NewRing(ready(n, 0)).Shares()
+		shares := membership.NewRing(ready(n, 0)).Shares()
 		var sum float64
 		for _, s := range shares {
 			sum += s
@@ -207,31 +207,31 @@ func TestKeysFollowWhatIsPulledTogether(t *testing.T) {
 	list := cache.Ref{Registry: "docker.io", Repo: "library/app", Kind: cache.KindTags}
 	referrers := cache.Ref{Registry: "docker.io", Repo: "library/app", Kind: cache.KindReferrers, Digest: d}
 
-	key := cluster.KeyOf(app)
+	key := membership.KeyOf(app)
 	for _, same := range []cache.Ref{app.At(d), app.At(e), list, referrers} {
-		if cluster.KeyOf(same) != key {
+		if membership.KeyOf(same) != key {
 			t.Errorf("%s has another owner than %s: one pull would be counted twice", same, app)
 		}
 	}
-	if cluster.KeyOf(other) == key {
+	if membership.KeyOf(other) == key {
 		t.Error("two repositories have one key")
 	}
-	if cluster.KeyOf(blob(app, d)) != cluster.KeyOf(blob(other, d)) {
+	if membership.KeyOf(blob(app, d)) != membership.KeyOf(blob(other, d)) {
 		t.Error("one layer in two repositories has two owners")
 	}
-	if cluster.KeyOf(blob(app, d)) == cluster.KeyOf(blob(app, e)) {
+	if membership.KeyOf(blob(app, d)) == membership.KeyOf(blob(app, e)) {
 		t.Error("two layers have one key")
 	}
 }
 
 func TestNames(t *testing.T) {
-	for _, good := range []string{"a", "tidepool-0", "tidepool-0.tidepool.cache.svc", "node_1", "10", strings.Repeat("a", 63), cluster.ProcessName()} {
-		if err := cluster.CheckName(good); err != nil {
+	for _, good := range []string{"a", "tidepool-0", "tidepool-0.tidepool.cache.svc", "node_1", "10", strings.Repeat("a", 63), membership.ProcessName()} {
+		if err := membership.CheckName(good); err != nil {
 			t.Error(err)
 		}
 	}
 	for _, bad := range []string{"", "A", "a b", "-a", "a-", ".a", "a.", "a..b", "*", "*.a", "a/b", "10.0.0.1", "::1", "é", "a\n", "a\x00", strings.Repeat("a", 64)} {
-		if cluster.CheckName(bad) == nil {
+		if membership.CheckName(bad) == nil {
 			t.Errorf("%q passes for a name", bad)
 		}
 	}
@@ -239,7 +239,7 @@ func TestNames(t *testing.T) {
 
 func BenchmarkOwners(b *testing.B) {
 	for _, n := range []int{3, 50, 1000} {
-		ring := cluster.NewRing(ready(n, 3))
+		ring := membership.NewRing(ready(n, 3))
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			b.ReportAllocs()
 			for i := range b.N {
@@ -255,7 +255,7 @@ func BenchmarkNewRing(b *testing.B) {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			b.ReportAllocs()
 			for range b.N {
-				cluster.NewRing(members)
+				membership.NewRing(members)
 			}
 		})
 	}
@@ -265,16 +265,16 @@ func BenchmarkNewRing(b *testing.B) {
 func TestAmong(t *testing.T) {
 	for zones := range 4 {
 		members := ready(8, zones)
-		r := cluster.NewRing(members)
+		r := membership.NewRing(members)
 		random := rand.New(rand.NewPCG(uint64(zones), 7))
 		gone := map[string]bool{}
 		for len(gone) < len(members) {
 			gone[members[random.IntN(len(members))].Name] = true
-			left := cluster.NewRing(slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return gone[m.Name] }))
+			left := membership.NewRing(slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return gone[m.Name] }))
 			for range 1000 {
 				key := random.Uint64()
 				want := left.Owners(key, 4)
-				if got := r.Among(key, 4, func(m cluster.Member) bool { return !gone[m.Name] }); !slices.Equal(got, want) {
+				if got := r.Among(key, 4, func(m membership.Member) bool { return !gone[m.Name] }); !slices.Equal(got, want) {
 					t.Fatalf("without %v: %v, want %v", gone, got, want)
 				}
 			}
@@ -284,8 +284,8 @@ func TestAmong(t *testing.T) {
 
 // TestAmongGivesUp checks that not all members of a large cluster are tried if none responds.
 func TestAmongGivesUp(t *testing.T) {
-	r, looked := cluster.NewRing(ready(100, 3)), 0
-	if got := r.Among(1, 4, func(cluster.Member) bool { looked++; return false }); len(got) > 0 || looked > 10 {
+	r, looked := membership.NewRing(ready(100, 3)), 0
+	if got := r.Among(1, 4, func(membership.Member) bool { looked++; return false }); len(got) > 0 || looked > 10 {
 		t.Errorf("%d members were looked at for %v", looked, got)
 	}
 }

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"encoding/binary"
@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // accusation returns a packet that declares a member suspect, as a member sends that has lost contact (memberlist's
@@ -67,7 +67,7 @@ func TestWhoRefutesIsHeard(t *testing.T) {
 	t.Parallel() // memberlist waits three seconds for the change that it has dropped
 	r := &refutations{paused: make(chan struct{}, 1), resume: make(chan struct{})}
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}), zapcore.AddSync(io.Discard), zap.DebugLevel)
-	one, two, at := real(t, func(o *cluster.Options) { o.Log = zap.New(core, zap.Hooks(r.observe)) })
+	one, two, at := real(t, func(o *membership.Options) { o.Log = zap.New(core, zap.Hooks(r.observe)) })
 	defer close(r.resume)
 	to, err := net.Dial("udp", at)
 	if err != nil {
@@ -97,7 +97,7 @@ func TestWhoRefutesIsHeard(t *testing.T) {
 			return len(r.paused) > 0
 		})
 		<-r.paused
-		state := []cluster.State{cluster.Draining, cluster.Ready}[i%2]
+		state := []membership.State{membership.Draining, membership.Ready}[i%2]
 		one.SetState(state)
 		tries := 0 // the announcer may be waiting for the lock elsewhere, and then the next round has to do
 		await("the announcement of the change", func() bool {

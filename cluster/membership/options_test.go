@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"context"
@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 func TestWithoutASecretNothingLeavesLoopback(t *testing.T) {
-	for what, o := range map[string]cluster.Options{
+	for what, o := range map[string]membership.Options{
 		"bind everywhere":     {Bind: "0.0.0.0:0"},
 		"bind everywhere (6)": {Bind: "[::]:0"},
 		"bind without a host": {Bind: ":0"},
@@ -20,7 +20,7 @@ func TestWithoutASecretNothingLeavesLoopback(t *testing.T) {
 		"join a name":         {Bind: "127.0.0.1:0", Join: []string{"tidepool-headless"}},
 		"peers from anywhere": {Bind: "127.0.0.1:0", PeerAddr: "192.0.2.1:5002"},
 	} {
-		m, err := cluster.Join(t.Context(), o)
+		m, err := membership.Join(t.Context(), o)
 		if err == nil {
 			m.Close()
 			t.Errorf("%s: joined without a secret", what)
@@ -28,7 +28,7 @@ func TestWithoutASecretNothingLeavesLoopback(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	m, err := cluster.Join(t.Context(), cluster.Options{
+	m, err := membership.Join(t.Context(), membership.Options{
 		Bind: "127.0.0.1:0", Advertise: "127.0.0.1", PeerAddr: "127.0.0.1:5002", Join: []string{"localhost", "[::1]:7946", "127.0.0.9:1"}})
 	if err != nil {
 		t.Fatalf("all of it on loopback: %v", err)
@@ -39,12 +39,12 @@ func TestWithoutASecretNothingLeavesLoopback(t *testing.T) {
 }
 
 func TestOptionsThatCannotWork(t *testing.T) {
-	for what, o := range map[string]cluster.Options{
+	for what, o := range map[string]membership.Options{
 		"a short secret":    {Secrets: secrets("short")},
 		"no name":           {Name: "No Name"},
 		"a bad peer":        {PeerAddr: "here"},
 		"a long zone":       {Zone: strings.Repeat("z", 64)},
-		"a weight":          {Weight: cluster.MaxWeight + 1},
+		"a weight":          {Weight: membership.MaxWeight + 1},
 		"a join":            {Bind: "127.0.0.1:0", Secrets: secrets(secretA), Join: []string{"a", "b:x"}},
 		"a path to join":    {Bind: "127.0.0.1:0", Secrets: secrets(secretA), Join: []string{"http://b/"}},
 		"nothing to join":   {Bind: "127.0.0.1:0", Secrets: secrets(secretA), Join: []string{""}},
@@ -53,7 +53,7 @@ func TestOptionsThatCannotWork(t *testing.T) {
 		"a name to say":     {Bind: "127.0.0.1:0", Advertise: "tidepool.local", Secrets: secrets(secretA)},
 		"another's address": {Bind: "192.0.2.1:0", Secrets: secrets(secretA)},
 	} {
-		m, err := cluster.Join(t.Context(), o)
+		m, err := membership.Join(t.Context(), o)
 		if err == nil {
 			m.Close()
 			t.Errorf("%s: joined", what)
@@ -63,7 +63,7 @@ func TestOptionsThatCannotWork(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := cluster.Join(ended, cluster.Options{Bind: "127.0.0.1:0"}); !errors.Is(err, context.Canceled) {
+	if _, err := membership.Join(ended, membership.Options{Bind: "127.0.0.1:0"}); !errors.Is(err, context.Canceled) {
 		t.Errorf("after the end: %v", err)
 	}
 }

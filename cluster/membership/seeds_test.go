@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 type lookup func(context.Context, string) ([]netip.Addr, error)
@@ -34,7 +34,7 @@ func TestANameThatLeadsNowhere(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				var now atomic.Value
 				now.Store(finds)
-				m := f.join("m2", 2, func(o *cluster.Options) {
+				m := f.join("m2", 2, func(o *membership.Options) {
 					o.Join = []string{service}
 					o.Lookup = func(ctx context.Context, host string) ([]netip.Addr, error) { return now.Load().(lookup)(ctx, host) }
 				})
@@ -69,7 +69,7 @@ func TestTheFirstPodIsInNoTrouble(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		var found atomic.Pointer[[]netip.Addr]
 		found.Store(new([]netip.Addr))
-		m := f.join("m1", 1, func(o *cluster.Options) {
+		m := f.join("m1", 1, func(o *membership.Options) {
 			o.Join, o.Lookup = []string{service}, clustertest.Names(map[string]func() []netip.Addr{
 				service: func() []netip.Addr { return *found.Load() },
 			})

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"context"
@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // fresh returns a member that has just joined many others. It passes on all that it has learned of them, which delays
 // gossip about itself.
-func (f *field) fresh(n int) *cluster.Members {
+func (f *field) fresh(n int) *membership.Members {
 	f.t.Helper()
-	long := func(o *cluster.Options) {
+	long := func(o *membership.Options) {
 		o.Zone, o.Version, o.PeerAddr = strings.Repeat("z", 63), strings.Repeat("v", 63), strings.Repeat("a-host.", 32)+"corp:5002"
 	}
 	for i := range n {
@@ -49,7 +49,7 @@ func TestLeavingInAHurry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				f.joinAll(5)
-				f.all["m3"].SetState(cluster.Draining)
+				f.all["m3"].SetState(membership.Draining)
 				f.drains("m3")
 				time.Sleep(time.Second)
 				if alone {
@@ -104,7 +104,7 @@ func TestLeavingWhileItSpeaks(t *testing.T) {
 	skipInShort(t)
 	inField(t, func(t *testing.T, f *field) {
 		m := f.fresh(40)
-		m.SetState(cluster.Ready)
+		m.SetState(membership.Ready)
 		synctest.Wait()
 		start := time.Now()
 		err := m.Leave(t.Context())
@@ -120,7 +120,7 @@ func TestLeavingWhileItSpeaks(t *testing.T) {
 func TestLeavingInAHurryWhileItSpeaks(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		m := f.fresh(40)
-		m.SetState(cluster.Ready)
+		m.SetState(membership.Ready)
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 const (
@@ -28,7 +28,7 @@ func write(t *testing.T, file, text string) {
 func TestReadSecrets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secrets")
 	write(t, file, "\n "+secretA+" \r\n\n"+secretB) // as editors may save it
-	s, err := cluster.ReadSecrets(file)
+	s, err := membership.ReadSecrets(file)
 	if err != nil || len(s) != 2 || string(s[0]) != secretA || string(s[1]) != secretB {
 		t.Errorf("read %q, %v", s, err)
 	}
@@ -40,13 +40,13 @@ func TestReadSecrets(t *testing.T) {
 		"too long": strings.Repeat("x", 64<<10+1),
 	} {
 		write(t, file, text)
-		if s, err := cluster.ReadSecrets(file); err == nil {
+		if s, err := membership.ReadSecrets(file); err == nil {
 			t.Errorf("%s: passed with %d secrets", what, len(s))
 		} else if strings.Contains(err.Error(), secretA) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%s: the error must name the file, and no secret: %v", what, err)
 		}
 	}
-	if _, err := cluster.ReadSecrets(file + ".not"); !errors.Is(err, os.ErrNotExist) {
+	if _, err := membership.ReadSecrets(file + ".not"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("of no file: %v", err)
 	}
 }
@@ -58,7 +58,7 @@ func TestFollowSecrets(t *testing.T) {
 		var got []string
 		var complaints int
 		ctx, cancel := context.WithCancel(t.Context())
-		go cluster.FollowSecrets(ctx, file, secrets(secretA), func(error) { complaints++ }, func(s [][]byte) error {
+		go membership.FollowSecrets(ctx, file, secrets(secretA), func(error) { complaints++ }, func(s [][]byte) error {
 			got = append(got, string(s[0]))
 			return nil
 		})

@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"context"
@@ -11,23 +11,23 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // ears records the events that each member received.
 type ears struct {
 	mu  sync.Mutex
-	all map[string][]cluster.Event
+	all map[string][]membership.Event
 }
 
 // on makes the member with these options record its events.
-func (e *ears) on(o *cluster.Options) {
+func (e *ears) on(o *membership.Options) {
 	name := o.Name
-	o.Heard = func(_ context.Context, ev cluster.Event) {
+	o.Heard = func(_ context.Context, ev membership.Event) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.all == nil {
-			e.all = map[string][]cluster.Event{}
+			e.all = map[string][]membership.Event{}
 		}
 		e.all[name] = append(e.all[name], ev)
 	}
@@ -46,8 +46,8 @@ func (e *ears) of(name, repo string) (n int) {
 }
 
 // purge returns an event about a repository.
-func purge(repo string) cluster.Event {
-	return cluster.Event{Kind: cluster.Purged, Ref: cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest}}
+func purge(repo string) membership.Event {
+	return membership.Event{Kind: membership.Purged, Ref: cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest}}
 }
 
 func TestEventsReachAll(t *testing.T) {
@@ -168,7 +168,7 @@ func TestEventsInParts(t *testing.T) {
 		var e ears
 		f.joinAll(3, e.on)
 		drop := purge(strings.Repeat("a", 200))
-		drop.Kind = cluster.Dropped
+		drop.Kind = membership.Dropped
 		want := map[cache.Digest]bool{}
 		for i := range 100 {
 			d := cache.Sum([]byte{byte(i)})

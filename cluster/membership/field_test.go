@@ -1,4 +1,4 @@
-package cluster_test
+package membership_test
 
 import (
 	"fmt"
@@ -13,15 +13,15 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // field is a simulated network with members, in virtual time.
 type field struct {
 	t    *testing.T
 	net  *clustertest.Net
-	all  map[string]*cluster.Members
+	all  map[string]*membership.Members
 	log  *zap.Logger
 	seen *observer.ObservedLogs
 }
@@ -29,7 +29,7 @@ type field struct {
 // inField runs a test in virtual time with a network latency of a millisecond or two.
 func inField(t *testing.T, test func(t *testing.T, f *field)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &field{t: t, net: clustertest.New(11), all: map[string]*cluster.Members{}}
+		f := &field{t: t, net: clustertest.New(11), all: map[string]*membership.Members{}}
 		f.net.Delay(time.Millisecond, 2*time.Millisecond)
 		core, seen := observer.New(zapcore.WarnLevel)
 		f.log, f.seen = zap.New(core), seen
@@ -49,20 +49,20 @@ func inField(t *testing.T, test func(t *testing.T, f *field)) {
 func host(n int) netip.AddrPort { return netip.MustParseAddrPort(fmt.Sprintf("10.0.0.%d:7946", n)) }
 
 // join starts a member on host n. change may modify its options.
-func (f *field) join(name string, n int, change ...func(*cluster.Options)) *cluster.Members {
+func (f *field) join(name string, n int, change ...func(*membership.Options)) *membership.Members {
 	f.t.Helper()
 	transport, err := f.net.Listen(host(n))
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	o := cluster.Options{
+	o := membership.Options{
 		Name: name, Secrets: secrets(secretA), Bind: host(n).String(), Join: []string{host(1).String()},
 		PeerAddr: ":5002", Zone: fmt.Sprint("r", n%2), Version: "v1", Transport: transport, Log: f.log,
 	}
 	for _, c := range change {
 		c(&o)
 	}
-	m, err := cluster.Join(f.t.Context(), o)
+	m, err := membership.Join(f.t.Context(), o)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -71,10 +71,10 @@ func (f *field) join(name string, n int, change ...func(*cluster.Options)) *clus
 }
 
 // joinAll starts n members and waits until all agree.
-func (f *field) joinAll(n int, change ...func(*cluster.Options)) {
+func (f *field) joinAll(n int, change ...func(*membership.Options)) {
 	f.t.Helper()
 	for i := range n {
-		f.join(fmt.Sprint("m", i+1), i+1, change...).SetState(cluster.Ready)
+		f.join(fmt.Sprint("m", i+1), i+1, change...).SetState(membership.Ready)
 	}
 	f.until("all agree", exchanged, f.agree)
 }
@@ -98,7 +98,7 @@ func (f *field) until(what string, within time.Duration, ok func() bool) time.Du
 // learn it at the next state exchange. With fewer than ten members, each one sends a message four times, three of these
 // at once, so that about once in two hundred runs, one of five misses it. With forty members, they send it more often,
 // but it happens more often that one misses it.
-func (f *field) spreads(what string, within time.Duration, known func(*cluster.View) bool) {
+func (f *field) spreads(what string, within time.Duration, known func(*membership.View) bool) {
 	f.t.Helper()
 	ignorant := func() (n int) {
 		for _, m := range f.all {
@@ -119,7 +119,7 @@ func (f *field) spreads(what string, within time.Duration, known func(*cluster.V
 // leaves waits until all know that a member has left.
 func (f *field) leaves(name string) {
 	f.t.Helper()
-	f.spreads("all know that it left", 2*time.Second, func(v *cluster.View) bool {
+	f.spreads("all know that it left", 2*time.Second, func(v *membership.View) bool {
 		_, there := v.Members[name]
 		return !there
 	})
@@ -128,8 +128,8 @@ func (f *field) leaves(name string) {
 // drains waits until all know that a member is draining.
 func (f *field) drains(name string) {
 	f.t.Helper()
-	f.spreads("all know that it drains", 3*time.Second, func(v *cluster.View) bool {
-		return v.Members[name].State == cluster.Draining && len(v.Ring.Owners(1, 9)) == len(f.all)-1
+	f.spreads("all know that it drains", 3*time.Second, func(v *membership.View) bool {
+		return v.Members[name].State == membership.Draining && len(v.Ring.Owners(1, 9)) == len(f.all)-1
 	})
 }
 
