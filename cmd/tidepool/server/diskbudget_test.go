@@ -1,15 +1,11 @@
 package server
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
-	"go.uber.org/zap"
-
+	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
@@ -40,30 +36,6 @@ func TestShareOfFree(t *testing.T) {
 	cfg.Data = "/proc/nowhere"
 	if none := diskBudget(cfg); none < 1 {
 		t.Errorf("where there is no room, the store would choose itself: %d", none)
-	}
-}
-
-// TestDiskSmallerThanBudget checks that a server starts when its disk became smaller, and not when the volume for its images may not be mounted.
-func TestDiskSmallerThanBudget(t *testing.T) {
-	p := plan{dir: t.TempDir(), registries: map[string]string{"docker.io": "http://hub.test"}}
-	large := map[string][]string{"disk": {fmt.Sprint(config.Space(p.dir) * 2)}}
-	p.flags = large
-	w := &pool{t: t, plan: p}
-	if s, err := Start(t.Context(), w.configuration(), zap.NewNop(), Environment{}); err == nil || !strings.Contains(err.Error(), "mount it") || !errors.As(err, new(ConfigError)) {
-		t.Errorf("%v, %v", s, err)
-	}
-	for _, flags := range []map[string][]string{nil, large} {
-		w.plan.flags = flags
-		s, err := Start(t.Context(), w.configuration(), zap.NewNop(), Environment{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if budget := s.status(t.Context()).Disk.Budget; budget > config.Space(p.dir) {
-			t.Errorf("the budget is %d", budget)
-		}
-		if err := s.Stop(t.Context()); err != nil {
-			t.Error(err)
-		}
 	}
 }
 

@@ -73,7 +73,8 @@ func (r *Server) connect(ctx context.Context) (err error) {
 	r.live.Store(l)
 	h.Metrics = metrics.Sources{Dropped: r.environment.Dropped, Refused: func() bool { return r.refused.Load() != nil }, Version: h.Build.Version}
 	w := &feature.Wiring{Cache: r.storeOptions(), Source: feature.SourceOf(func(string) content.Source { return h.Live().Registries })}
-	for _, newFeature := range slices.Concat(r.environment.more, features) {
+	hook := feature.TestHookOf(ctx)
+	for _, newFeature := range slices.Concat(hook.Features, features) {
 		f, err := newFeature(h, w)
 		if err != nil {
 			return err
@@ -95,5 +96,7 @@ func (r *Server) connect(ctx context.Context) (err error) {
 	}
 	r.activate(l)
 	r.makeServers(l)
+	*hook = feature.TestHook{Host: h, Clients: r.clients, Draining: &r.draining, Serves: r.serves,
+		Routes: func() *feature.Routes { return &r.live.Load().routes }}
 	return nil
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/node"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -38,20 +37,12 @@ type Environment struct {
 	// Reload reads the configuration again and calls Server.Reload, for POST /api/v1/reload. restart are the changed keys that take effect
 	// at the next start. nil: the request is rejected.
 	Reload func(context.Context) (restart, warnings []string, err error)
-
-	// gossip carries the gossip of a cluster in memory, whose members then also use Dial to reach each other. nil: UDP and TCP.
-	gossip node.Transport
-
-	more []feature.New // features of tests, before the others
 }
 
 // complete returns w with the machine's own parts in place of missing ones.
 func (w Environment) complete(ctx context.Context) Environment {
 	if w.Listen == nil {
 		w.Listen = func(network, addr string) (net.Listener, error) { return proxy.Listen(ctx, network, addr) }
-	}
-	if w.gossip == nil {
-		w.gossip = node.TransportOf(ctx)
 	}
 	if w.Now == nil {
 		w.Now = time.Now

@@ -20,7 +20,7 @@ import (
 func (r *Server) openStore(ctx context.Context, w *feature.Wiring) (err error) {
 	h, source := r.host, w.Source
 	if h.Config.Cluster.On() {
-		o := node.Options{Next: source, Listen: r.environment.Listen, Gossip: r.environment.gossip, Version: h.Build.Version, Log: h.Log}
+		o := node.Options{Next: source, Listen: r.environment.Listen, Gossip: node.TransportOf(ctx), Version: h.Build.Version, Log: h.Log}
 		if o.Gossip != nil {
 			o.Dial = r.environment.Dial
 		}

@@ -39,7 +39,7 @@ var runElsewhere = map[string]string{
 	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
 	"docs/cluster.md: Tutorial: Three members":                    "e2e.TestGuideDataCentre",
 	"docs/monitoring.md: Alerts":                                  "the tests of the three tutorials",
-	"docs/clients.md: Other clients":                              "server.TestOtherClients",
+	"docs/clients.md: Other clients":                              "scenario.TestOtherClients",
 }
 
 // alsoRun are the programs beside tidepool that the test does run.

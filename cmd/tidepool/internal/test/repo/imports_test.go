@@ -317,6 +317,7 @@ var importRules = []importRule{
 	{"cmd/tidepool", []string{"cmd/tidepool/internal/command"}, nil, "it only passes on the version"},
 	{"cmd/tidepool/internal/test/interop", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/test/repo", nil, nil, "it has only tests"},
+	{"cmd/tidepool/internal/test/scenario", nil, nil, "it has only tests"},
 	{"cmd/tidepool/internal/command", []string{anyCommandGroup, "cmd/tidepool/internal/cli", "cmd/tidepool/config", "cmd/tidepool/server"},
 		[]string{"github.com/spf13/cobra"}, "it only assembles the commands"},
 	{anyCommandGroup, []string{

@@ -1,0 +1,34 @@
+package feature
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+)
+
+// TestHook lets tests outside package server reach into a server, without making its parts a released API.
+type TestHook struct {
+	Features []New // the test's features, which come before the server's own
+
+	// The server sets the rest when it starts.
+	Host     *Host
+	Routes   func() *Routes              // of the configuration in force
+	Clients  *http.Server                // serves clients without the fast path
+	Draining *atomic.Bool                // makes /readyz fail
+	Serves   func(context.Context) error // the check of systemd's watchdog
+}
+
+type testHookKey struct{}
+
+// WithTestHook returns a context in which a starting server uses hook.
+func WithTestHook(ctx context.Context, hook *TestHook) context.Context {
+	return context.WithValue(ctx, testHookKey{}, hook)
+}
+
+// TestHookOf returns the hook that WithTestHook has set, or an empty one.
+func TestHookOf(ctx context.Context) *TestHook {
+	if hook, ok := ctx.Value(testHookKey{}).(*TestHook); ok {
+		return hook
+	}
+	return new(TestHook)
+}
