@@ -91,6 +91,9 @@ func (e *endpoint) scope(q query) string {
 		return ""
 	}
 	scope := "repository:" + e.called(q.repo) + ":pull"
+	if q.tail == "tags/list" && AzureHosts.MatchString(e.origin.host) { // Azure's scope maps grant tag lists separately.
+		scope += ",metadata_read"
+	}
 	if e.push {
 		scope += ",push"
 	}

@@ -59,7 +59,7 @@ func (c *registryClient) tags(ctx context.Context, e *endpoint, ref content.Ref)
 	since, err := c.pages(ctx, e, q, func(doc *document) error {
 		var page struct{ Tags []string }
 		if err := json.Unmarshal(doc.body, &page); err != nil {
-			return broken("%s sent an invalid list of tags", e.origin)
+			return invalidList("%s sent an invalid list of tags", e.origin)
 		}
 		for _, t := range page.Tags {
 			if content.ValidTag(t) {
@@ -114,7 +114,7 @@ func (c *registryClient) gather(ctx context.Context, e *endpoint, q query) (cont
 		case mediaType(doc.header) != content.TypeIndex:
 			return errNoIndex
 		case err != nil:
-			return broken("%s sent an invalid list of referrers", e.origin)
+			return invalidList("%s sent an invalid list of referrers", e.origin)
 		}
 		for _, d := range page.Manifests {
 			if !d.Digest.IsZero() {
@@ -163,11 +163,11 @@ func (c *registryClient) pages(ctx context.Context, e *endpoint, q query, add fu
 		next, err := nextPage(doc.header)
 		switch {
 		case err != nil:
-			return since, broken("%s: %v", e.origin, err)
+			return since, invalidList("%s: %v", e.origin, err)
 		case next == "":
 			return since, nil
 		case seen[next] || len(next) > maxLink:
-			return since, broken("%s repeats the pages of its list", e.origin)
+			return since, invalidList("%s repeats the pages of its list", e.origin)
 		}
 		seen[next], q.params = true, next
 		ctx = waitingSince(ctx, time.Now())

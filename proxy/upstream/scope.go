@@ -21,7 +21,7 @@ func (c *registryClient) scopeOf(r *response) chain.Scope {
 		return c.scopeOfLimit(r, marked)
 	case marked != "":
 		return marked
-	case r.foreign && r.StatusCode < http.StatusInternalServerError:
+	case r.foreign && r.StatusCode < http.StatusInternalServerError, r.isImpossibleName():
 		return chain.Object
 	case r.isOutageAs401():
 		return chain.Endpoint

@@ -82,7 +82,7 @@ func (c *registryClient) tagPage(ctx context.Context, e *endpoint, ref content.R
 	page, err := c.pageAfter(ctx, key)
 	for empty := 0; err == nil && len(page.tags) == 0 && page.next != ""; empty++ {
 		if empty == maxEmptyPages {
-			return content.Answer{}, broken("%s sends pages without tags", e.origin)
+			return content.Answer{}, invalidList("%s sends pages without tags", e.origin)
 		}
 		page, err = c.fetchPage(ctx, key, page.next)
 	}
@@ -141,14 +141,14 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	body := c.newBody(r, r.ContentLength)
 	defer body.Close()
 	if page.next, err = nextPage(r.Header); err != nil || len(page.next) > maxLink || page.next != "" && page.next == params {
-		return page, broken("%s sent an unusable link to the next page of its list", e.origin)
+		return page, invalidList("%s sent an unusable link to the next page of its list", e.origin)
 	}
 	// From its first bytes on, a page may wait for memory with its response open. A crowd of them must not hold the slots of other lists.
 	buffered := bufio.NewReader(body)
 	_, _ = buffered.Peek(1) // the body repeats its error
 	r.releaseSlot()
 	if err := page.read(backpressure.Reader(ctx, buffered, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
-		return page, broken("%s sent an invalid list of tags", e.origin)
+		return page, invalidList("%s sent an invalid list of tags", e.origin)
 	} else if err != nil {
 		return page, err
 	}

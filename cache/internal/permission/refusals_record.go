@@ -72,13 +72,15 @@ func objectOf(ref Ref) Ref {
 }
 
 // recordHealth remembers whether a registry responds, for dry runs that assume its last response.
-func (r *Refusals) recordHealth(registry string, isFirsthand bool, err error) {
+func (r *Refusals) recordHealth(ref Ref, isFirsthand bool, err error) {
 	switch {
 	case errors.Is(err, content.ErrOffline):
 	case errors.Is(err, content.ErrUnavailable):
-		r.failing.Add(registry, struct{}{})
+		if _, isAttachment := content.AttachedTo(ref.Tag); store.IsContent(ref) && !isAttachment { // pulls may work although lookups fail
+			r.failing.Add(ref.Registry, struct{}{})
+		}
 	case isFirsthand && !errors.Is(err, context.Canceled):
-		r.failing.Remove(registry)
+		r.failing.Remove(ref.Registry)
 	}
 }
 

@@ -94,7 +94,7 @@ var faults = []upstreamFault{
 
 	{"404", func(r *origintest.Rule) { r.Status(404) }, "404 MANIFEST_UNKNOWN", "404 MANIFEST_UNKNOWN", "404 MANIFEST_UNKNOWN", "404 BLOB_UNKNOWN", "404 BLOB_UNKNOWN", "404 BLOB_UNKNOWN"},
 	{"403", func(r *origintest.Rule) { r.Status(403) }, noEntry, noEntry, noEntry, noEntry, noEntry, noEntry},
-	{"500 then good", func(r *origintest.Rule) { r.Once().Status(500) }, whole, whole, whole, whole, down, down},
+	{"500 then good", func(r *origintest.Rule) { r.Once().Status(500) }, whole, whole, whole, whole, whole, whole},
 	{"500", func(r *origintest.Rule) { r.Status(500) }, down, down, down, down, down, down},
 	{"503", func(r *origintest.Rule) { r.Status(503).Header("Retry-After", "600") }, down, down, down, down, down, down},
 	{"429 with a long wait", func(r *origintest.Rule) { r.Status(429).Header("Retry-After", "3600") }, limitedBy, limitedBy, limitedBy, limitedBy, limitedBy, limitedBy},
