@@ -1,6 +1,7 @@
 package warm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,11 +173,14 @@ func (i *image) content(ctx context.Context) error {
 	if err := i.walk(ctx, i.name.At(i.digest), 0); err != nil {
 		return err
 	}
+	var lookupErr error
 	if i.o.Referrers != ReferrersNever {
-		if err := i.fetchReferrers(i.withAsking(ctx)); err != nil {
-			return err
-		}
+		lookupErr = i.fetchReferrers(i.withAsking(ctx))
 	}
+	return cmp.Or(lookupErr, i.fetchBlobs(ctx)) // An image can be pulled without its signatures, so its layers are worth having.
+}
+
+func (i *image) fetchBlobs(ctx context.Context) error {
 	if err := i.protectBlobs(); err != nil {
 		return err
 	}
