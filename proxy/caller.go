@@ -67,7 +67,8 @@ func (h *Handler) identify(ctx context.Context, a *response) (context.Context, e
 	a.mapper = h.Stead
 	sentNothing := kind == anonymous && len(a.r.Header["Authorization"]) == 0
 	isSite := a.clientKind().has(chained) // it would take the 401 for a denial, and withdraw its own copies
-	a.challengeIfDown = h.Names.Upstreams[registry].CallersIfDown && sentNothing && !isSite
+	a.awaitsChallenge = sentNothing && !isSite
+	a.challengeIfDown = a.awaitsChallenge && h.Names.Upstreams[registry].CallersIfDown
 	req := content.RequestOf(ctx, a.parsed.ref)
 	req.Caller = callerOf(registry, l)
 	req.Login = l
@@ -185,16 +186,11 @@ func (a *response) callerError(r *httpError, err error) *httpError {
 			"check the name, and the credentials that were sent to this host")
 	case errors.Is(err, content.ErrNotFound):
 		r.message = ref + ": " + registry + " does not have it, or hides it from these credentials"
+	case a.awaitsChallenge && isOutageOfPull(a.parsed.ref, err) && errors.Is(err, content.ErrLimited):
+		r = r.asChallenge(ref+": "+registry+" is rate limited for anonymous clients"+describeLimit(err), "send credentials, or try again later")
 	case a.challengeIfDown && isOutageOfPull(a.parsed.ref, err):
-		// containerd sends a pull secret only after a 401. Every name gets one, so that it reveals nothing.
-		state := "unavailable"
-		if errors.Is(err, content.ErrLimited) {
-			state = "rate limited"
-		}
-		cached := r.cached
-		r = wantLogin(sentence(ref+": "+registry+" is "+state+", and this is not cached for anonymous clients",
-			"send credentials that have pulled it before, or try again later"))
-		r.cached = cached
+		r = r.asChallenge(ref+": "+registry+" is unavailable, and this is not cached for anonymous clients",
+			"send credentials that have pulled it before, or try again later")
 	case errors.Is(err, content.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		r.message = sentence(ref+": "+registry+" is unavailable, so these credentials cannot be checked",
 			"even cached content is not served without that check: try again later")
@@ -202,7 +198,24 @@ func (a *response) callerError(r *httpError, err error) *httpError {
 	return r
 }
 
-// isOutageOfPull reports whether a saved permission could overcome err.
+// asChallenge turns r into the 401 after which containerd sends its pull secret. Every name gets one, so that it reveals nothing.
+func (r *httpError) asChallenge(message, advice string) *httpError {
+	challenge := wantLogin(sentence(message, advice))
+	challenge.cached = r.cached
+	return challenge
+}
+
+// describeLimit says in parentheses which limit err is about, without the upstream's own message.
+func describeLimit(err error) string {
+	limit, ok := errors.AsType[*content.LimitedError](err)
+	if !ok || limit.Of == "" {
+		return ""
+	}
+	summary := content.LimitedError{Registry: limit.Registry, Of: limit.Of, Until: limit.Until}
+	return " (" + summary.Error() + ")"
+}
+
+// isOutageOfPull reports whether credentials could overcome err, by a saved permission or a rate limit of their own.
 func isOutageOfPull(ref content.Ref, err error) bool {
 	return content.IsUnreachable(err) && (ref.Kind == content.KindManifest || ref.Kind == content.KindBlob)
 }
