@@ -65,6 +65,7 @@ type world struct {
 	network origintest.Net
 	origin  *origintest.Origin
 	harbor  *habits.Harbor // nil if the registry is another product
+	oddity  habits.Oddity
 	members []*member
 	conns   sync.Map // between members
 	images  map[string]*origintest.Image
@@ -98,6 +99,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 // serveRegistry picks how the registry denies a repository: with a 404, or as distribution, Gitea or Harbor do.
 func (w *world) serveRegistry(seed uint64) {
 	server := w.origin.Server()
+	w.oddity = habits.Oddities[(seed+seed/5)%uint64(len(habits.Oddities))] // each with every size of cluster
+	w.oddity.Apply(w.origin)
 	w.origin.Behave(origintest.Manners{Hides: seed%2 == 1})
 	switch seed % 6 {
 	case 2:
@@ -142,6 +145,7 @@ func (w *world) work() {
 
 func (w *world) pullWhileUp(m *member, a access) {
 	want := w.origin.WouldServe(http.MethodHead, "/v2/"+a.repo+"/manifests/1", a.user)
+	m.provokeOddity(a, want)
 	err := m.pull(a, false)
 	w.t.Logf("%v at %s: %v", a, m.Self(), err)
 	if (err == nil) != want {
@@ -150,6 +154,21 @@ func (w *world) pullWhileUp(m *member, a access) {
 	delete(w.granted, a)
 	if want {
 		w.granted[a] = time.Duration(w.skipped.Load())
+	}
+}
+
+// provokeOddity makes the request that the registry mishandles, unless pulls of shared layers already do.
+func (m *member) provokeOddity(a access, mayPull bool) {
+	switch m.oddity {
+	case habits.Azure:
+		m.request(a, http.MethodGet, "tags/list")
+		time.Sleep(time.Second) // A denied list ends the permission, and only a later pull renews it.
+	case habits.Nexus:
+		layer := m.images[a.repo].Variants[0].Layers[0]
+		res := m.request(a, http.MethodGet, "blobs/"+layer.Digest.String(), "bytes=100-199")
+		if (res.Code == http.StatusPartialContent) != mayPull {
+			m.t.Fatalf("%v at %s got %d for a range, want it to be served: %t", a, m.Self(), res.Code, mayPull)
+		}
 	}
 }
 
@@ -169,6 +188,7 @@ func (w *world) scaleDown() {
 // outage has every client pull every image at every member. None of that may extend a permission.
 func (w *world) outage() {
 	rule := w.origin.When()
+	defer w.oddity.Apply(w.origin)
 	defer w.origin.Heal()
 	if w.harbor != nil && w.oneIn(2) {
 		w.harbor.IsDatabaseDown.Store(true)
@@ -250,10 +270,13 @@ func (m *member) pull(a access, awaitsChallenge bool) error {
 	return nil
 }
 
-func (m *member) request(a access, method, path string) *httptest.ResponseRecorder {
+func (m *member) request(a access, method, path string, ranges ...string) *httptest.ResponseRecorder {
 	req := httptest.NewRequestWithContext(m.t.Context(), method, "/v2/"+a.repo+"/"+path, nil)
 	if a.user != "" {
 		req.SetBasicAuth(a.user, password)
+	}
+	for _, span := range ranges {
+		req.Header.Add("Range", span)
 	}
 	res := httptest.NewRecorder()
 	m.handler.ServeHTTP(res, req)

@@ -150,10 +150,13 @@ func (s *server) reportTo(t *testing.T, others []*server) {
 	}()
 }
 
-func (s *server) request(ctx context.Context, c client, method, path string) *httptest.ResponseRecorder {
+func (s *server) request(ctx context.Context, c client, method, path string, ranges ...string) *httptest.ResponseRecorder {
 	req := httptest.NewRequestWithContext(content.WithClient(ctx, c.address), method, path, nil)
 	req.RemoteAddr = c.address + ":40000"
 	req.Header.Set("User-Agent", c.agent)
+	for _, span := range ranges {
+		req.Header.Add("Range", span)
+	}
 	w := httptest.NewRecorder()
 	s.handler.ServeHTTP(w, req)
 	return w

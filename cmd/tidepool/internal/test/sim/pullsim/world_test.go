@@ -29,6 +29,7 @@ const (
 // settings are what a seed fixes for a whole run.
 type settings struct {
 	habit       string
+	oddity      habits.Oddity
 	topology    string
 	credentials string
 	metering    origintest.Metering
@@ -79,6 +80,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.quirk = habitOf(seed)
 	w.settings = settings{
 		habit:       w.quirk.Name,
+		oddity:      habits.Oddities[seed%uint64(len(habits.Oddities))],
 		topology:    topologies[seed%3],
 		credentials: []string{"none", "paid", "free", "expiring"}[seed%4],
 		metering:    origintest.Metering{RejectsHeads: w.oneIn(2), HalfPulls: w.oneIn(2), PerAccount: true, Exempt: []string{exemptRepo}},
@@ -116,6 +118,7 @@ func habitOf(seed uint64) habits.Habit {
 
 func (w *world) startRegistry(internet habits.Memory) {
 	w.registry = internet.Add("hub", w.hub, w.quirk)
+	w.oddity.Apply(w.hub)
 	w.hub.Private(privateRepo)
 	w.hub.RateLimit(limit, window, "192.0.2.7")
 	w.hub.RetryAfter()
@@ -148,6 +151,25 @@ func (w *world) run() {
 		}
 		anyOf(w, events)()
 		time.Sleep(anyOf(w, []time.Duration{0, 3 * time.Second, time.Minute, time.Hour}))
+	}
+	time.Sleep(window) // for pulls to spend
+	w.promote()
+}
+
+// promote copies an image to another repository while tools list its tags and read ranges. That takes the requests which some registries
+// mishandle.
+func (w *world) promote() {
+	spec := origintest.Spec{Seed: w.rand.Uint64(), Layers: []origintest.Layer{{Size: layerSize, Form: origintest.Raw}}}
+	tool := client{"10.4.0.2", "crane/v0.20.6", true}
+	for _, repo := range []string{"acme/api", "acme/web"} {
+		img := w.hub.PutImage(repo, "promoted", spec)
+		for range 4 {
+			w.request(tool, http.MethodGet, "/v2/"+repo+"/tags/list")
+			layer := w.hub.PutBlob(repo, origintest.Synthetic(w.rand.Uint64(), layerSize))
+			anyOf(w, w.servers).request(w.t.Context(), tool, http.MethodGet, "/v2/"+repo+"/blobs/"+layer.Digest().String(), "bytes=100-199")
+		}
+		w.pull(w.runner(), image{repo, "promoted", img.Top.Digest})
+		w.redeploy()
 	}
 }
 
