@@ -39,8 +39,8 @@ const uploadPiece = 4 << 20
 const minChunk = 64 << 10
 
 // PushBlob pushes a blob, or has the registry take it from another of its repositories. sent is the number of bytes that
-// were sent. The Config needs Push. Errors match content.ErrCorrupt if the registry found that the bytes do not match the
-// digest, and otherwise as those of a Source.
+// were sent. The Config needs Push. Errors match content.ErrCorrupt if the bytes do not match the digest, content.ErrNotFound
+// only if there is no Data and the blob cannot be mounted, and otherwise as those of a Source.
 func (r *Registries) PushBlob(ctx context.Context, u Upload) (sent int64, err error) {
 	one, err := r.clientFor(u.Ref, content.Whole)
 	if err != nil {
@@ -99,18 +99,23 @@ func repeatable(err error) bool {
 		f.code == "BLOB_UPLOAD_UNKNOWN"
 }
 
-// pushError adds the kind that the registry's code stands for.
+// pushError gives the registry's error the kind that it has in a push.
 func pushError(err error) error {
-	if faultOf(err).code == "DIGEST_INVALID" {
+	switch f := *faultOf(err); {
+	case f.code == "DIGEST_INVALID":
 		return fmt.Errorf("%w: %w", err, content.ErrCorrupt)
+	case f.kind == content.ErrNotFound && f.status != 0: // the repository or the session is missing, not the blob
+		f.kind = content.ErrUnavailable
+		return &f
 	}
 	return err
 }
 
 // upload is a running upload.
 type upload struct {
-	at  *url.URL
-	off int64 // bytes that the registry has
+	at   *url.URL
+	off  int64 // bytes that the registry has
+	data io.ReaderAt
 }
 
 // pushBlob makes one attempt.
@@ -125,8 +130,23 @@ func (c *registryClient) pushBlob(ctx context.Context, e *endpoint, u *Upload, f
 		}
 	}
 	if u.Data == nil {
-		_, _ = c.write(ctx, e, u.Ref.Repo, http.MethodDelete, &payload{to: at.at}) // the registry ends it some time too
-		return 0, refused(content.ErrNotFound, "%s has it in none of the repositories that were said to have it", e.origin)
+		err = refused(content.ErrNotFound, "%s has it in none of the repositories that were said to have it", e.origin)
+	} else {
+		sent, err = c.finishUpload(ctx, e, u, at)
+	}
+	if u.Data == nil || errors.Is(err, content.ErrCorrupt) {
+		_, _ = c.write(ctx, e, u.Ref.Repo, http.MethodDelete, &payload{to: at.at}) // if this fails, the session expires
+	}
+	return sent, err
+}
+
+// finishUpload sends what the registry lacks of a blob, and commits it.
+func (c *registryClient) finishUpload(ctx context.Context, e *endpoint, u *Upload, at *upload) (sent int64, err error) {
+	at.data = u.Data
+	if !e.knows().tidepool { // tidepool verifies uploads itself, often on the same CPUs
+		if at.data, err = newVerifiedBlob(ctx, u, at.off); err != nil {
+			return 0, err
+		}
 	}
 	if u.Size > uploadPiece {
 		u.remember(at)
@@ -141,7 +161,7 @@ func (c *registryClient) pushBlob(ctx context.Context, e *endpoint, u *Upload, f
 	last := *at.at
 	last.RawQuery = q.Encode()
 	n := u.Size - at.off
-	_, err = c.write(ctx, e, u.Ref.Repo, http.MethodPut, u.payload(&upload{&last, at.off}, n, ""))
+	_, err = c.write(ctx, e, u.Ref.Repo, http.MethodPut, at.payload(&last, n, ""))
 	if err != nil {
 		u.forget(err)
 		return sent, err
@@ -157,7 +177,7 @@ func (c *registryClient) continueUpload(ctx context.Context, e *endpoint, u *Upl
 	for at.off < u.Size {
 		n := min(cmp.Or(u.chunk, uploadPiece), u.Size-at.off)
 		end := at.off + n
-		r, err := c.write(ctx, e, u.Ref.Repo, http.MethodPatch, u.payload(at, n, fmt.Sprintf("%d-%d", at.off, end-1)))
+		r, err := c.write(ctx, e, u.Ref.Repo, http.MethodPatch, at.payload(at.at, n, fmt.Sprintf("%d-%d", at.off, end-1)))
 		if doubtful(err) && !errors.Is(err, content.ErrLimited) && faultOf(err).status != http.StatusRequestEntityTooLarge {
 			u.refusals++
 			if faultOf(err).status != http.StatusRequestedRangeNotSatisfiable {
@@ -182,10 +202,10 @@ func (c *registryClient) continueUpload(ctx context.Context, e *endpoint, u *Upl
 }
 
 // payload returns the next n bytes as the body of a request.
-func (u *Upload) payload(at *upload, n int64, span string) *payload {
+func (at *upload) payload(to *url.URL, n int64, span string) *payload {
 	off := at.off
-	return &payload{to: at.at, mediaType: "application/octet-stream", span: span, size: n,
-		read: func() io.Reader { return &dataReader{io.NewSectionReader(u.Data, off, n)} }}
+	return &payload{to: to, mediaType: "application/octet-stream", span: span, size: n,
+		read: func() io.Reader { return &dataReader{io.NewSectionReader(at.data, off, n)} }}
 }
 
 // dataError is an error of Upload.Data, not of the registry.
@@ -242,18 +262,28 @@ func (c *registryClient) beginUpload(ctx context.Context, e *endpoint, u *Upload
 		case err == nil && r.StatusCode == http.StatusCreated:
 			return nil, nil
 		case err == nil: // it will not, and has begun an upload instead
-			at := &upload{}
-			return at, at.advance(r, 0)
+			return newUpload(r)
+		case u.Data != nil: // a mount only saves the upload
 		case !doubtful(err) && !errors.Is(err, content.ErrDenied):
 			return nil, err
 		}
 	}
 	r, err := c.write(ctx, e, u.Ref.Repo, http.MethodPost, &payload{})
+	if errors.Is(err, content.ErrNotFound) && !e.knows().tidepool {
+		err = explain(err, "create the repository %s there first, or correct the registry's URL", e.prefix+u.Ref.Repo)
+	}
 	if err != nil {
 		return nil, err
 	}
+	return newUpload(r)
+}
+
+// newUpload returns the upload that r has opened. It is empty whatever r's Range says: ECR states its chunk size there.
+func newUpload(r *response) (*upload, error) {
 	at := &upload{}
-	return at, at.advance(r, 0)
+	err := at.advance(r, 0)
+	at.off = 0
+	return at, err
 }
 
 // resumeUpload finds out how much the registry has of an earlier upload. It returns nil if there is none.

@@ -60,15 +60,39 @@ func (c *registryClient) pushManifest(
 	ctx context.Context, e *endpoint, ref content.Ref, mediaType string, body []byte, over *content.Digest,
 ) error {
 	r, err := c.putManifest(ctx, e, ref, mediaType, body, over)
-	if err != nil || r.Header.Get("OCI-Subject") != "" {
+	switch {
+	case err != nil && !c.isRedundant(ctx, e, ref, body, err):
 		return err
+	case err == nil && r.Header.Get("OCI-Subject") != "":
+		return nil
 	}
 	doc, err := content.ReadManifest(body)
 	if err != nil || doc.Subject.Digest.IsZero() {
 		return nil // it refers to nothing
 	}
 	d := content.Desc{MediaType: mediaType, Digest: cmp.Or(ref.Digest, content.Sum(body)), Size: int64(len(body))}
-	return c.addReferrer(ctx, e, ref, doc.Subject.Digest, doc.AsReferrer(d))
+	err = c.addReferrer(ctx, e, ref, doc.Subject.Digest, doc.AsReferrer(d))
+	if err != nil && c.listsReferrers(ctx, e, ref.Repo, doc.Subject.Digest) {
+		return nil // the tag may be immutable, and is not needed
+	}
+	return err
+}
+
+// isRedundant reports whether a rejected push would have changed nothing. Where tags are immutable, Nexus and Quay reject even the manifest
+// that a tag already has. tidepool accepts that one, so its rejections have other reasons.
+func (c *registryClient) isRedundant(ctx context.Context, e *endpoint, ref content.Ref, body []byte, rejection error) bool {
+	if faultOf(rejection).status/100 != 4 || e.knows().tidepool {
+		return false
+	}
+	a, err := c.statManifest(ctx, e, ref, content.Whole) // a body is in memory
+	return err == nil && a.Digest.Names(body)
+}
+
+// listsReferrers reports whether e has the referrers API. Quay has it without sending OCI-Subject.
+func (c *registryClient) listsReferrers(ctx context.Context, e *endpoint, repo string, subject content.Digest) bool {
+	q := query{method: http.MethodGet, repo: repo, tail: "referrers/" + subject.String(), accept: content.TypeIndex, attached: true}
+	doc, err := c.document(ctx, e, q, content.MaxManifest)
+	return err == nil && content.NewReferrerList().Join(doc.body) == nil
 }
 
 func (c *registryClient) putManifest(

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -30,6 +31,9 @@ type uploads struct {
 	says     int // how many bytes of a running upload it says it has, whatever it has; 0: the right number
 	parts    int // that were sent
 	failures int // requests that are answered by 503 before one is served
+
+	trusts   bool // it stores any complete upload without checking the digest
+	canceled bool // a session was deleted
 }
 
 func newUploads(t *testing.T) *uploads {
@@ -88,7 +92,7 @@ func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusAccepted)
 	case http.MethodPut:
 		u.receive(r.Body)
-		if q.Get("digest") != content.Sum(u.running).String() {
+		if !u.trusts && q.Get("digest") != content.Sum(u.running).String() {
 			w.WriteHeader(http.StatusBadRequest)
 			fmt.Fprint(w, `{"errors":[{"code":"DIGEST_INVALID","message":"no"}]}`)
 			return
@@ -96,6 +100,7 @@ func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		u.stored[repo+q.Get("digest")] = u.running
 		w.WriteHeader(http.StatusCreated)
 	default:
+		u.canceled = true
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
@@ -105,9 +110,9 @@ func (u *uploads) receive(body io.Reader) {
 	if u.breakAt > 0 {
 		body = io.LimitReader(body, int64(u.breakAt-u.received))
 	}
-	b, _ := io.ReadAll(body)
+	b, err := io.ReadAll(body)
 	u.running = append(u.running, b...)
-	if u.received += len(b); u.breakAt > 0 && u.received == u.breakAt {
+	if u.received += len(b); err != nil || u.breakAt > 0 && u.received == u.breakAt {
 		u.breakAt = 0
 		panic(http.ErrAbortHandler)
 	}
@@ -199,3 +204,47 @@ func TestPushFails(t *testing.T) {
 type broken struct{ err error }
 
 func (b broken) ReadAt([]byte, int64) (int, error) { return 0, b.err }
+
+// countingReader counts the bytes that are read.
+type countingReader struct {
+	io.ReaderAt
+	n atomic.Int64
+}
+
+func (c *countingReader) ReadAt(b []byte, off int64) (int, error) {
+	n, err := c.ReaderAt.ReadAt(b, off)
+	c.n.Add(int64(n))
+	return n, err
+}
+
+func TestPushVerifiesTheWholeBlobInOnePass(t *testing.T) {
+	const size = 100 << 10
+	blob := origintest.Synthetic(1, size)
+	for _, resumed := range []int{0, size / 2, size} {
+		for _, flipped := range []int{-1, 0, size - 1} {
+			t.Run(fmt.Sprintf("resumed at %d, corrupt at %d", resumed, flipped), func(t *testing.T) {
+				data := bytes.Clone(blob.Bytes())
+				var want error
+				if flipped >= 0 {
+					data[flipped]++
+					want = content.ErrCorrupt
+				}
+				u := newUploads(t)
+				u.trusts = true
+				u.running = bytes.Clone(data[:resumed])
+				h := registries(t, upstream.Options{}, upstream.Config{Endpoints: []string{u.URL}, Push: true})
+				medium := &countingReader{ReaderAt: bytes.NewReader(data)}
+				session := u.URL + "/v2/" + repo + "/blobs/uploads/1"
+				_, err := h.PushBlob(t.Context(), upstream.Upload{Ref: blobRef(blob.Digest()), Size: size, Data: medium, Session: session})
+				u.Close() // waits for the handlers
+				if !errors.Is(err, want) || medium.n.Load() != size {
+					t.Errorf("got %v after reading %d bytes, want %v after %d", err, medium.n.Load(), want, size)
+				}
+				isStored := len(u.stored) > 0
+				if isStored != (want == nil) || u.canceled == isStored {
+					t.Errorf("stored: %v, session canceled: %v; want an intact blob stored, and a corrupt one canceled", isStored, u.canceled)
+				}
+			})
+		}
+	}
+}
