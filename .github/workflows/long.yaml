@@ -37,6 +37,11 @@ jobs:
       steps: packages tools build ${{ matrix.step }}
       # Each night gets its own thousand seeds, and a rerun gets the same ones.
       seed: ${{ inputs.seed || format('{0}000', github.run_number) }}
+  registries:
+    if: github.event_name != 'push' # the checklist runs it before a release, which a registry's outage must not block
+    uses: ./.github/workflows/ci.yaml
+    with:
+      steps: registries
   newest-go:
     if: github.event_name == 'schedule' # a Go release that breaks the tests must not block ours
     runs-on: ubuntu-24.04
