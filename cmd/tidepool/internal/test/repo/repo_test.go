@@ -1,4 +1,4 @@
-// Package repo checks the repository as a whole: imports, style, security advisories and the files for deployment. It links no server,
+// Package repo checks the repository as a whole: imports, security advisories and the files for deployment. It links no server,
 // so its tests build quickly.
 package repo
 
