@@ -1,13 +1,12 @@
 //go:build ignore
 
-// Licences compares the licences of the modules that are linked into a binary with the list in licences.txt, so that a
+// Licences compares the licences of the modules that are linked into the release with the list in licences.txt, so that a
 // new dependency, or one that changed its licence, shows in review.
 //
-//	go run .ci/licences.go [-write] BINARY
+//	go run .ci/licences.go [-write]
 package main
 
 import (
-	"debug/buildinfo"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,9 +14,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
+	"slices"
 	"strings"
-	"unicode"
 )
 
 const list = ".ci/licences.txt"
@@ -43,14 +41,14 @@ var names = regexp.MustCompile(`(?i)^(un)?licen[cs]e|^copying`)
 func main() {
 	write := flag.Bool("write", false, "write the list instead of comparing with it")
 	flag.Parse()
-	if err := run(flag.Arg(0), *write); err != nil {
+	if err := run(*write); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(binary string, write bool) error {
-	found, err := licences(binary)
+func run(write bool) error {
+	found, err := licences()
 	if err != nil {
 		return err
 	}
@@ -62,49 +60,33 @@ func run(binary string, write bool) error {
 		return err
 	}
 	if string(known) != found {
-		return fmt.Errorf("%s is not what is linked now:\n%swrite it anew with: go run .ci/licences.go -write %s",
-			list, found, binary)
+		return fmt.Errorf("%s is not what is linked now:\n%srun bash .ci/run generate", list, found)
 	}
 	fmt.Print(found)
 	return nil
 }
 
-// licences is a line for each module linked into binary, in the order in which the binary lists them: by path.
-func licences(binary string) (string, error) {
-	info, err := buildinfo.ReadFile(binary)
+// licences returns a line for each module of the released Linux binary, which has all those of the default one.
+func licences() (string, error) {
+	cmd := exec.Command("go", "list", "-deps", "-tags", "sigstore", "-f",
+		"{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}", "./cmd/tidepool")
+	cmd.Env = append(os.Environ(), "GOOS=linux", "GOARCH=amd64", "CGO_ENABLED=0")
+	cmd.Stderr = os.Stderr
+	modules, err := cmd.Output()
 	if err != nil {
-		return "", err
-	}
-	cache, err := exec.Command("go", "env", "GOMODCACHE").Output()
-	if err != nil {
-		return "", fmt.Errorf("go env GOMODCACHE: %w", err)
+		return "", fmt.Errorf("go list: %w", err)
 	}
 	var lines strings.Builder
 	var faults []error
-	for _, m := range info.Deps {
-		name, err := licence(filepath.Join(strings.TrimSpace(string(cache)), directory(m)))
+	for _, module := range slices.Compact(slices.Sorted(strings.Lines(string(modules)))) {
+		path, dir, _ := strings.Cut(strings.TrimSpace(module), " ")
+		name, err := licence(dir)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("%s: %w", m.Path, err))
+			faults = append(faults, fmt.Errorf("%s: %w", path, err))
 		}
-		fmt.Fprintf(&lines, "%-12s %s\n", name, m.Path)
+		fmt.Fprintf(&lines, "%-12s %s\n", name, path)
 	}
 	return lines.String(), errors.Join(faults...)
-}
-
-// directory is where the module cache keeps a module: there, upper-case letters are written as ! and the lower-case
-// one, for file systems that do not tell them apart.
-func directory(m *debug.Module) string {
-	if m.Replace != nil {
-		m = m.Replace
-	}
-	var b strings.Builder
-	for _, r := range m.Path + "@" + m.Version {
-		if unicode.IsUpper(r) {
-			b.WriteByte('!')
-		}
-		b.WriteRune(unicode.ToLower(r))
-	}
-	return b.String()
 }
 
 // licence tells which licence the files in a module's root are about.

@@ -165,18 +165,6 @@ func TestContainerKeepsItsStore(t *testing.T) {
 	}
 }
 
-// Editors read the schema that the manual's first line names.
-func TestSchema(t *testing.T) {
-	want, err := config.Schema()
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := os.ReadFile("config.schema.json")
-	if err != nil || !bytes.Equal(bytes.TrimSpace(got), want) {
-		t.Errorf("it is not what tidepool config schema prints: go run ./cmd/tidepool config schema >deploy/config.schema.json (%v)", err)
-	}
-}
-
 // Clients that can be kept from going to the registry itself are, unless that is wanted; the others' hints say so.
 func TestNoWayRound(t *testing.T) {
 	here, fallback := deploy.Server{Address: "10.1.2.3:99"}, deploy.Server{Address: "10.1.2.3:99", Fallback: true}

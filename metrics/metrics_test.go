@@ -87,7 +87,7 @@ func TestNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := strings.Join(got, "\n") + "\n"; s != string(want) {
-		t.Errorf("the names have changed (go test ./metrics -update, and say so in the changelog):\n%s", s)
+		t.Errorf("the names have changed (run bash .ci/run generate, and say so in the changelog):\n%s", s)
 	}
 	problems, err := testutil.GatherAndLint(m.Gatherer())
 	if err != nil || len(problems) > 0 {

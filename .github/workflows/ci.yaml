@@ -15,6 +15,10 @@ permissions:
   contents: read
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix: # the static checks are a job of their own, so that they report early
+        steps: ${{ fromJSON(inputs.steps && format('["{0}"]', inputs.steps) || '["static", "dynamic"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     # .ci/run installs Debian's packages. Its tests create network namespaces and mounts, and run real container runtimes.
@@ -36,7 +40,7 @@ jobs:
       - name: Run the steps
         shell: bash
         env:
-          STEPS: ${{ inputs.steps }}
+          STEPS: ${{ matrix.steps }}
           TIDEPOOL_SEED: ${{ inputs.seed }}
         run: |
           read -ra steps <<<"$STEPS"

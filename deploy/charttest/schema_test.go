@@ -1,11 +1,6 @@
 package charttest
 
 import (
-	"bytes"
-	"encoding/json"
-	"flag"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,61 +8,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
-
-var update = flag.Bool("update", false, "write what the program says about its configuration into the chart's schema")
-
-// set are the keys of the configuration that the chart has values of its own for.
-var set = []string{"listen", "admin", "metrics", "data", "disk", "memory", "cluster", "shutdown_delay", "drain", "reload_on_change"}
-
-// TestSchemaOfConfiguration has the chart's schema include the program's, so that helm refuses what a pod would.
-func TestSchemaOfConfiguration(t *testing.T) {
-	const path, begins = dir + "/values.schema.json", `  "definitions": `
-	text, err := config.Schema()
-	must(t, err)
-	var schema map[string]any
-	must(t, json.Unmarshal(bytes.ReplaceAll(text, []byte("#/properties/"), []byte("#/definitions/config/properties/")), &schema))
-	delete(schema, "$schema")
-	keys := schema["properties"].(map[string]any)
-	for _, key := range set {
-		delete(keys, key)
-	}
-	access := keys["access"].(map[string]any)["properties"].(map[string]any)
-	delete(access, "tls_cert")
-	delete(access, "tls_key")
-	asHelmReads(schema)
-	want, err := json.MarshalIndent(map[string]any{"config": schema}, "  ", "  ")
-	must(t, err)
-	all, err := os.ReadFile(path)
-	must(t, err)
-	ours, _, ok := strings.Cut(string(all), begins)
-	if !ok {
-		t.Fatalf("%s has no %s", path, begins)
-	}
-	whole := ours + begins + string(want) + "\n}\n"
-	if *update {
-		must(t, os.WriteFile(path, []byte(whole), 0o644))
-	} else if string(all) != whole {
-		t.Error("it is not the program's: go test -run TestSchemaOfConfiguration . -update")
-	}
-}
-
-// asHelmReads adds what Helm makes of the words on and off, which its YAML has for true and false. The template tidepool.given takes that back.
-func asHelmReads(schema map[string]any) {
-	for key, value := range schema {
-		below, ok := value.(map[string]any)
-		if !ok {
-			continue
-		}
-		asHelmReads(below)
-		if key == "on" {
-			schema["true"] = below
-		}
-		if slices.Contains([]string{"limit", "requests", "scrub", "audit", "proxy"}, key) {
-			schema[key] = map[string]any{"description": below["description"], "anyOf": []any{below, map[string]any{"enum": []bool{false}}}}
-			delete(below, "description")
-		}
-	}
-}
 
 // TestOnAndOff has rules as the manual writes them.
 func TestOnAndOff(t *testing.T) {

@@ -79,6 +79,6 @@ func TestStatusDocument(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(path); err != nil || !bytes.Equal(doc.Bytes(), want) {
-		t.Errorf("%s is not this (-update writes it), %v:\n%s", path, err, &doc)
+		t.Errorf("%s is out of date: run bash .ci/run generate (%v). It should be:\n%s", path, err, &doc)
 	}
 }

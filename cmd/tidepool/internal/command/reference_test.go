@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "write the generated pages")
 
-const regenerate = "go test -run TestReferences ./cmd/tidepool/internal/command -update"
+const regenerate = "bash .ci/run generate"
 
 // TestReferences keeps the generated pages of the manual current. That of the metrics is generated in package metrics.
 func TestReferences(t *testing.T) {

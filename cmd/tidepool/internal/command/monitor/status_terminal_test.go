@@ -49,7 +49,7 @@ func TestStatusOnATerminal(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(path); err != nil || got != string(want) {
-		t.Errorf("%s is not this (-update writes it), %v:\n%s", path, err, got)
+		t.Errorf("%s is out of date: run bash .ci/run generate (%v). It should be:\n%s", path, err, got)
 	}
 }
 

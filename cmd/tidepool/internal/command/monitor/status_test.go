@@ -80,7 +80,7 @@ func TestStatusScreen(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(path); err != nil || !bytes.Equal(text.Bytes(), want) {
-		t.Errorf("%s is not this (-update writes it), %v:\n%s", path, err, &text)
+		t.Errorf("%s is out of date: run bash .ci/run generate (%v). It should be:\n%s", path, err, &text)
 	}
 	if err := screen(testenv.FullWriter{}, s, false); !errors.Is(err, testenv.ErrFull) {
 		t.Error(err)
