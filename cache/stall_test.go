@@ -88,7 +88,7 @@ func TestPullsSurviveADiskThatFreezesAtAnyWrite(t *testing.T) {
 	}
 }
 
-func TestStoredContentIsReadUnlessReadsStallToo(t *testing.T) {
+func TestStoredContentIsNotFetchedAgainFromAHungDisk(t *testing.T) {
 	for _, hasReads := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			held := newTestObjects(100<<10, 1<<20)
@@ -100,26 +100,48 @@ func TestStoredContentIsReadUnlessReadsStallToo(t *testing.T) {
 			wantStored(t, c, held)
 			files.writesLeft.Store(0)
 			files.hasReads.Store(hasReads)
-			downloads := int64(2)
 			if !hasReads { // A disk that hangs completely is noticed without any client.
 				pullWithin(t, longestStall, c, later)
-				downloads = 1
 			}
 			time.Sleep(30 * time.Second)
-			pullWithin(t, time.Second, c, held)
+			if err := c.Health(); !strings.Contains(fmt.Sprint(err), "hung") || c.Stats().DiskFailedSince.IsZero() {
+				t.Errorf("reads hang: %t: health is %v since %v, want a hung disk and a time", hasReads, err, c.Stats().DiskFailedSince)
+			}
+			limit := time.Second
+			if hasReads {
+				limit = time.Minute
+			} else if logs.FilterMessageSnippet("without being stored").Len() != 1 {
+				t.Errorf("the log has %v, want one warning", logs.All())
+			}
+			time.AfterFunc(time.Minute, func() { close(files.thawed) })
+			pullWithin(t, limit, c, held)
 			for _, ref := range held.refs {
-				if got, want := held.sentBytes(ref.Digest), downloads*int64(len(held.data[ref])); got != want {
+				if got, want := held.sentBytes(ref.Digest), int64(len(held.data[ref])); got != want {
 					t.Errorf("reads hang: %t: the registry sent %d bytes of %s, want %d", hasReads, got, ref, want)
 				}
 			}
-			if logs.FilterMessageSnippet("without being stored").Len() != 1 || c.Stats().DiskFailedSince.IsZero() {
-				t.Errorf("the log has %v and the disk has failed since %v, want one warning and a time", logs.All(), c.Stats().DiskFailedSince)
-			}
-			close(files.thawed)
+			<-files.thawed
 			time.Sleep(settleTime)
 			mustClose(t, c)
 		})
 	}
+}
+
+func TestLayerIsCachedAfterThePauseThatItsClientSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects := newTestObjects(1 << 20)
+		files := newFreezer(1 << 30)
+		c := mustOpen(t, objects, Options{Dir: t.TempDir(), FS: files})
+		synctest.Wait()
+		files.writesLeft.Store(0)
+		pullWithin(t, longestStall, c, objects)
+		close(files.thawed)
+		time.Sleep(settleTime)
+		if !c.disk.Holds(objects.refs[0].Digest) {
+			t.Error("the layer is not on the disk, want it stored without another pull")
+		}
+		mustClose(t, c)
+	})
 }
 
 func TestSlowDiskStillCaches(t *testing.T) {

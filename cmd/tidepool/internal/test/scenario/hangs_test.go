@@ -329,6 +329,12 @@ func TestEarlierImageIsServedWhileLayersSendOnlyHeaders(t *testing.T) {
 				if isGivenBefore {
 					w.get(hubApp+"/manifests/"+newer.Top.Digest.String(), asRuntime...).is(t, http.StatusOK)
 					w.abandons(hubApp+"/blobs/"+newer.Variants[0].Layers[0].Digest.String(), 8*time.Second)
+					// Until the download has failed, the layer may only be slow.
+					w.head(hubApp+"/manifests/1", asRuntime...).has(t, "Docker-Content-Digest", newer.Top.Digest.String())
+					time.Sleep(11 * time.Minute)
+					if strings.HasSuffix(t.Name(), "/site") { // It repeats the request that its central cache breaks off.
+						time.Sleep(10 * time.Minute)
+					}
 				}
 				within(t, outageAnswerTime, "the pull", func() { w.pullsFrom(hubApp, earlier) })
 			})
