@@ -204,6 +204,7 @@ func (to sink) upstream(u Upstream) {
 	to.counters("upstream_limited_total", "Requests rejected by an upstream's rate limit on pulls or on all requests.",
 		"kind", map[string]uint64{"pulls": u.LimitedPulls, "requests": u.LimitedRequests})
 	to.counter("upstream_unasked_total", "Requests not sent because of a known rate limit.", u.Unasked)
+	to.counter("upstream_hedges_total", "Overdue requests repeated on a new connection. A repeated manifest GET may cost a pull.", u.Hedges)
 	to.counter("upstream_received_bytes_total", "Response body bytes received from an upstream.", u.Bytes)
 	to.gauge("upstream_fetches", "Blob downloads in progress from an upstream.", float64(u.Fetches))
 	to.gauge("upstream_refused_logins", "Configured credentials that an upstream rejects.", float64(u.RefusedLogins))

@@ -106,6 +106,7 @@ type Upstream struct {
 	LimitedPulls    uint64 // refused because of a pull limit
 	LimitedRequests uint64 // refused because of a limit on all requests
 	Unasked         uint64 // not sent because of a known limit
+	Hedges          uint64 // repeats of requests that were overdue
 	Bytes           uint64
 	Fetches         int
 	Offline         bool

@@ -49,7 +49,7 @@ func example() *metrics.Metrics {
 		},
 		Upstreams: func() []metrics.Upstream {
 			return []metrics.Upstream{
-				{Name: "docker.io", Requests: 7, LimitedPulls: 1, LimitedRequests: 2, Unasked: 3, Endpoints: []metrics.Endpoint{{
+				{Name: "docker.io", Requests: 7, LimitedPulls: 1, LimitedRequests: 2, Unasked: 3, Hedges: 4, Endpoints: []metrics.Endpoint{{
 					URL: "https://registry-1.docker.io", Up: true, Circuit: "closed", Pace: 1.5,
 					Accounts: []metrics.Account{{Name: "acme", Limit: 100, Remaining: 76, Blocked: time.Unix(1e9, 0)}},
 				}}},
@@ -121,6 +121,7 @@ func TestSamples(t *testing.T) {
 		`tidepool_upstream_limited_total{kind="pulls",upstream="docker.io"} 1`,
 		`tidepool_upstream_limited_total{kind="requests",upstream="docker.io"} 2`,
 		`tidepool_upstream_unasked_total{upstream="docker.io"} 3`,
+		`tidepool_upstream_hedges_total{upstream="docker.io"} 4`,
 		`tidepool_upstream_pulls_remaining{account="acme",endpoint="https://registry-1.docker.io",upstream="docker.io"} 76`,
 		`tidepool_upstream_pulls_blocked_until_timestamp_seconds{account="acme",endpoint="https://registry-1.docker.io",upstream="docker.io"} 1e+09`,
 		`tidepool_upstream_pace{endpoint="https://registry-1.docker.io",upstream="docker.io"} 1.5`,

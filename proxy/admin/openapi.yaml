@@ -1110,7 +1110,7 @@ components:
       required: [url, state, up, circuit]
       properties:
         url: {type: string}
-        state: {type: string, enum: [ok, not asked yet, down, login refused, offline]}
+        state: {type: string, enum: [ok, not asked yet, slow, down, login refused, offline]}
         reason: {type: string, description: The reason for the state.}
         up: {type: boolean, description: "The last request got a response, or was made some minutes ago."}
         circuit: {type: string, enum: [closed, half-open, open]}

@@ -157,8 +157,8 @@ func TestSilenceOnOneQuestion(t *testing.T) {
 		mustSlurp(t, h, tagRef("latest"))
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
-		if s := h.Stats()[0]; s.Failures != 10 || s.Endpoints[0].Circuit != "closed" {
-			t.Errorf("got %+v, want a closed circuit after the request and its nine hedges have timed out", s)
+		if s := h.Stats()[0]; s.Failures != 1 || s.Hedges != 10 || s.Endpoints[0].Circuit != "closed" {
+			t.Errorf("got %+v, want a closed circuit, and one failure for the request and its ten hedges", s)
 		}
 		mustSlurp(t, h, tagRef("latest"))
 	})

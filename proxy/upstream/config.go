@@ -132,7 +132,7 @@ type Options struct {
 // Timeouts are hard limits, after which a request fails. Those that are 0 leave it to tidepool to tell a slow upstream from a dead one, within
 // Config.Timeout. There is no timeout for a whole blob.
 type Timeouts struct {
-	Connect  time.Duration // for one TCP connection, and for a DNS lookup; 0: 5 s and 30 s
+	Connect  time.Duration // for one TCP connection, and for a DNS lookup or a proxy's tunnel; 0: 5 s and 30 s
 	TLS      time.Duration // for one handshake; 0: 10 s
 	Headers  time.Duration // from a request to the head of its answer; 0: Config.Timeout
 	Stall    time.Duration // without a byte of a body; 0: Config.Timeout, but 15 s for uploads, deltas and multiple ranges

@@ -66,6 +66,7 @@ func (e *endpoint) health() EndpointStats {
 			s.Since = since
 		}
 	}
+	s.Slow = s.Up && state.IsSlow
 	return s
 }
 

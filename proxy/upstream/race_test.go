@@ -475,15 +475,38 @@ func TestNarrowLinkIsNotRaced(t *testing.T) {
 	})
 }
 
+func TestSlowLayerIsHedgedAndReportedAsSlow(t *testing.T) {
+	inVirtualTime(t, "75 seconds", func(t *testing.T) {
+		o := origintest.New()
+		blob := o.PutBlob(repo, origintest.Synthetic(1, 100))
+		o.When(origintest.Blob).Delay(75 * time.Second)
+		var n origintest.Net
+		h := registries(t, upstream.Options{Dial: n.DialContext}, at(origintest.ServeIn(t, &n, "hub.test:80", o)))
+		time.AfterFunc(74*time.Second, func() {
+			if state := circuitOf(h); !state.Up || !state.Slow {
+				t.Errorf("during the wait the endpoint is %+v, want it up and slow", state)
+			}
+		})
+		mustSlurp(t, h, blobRef(blob.Digest()))
+		if state := circuitOf(h); !state.Up || state.Slow {
+			t.Errorf("afterwards the endpoint is %+v, want it healthy", state)
+		}
+		repeats := uint64(o.Count(origintest.Blob) - 1)
+		if s := h.Stats()[0]; s.Hedges != repeats || repeats == 0 || s.Failures != 0 {
+			t.Errorf("got %d hedges and %d failures, want the %d repeats that the registry saw, and no failure", s.Hedges, s.Failures, repeats)
+		}
+	})
+}
+
 func TestProxyThatOpensNoTunnelFailsLikeAConnection(t *testing.T) {
 	for _, scheme := range []string{"http", "socks5"} {
 		inVirtualTime(t, scheme, func(t *testing.T) {
 			proxy := http.ProxyURL(&url.URL{Scheme: scheme, Host: "proxy.test:3128"})
 			h := registries(t, upstream.Options{Dial: silent, Proxy: proxy}, upstream.Config{})
 			took, err := timed(func() error { return second(h.Resolve(t.Context(), tagRef("latest"), content.Whole)) })
-			wantErr(t, err, content.ErrUnavailable, "proxy error: the proxy proxy.test:3128 has not opened a tunnel within 10s")
-			if state := circuitOf(h); took != 10*time.Second || state.Circuit != "open" {
-				t.Errorf("after %v the endpoint is %+v, want an open circuit after 10s", took, state)
+			wantErr(t, err, content.ErrUnavailable, "proxy error: the proxy proxy.test:3128 has not opened a tunnel within 30s")
+			if state := circuitOf(h); took != 30*time.Second || state.Circuit != "open" {
+				t.Errorf("after %v the endpoint is %+v, want an open circuit after 30s", took, state)
 			}
 		})
 	}

@@ -17,6 +17,7 @@ type Stats struct {
 	LimitedPulls     uint64 // pulls refused because of a limit on them
 	LimitedRequests  uint64 // requests refused because of a limit on requests of every kind
 	Unasked          uint64 // requests not made because of a limit that was known
+	Hedges           uint64 // repeats of requests that were overdue
 	Bytes            uint64 // of bodies received
 	Fetches          int    // blob downloads under way
 	Offline          bool   // nobody is asked, by the operator's word
@@ -29,6 +30,7 @@ type Stats struct {
 type EndpointStats struct {
 	URL      string
 	Up       bool      // its last request was answered, or is some minutes ago
+	Slow     bool      // it is up, but has kept a request waiting for long, as Error says
 	Circuit  string    // closed, open (nobody is let through to it) or half-open (one is)
 	Until    time.Time // of an open one: when it will be half-open
 	Error    string    // the last failure of an endpoint that is not up
@@ -76,7 +78,7 @@ func (e *endpoint) stats() EndpointStats {
 
 // counters are an upstream's counters since the start.
 type counters struct {
-	requests, pulls, failures, limitedPulls, limitedRequests, unasked, bytes atomic.Uint64
+	requests, pulls, failures, limitedPulls, limitedRequests, unasked, hedges, bytes atomic.Uint64
 }
 
 func (c *counters) addTo(s *Stats) {
@@ -86,6 +88,7 @@ func (c *counters) addTo(s *Stats) {
 	s.LimitedPulls += c.limitedPulls.Load()
 	s.LimitedRequests += c.limitedRequests.Load()
 	s.Unasked += c.unasked.Load()
+	s.Hedges += c.hedges.Load()
 	s.Bytes += c.bytes.Load()
 }
 

@@ -28,8 +28,8 @@ const (
 
 // deadlines are the time limits of one upstream, from Options.Timeouts and Config.Timeout.
 type deadlines struct {
-	lookup, connect time.Duration
-	handshake       time.Duration // for TLS, and for a proxy to open a tunnel
+	lookup             time.Duration // also for a proxy to open a tunnel, which includes its own lookup
+	connect, handshake time.Duration
 
 	header   time.Duration // for a response's header
 	document time.Duration // for all of a manifest, a token or a page of a list

@@ -54,6 +54,7 @@ function outages({upstreams}) {
   const down = u => u.endpoints.filter(e => e.state === "down");
   const out = upstreams.filter(u => down(u).length > 0 && down(u).length === u.endpoints.length);
   const degraded = upstreams.filter(u => down(u).length > 0 && !out.includes(u));
+  const slow = upstreams.filter(u => u.endpoints.some(e => e.state === "slow"));
   const unusable = upstreams.filter(u => u.credentials_error);
   const rejected = upstreams.filter(u => u.refused_logins && u.endpoints.some(e => e.state === "login refused"));
   const offline = upstreams.filter(u => u.offline), endpoints = out.flatMap(down), retry = earliest(endpoints.map(e => e.circuit_until));
@@ -66,6 +67,8 @@ function outages({upstreams}) {
       ...about(degraded, () => false),
       since: earliest(degraded.flatMap(down).map(e => e.failing_since)), command: "tidepool doctor",
       text: [`The other endpoints of ${list(namesOf(degraded))} are used instead`, down(degraded[0])[0].error]},
+    slow.length > 0 && {level: "warning", title: `${list(namesOf(slow))} ${slow.length > 1 ? "are" : "is"} slow`, ...about(slow, () => false),
+      command: "tidepool doctor", text: ["Pulls of uncached images wait", slow[0].endpoints.find(e => e.state === "slow")?.reason]},
     rejected.length > 0 && {level: "critical", title: `The credentials for ${list(namesOf(rejected))} are rejected`,
       ...about(rejected, s => s >= 500),
       command: "tidepool doctor", text: [rejected[0].endpoints.find(e => e.state === "login refused")?.reason,

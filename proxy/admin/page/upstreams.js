@@ -11,7 +11,7 @@ import {badge, bar, card, empty, heading, imageLink, loaded, segments, table, ti
 
 /** @type {Record<string, [string, import("./widgets.js").Tone]>} */
 const states = {"ok": ["Reachable", "good"], "down": ["Down", "critical"], "login refused": ["Credentials failing", "critical"],
-  "offline": ["Offline", "info"], "not asked yet": ["Not used yet", ""]};
+  "slow": ["Slow", "warning"], "offline": ["Offline", "info"], "not asked yet": ["Not used yet", ""]};
 
 /**
  * @param {Api.Upstream} upstream

@@ -161,12 +161,15 @@ func TestOverdueCallContinuesWhileProbesAreAnswered(t *testing.T) {
 	run(t, func(t *testing.T, e *endpoint) {
 		call, ctx := e.overdue()
 		time.Sleep(probeTimeout - time.Second)
-		if s := e.State(); !s.IsHealthy {
+		if s := e.State(); !s.IsHealthy || s.IsSlow {
 			t.Errorf("got %+v, want a call that is merely overdue to be no evidence", s)
 		}
 		time.Sleep(time.Hour)
 		if s := e.State(); ctx.Err() != nil || s.Circuit != breaker.Closed || s.Error != errSlow.Error() {
 			t.Errorf("got %v and %+v, want the call to continue, a closed circuit and a report", ctx.Err(), s)
+		}
+		if s := e.State(); !s.IsHealthy || !s.IsSlow {
+			t.Errorf("got %+v, want an endpoint that is slow rather than down", s)
 		}
 		if n := e.probes.Load(); n != 121 {
 			t.Errorf("%d probes in just over an hour, want one every %v", n, probeTimeout)
@@ -174,7 +177,7 @@ func TestOverdueCallContinuesWhileProbesAreAnswered(t *testing.T) {
 		call.Resumed()
 		probes := e.probes.Load()
 		time.Sleep(time.Hour)
-		if more := e.probes.Load() - probes; more > 0 || !e.State().IsHealthy {
+		if more := e.probes.Load() - probes; more > 0 || !e.State().IsHealthy || e.State().IsSlow {
 			t.Errorf("%d more probes and %+v, want none and a healthy endpoint", more, e.State())
 		}
 	})
@@ -212,7 +215,7 @@ func TestSilentProbeProvesNothingWhileContentArrives(t *testing.T) {
 			time.Sleep(9 * time.Second)
 			e.Receiving()
 		}
-		if s := e.State(); ctx.Err() != nil || !s.IsHealthy {
+		if s := e.State(); ctx.Err() != nil || !s.IsHealthy || s.IsSlow {
 			t.Errorf("got %v and %+v, want the call to continue at a healthy endpoint", ctx.Err(), s)
 		}
 	})

@@ -26,6 +26,7 @@ type State struct {
 	HalfOpenAt time.Time // set while the circuit is open
 
 	IsHealthy bool
+	IsSlow    bool      // it is healthy, but a call has been waiting for long
 	Error     string    // the last one since a call succeeded
 	Since     time.Time // when the trouble began
 
@@ -56,12 +57,12 @@ func (b *Breaker) State() State {
 	return s
 }
 
-// reportStall marks an endpoint as unhealthy if it answers probes, but has kept a call waiting for long and has sent no content meanwhile.
+// reportStall marks an endpoint as slow if it answers probes, but has kept a call waiting for long and has sent no content meanwhile.
 func (b *Breaker) reportStall(s *State, now time.Time) {
 	for _, stall := range b.overdue {
 		isStuck := now.Sub(stall.since) >= b.config.ProbeTimeout && stall.received == b.received.Load()
-		if isStuck && (s.IsHealthy || stall.since.Before(s.Since)) {
-			s.IsHealthy = false
+		if isStuck && (!s.IsSlow || stall.since.Before(s.Since)) {
+			s.IsSlow = true
 			s.Error = stall.err.Error()
 			s.Since = stall.since
 		}

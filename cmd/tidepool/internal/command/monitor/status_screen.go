@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/metrics"
@@ -254,7 +255,7 @@ func severityOf(state string) severity {
 	switch state {
 	case server.StateDown:
 		return bad
-	case server.StateOffline, server.StateLogin:
+	case server.StateOffline, server.StateLogin, upstreams.StateSlow:
 		return fair
 	}
 	return good

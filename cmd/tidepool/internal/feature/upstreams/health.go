@@ -29,7 +29,7 @@ func trouble(s upstream.Stats) error {
 	var all []string
 	for _, e := range StatusOf(s, true).Endpoints {
 		switch e.State {
-		case StateDown:
+		case StateDown, StateSlow:
 			all = append(all, e.URL+" is "+e.Describe())
 		case StateOffline, StateLogin: // of the whole upstream
 			all = append(all, e.Describe())

@@ -31,7 +31,7 @@ func (s *service) counted() []metrics.Upstream {
 func counted(name string, s upstream.Stats, isDenying bool) metrics.Upstream {
 	return metrics.Upstream{
 		Name: name, Requests: s.Requests, Pulls: s.Pulls, Failures: s.Failures, Bytes: s.Bytes, Fetches: s.Fetches, Offline: s.Offline,
-		LimitedPulls: s.LimitedPulls, LimitedRequests: s.LimitedRequests, Unasked: s.Unasked,
+		LimitedPulls: s.LimitedPulls, LimitedRequests: s.LimitedRequests, Unasked: s.Unasked, Hedges: s.Hedges,
 		Endpoints: endpoints(s), RefusedLogins: len(s.Refused), PullsDenied: isDenying,
 	}
 }

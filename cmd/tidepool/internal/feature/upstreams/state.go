@@ -9,6 +9,7 @@ import (
 const (
 	StateOK      = "ok"
 	StateUnasked = "not asked yet"
+	StateSlow    = "slow" // it answers probes, but has kept a request waiting for long
 	StateDown    = "down" // its last request failed, or it is not asked for a time after several failures
 	StateLogin   = "login refused"
 	StateOffline = "offline"
@@ -30,6 +31,8 @@ func (u UpstreamStatus) stateOf(e EndpointStatus) (state, reason string) {
 		return StateLogin, strings.Join(u.RefusedLogins, ", ")
 	case u.CredentialsError != "":
 		return StateLogin, NoCredentials + u.CredentialsError
+	case e.isSlow:
+		return StateSlow, e.Error
 	case u.Requests == 0:
 		return StateUnasked, ""
 	}

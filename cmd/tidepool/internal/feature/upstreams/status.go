@@ -27,7 +27,7 @@ type UpstreamStatus struct {
 
 type EndpointStatus struct {
 	URL      string          `json:"url"`
-	State    string          `json:"state"`            // ok, not asked yet, down, login refused or offline
+	State    string          `json:"state"`            // ok, not asked yet, slow, down, login refused or offline
 	Reason   string          `json:"reason,omitempty"` // of the state
 	Up       bool            `json:"up"`
 	Circuit  string          `json:"circuit"` // closed, half-open, open
@@ -37,6 +37,8 @@ type EndpointStatus struct {
 	Pace     *PaceStatus     `json:"pace,omitempty"`
 	Quiet    time.Time       `json:"quiet_until,omitzero"` // the registry limits requests of every kind: none is sent until then
 	Accounts []AccountStatus `json:"accounts,omitempty"`
+
+	isSlow bool
 }
 
 // PaceStatus is a rate limit.
@@ -79,7 +81,7 @@ func StatusOf(s upstream.Stats, configured bool) UpstreamStatus {
 		u.RefusedLogins = append(u.RefusedLogins, name)
 	}
 	for _, e := range s.Endpoints {
-		one := EndpointStatus{URL: e.URL, Up: e.Up, Circuit: e.Circuit, Until: e.Until.UTC(), Error: e.Error, Quiet: e.Quiet.UTC()}
+		one := EndpointStatus{URL: e.URL, Up: e.Up, Circuit: e.Circuit, Until: e.Until.UTC(), Error: e.Error, Quiet: e.Quiet.UTC(), isSlow: e.Slow}
 		if !e.Up {
 			one.Since = e.Since.UTC()
 		}

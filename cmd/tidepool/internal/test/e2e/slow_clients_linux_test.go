@@ -26,10 +26,6 @@ type crowdedServer struct {
 	programtest.Server
 	t      *testing.T
 	origin *origintest.Origin
-
-	// mayBeBusy permits one 429 for a request that has queued behind at least a GiB of downloads. With room on the disk, the server stores
-	// the crowd's layers at full speed, and a slow CPU cannot hash 3 GB in the 15 seconds that a request waits for a download slot.
-	mayBeBusy bool
 }
 
 // TestStalledClientsDoNotExhaustMemory has each crowd ask for more than the memory limit, while another client keeps pulling.
@@ -51,7 +47,6 @@ func TestStalledClientsDoNotExhaustMemory(t *testing.T) {
 					testenv.NeedsLong(t)
 				}
 				s := startCrowdedServer(t, budget)
-				s.mayBeBusy = name == "layers" && disk != "no room"
 				s.pullLayers(0)
 				crowd(s, scale)
 				for round := 1; round <= 2*scale; round++ {
@@ -198,18 +193,12 @@ func (s *crowdedServer) pullLayers(round int) {
 
 func (s *crowdedServer) get(path string) []byte {
 	s.t.Helper()
-	sentBefore := s.origin.Bytes()
 	resp, err := http.Get("http://" + s.Listen + path)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if downloaded := s.origin.Bytes() - sentBefore; s.mayBeBusy && resp.StatusCode == http.StatusTooManyRequests && downloaded >= 1<<30 {
-		s.t.Logf("%s: retrying after a 429, behind %d MiB of downloads", path, downloaded>>20)
-		s.mayBeBusy = false
-		return s.get(path)
-	}
 	if err != nil || resp.StatusCode != http.StatusOK {
 		s.t.Fatalf("%s: %s %.300q (%v), want it served despite the stalled clients", path, resp.Status, body, err)
 	}
