@@ -20,13 +20,14 @@ func (p pair) dripsBeforeAnythingIsStored() bool {
 	return p.fault.hang == drips && !isStored && p.operation != push
 }
 
-// meetsAnUnnoticedDisk exempts a step that is stuck in a system call until the disk is back. A hit has no watchdog, so it avoids the disk
-// only once that is known to hang. A push cannot do without its write, and outlasts a short freeze by waiting.
-func (p pair) meetsAnUnnoticedDisk() bool {
+// waitsForTheDisk exempts a step that is stuck in a system call until the disk is back. A read that hangs cannot be told from a slow one, so
+// stored content waits for it. A push cannot do without its write, and outlasts a short freeze by waiting.
+func (p pair) waitsForTheDisk() bool {
 	if p.fault.component != disk {
 		return false
 	}
-	return p.fault.hang == hangsOnAnyCall && p.at <= readVerdict || p.operation == push && (p.setup.topology != cluster || !p.isReported)
+	mayReadDisk := p.at <= diskVerdict || slices.Contains(p.images, p.image)
+	return p.fault.hang == hangsOnAnyCall && mayReadDisk || p.operation == push && (p.setup.topology != cluster || !p.isReported)
 }
 
 // looksLikeANarrowLink exempts a history from the checks of health and of the recovery, for the same reason.

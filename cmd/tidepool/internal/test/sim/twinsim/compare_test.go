@@ -19,7 +19,7 @@ const (
 	requestTimeout = 5 * time.Minute
 
 	diskStall     = 10 * time.Second // of a write
-	readVerdict   = 25 * time.Second // until a disk is known to hang on reads too
+	diskVerdict   = 25 * time.Second // until a disk is known to hang
 	bucketSilence = time.Second      // if something else can be served
 	bucketTimeout = 20 * time.Second
 	deltaWait     = 3 * time.Second
@@ -63,7 +63,7 @@ func (c comparison) violations() (all []string) {
 
 // violation says how the twin was worse than the reference run, or returns "".
 func (p pair) violation() string {
-	if p.dripsBeforeAnythingIsStored() || p.meetsAnUnnoticedDisk() {
+	if p.dripsBeforeAnythingIsStored() || p.waitsForTheDisk() {
 		return ""
 	}
 	for _, a := range p.twin {

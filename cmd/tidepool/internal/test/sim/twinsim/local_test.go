@@ -90,14 +90,23 @@ func hangSecrets(w *world, how manner) (end func()) {
 // volume is the file system of the one server whose disk fails.
 type volume struct {
 	agingtest.SteadyDisk
-	spoil atomic.Pointer[func(isWrite bool) error]
+	spoil atomic.Pointer[func(diskCall) error]
 }
+
+// diskCall is a kind of system call.
+type diskCall uint8
+
+const (
+	diskRead diskCall = iota
+	diskWrite
+	diskSync
+)
 
 func (v *volume) fail(how manner, affectsReads bool) (end func()) {
 	recovered := make(chan struct{})
-	v.spoil.Store(new(func(isWrite bool) error {
+	v.spoil.Store(new(func(kind diskCall) error {
 		switch {
-		case !isWrite && !affectsReads:
+		case kind == diskRead && !affectsReads:
 		case how == failsPromptly:
 			return syscall.EIO
 		default:
@@ -112,17 +121,17 @@ func (v *volume) fail(how manner, affectsReads bool) (end func()) {
 }
 
 // call makes a system call, unless the fault prevents it.
-func call[T any](v *volume, isWrite bool, do func() (T, error)) (none T, _ error) {
+func call[T any](v *volume, kind diskCall, do func() (T, error)) (none T, _ error) {
 	if spoil := v.spoil.Load(); spoil != nil {
-		if err := (*spoil)(isWrite); err != nil {
+		if err := (*spoil)(kind); err != nil {
 			return none, err
 		}
 	}
 	return do()
 }
 
-func (v *volume) write(do func() error) error {
-	_, err := call(v, true, func() (any, error) { return nil, do() })
+func (v *volume) change(kind diskCall, do func() error) error {
+	_, err := call(v, kind, func() (any, error) { return nil, do() })
 	return err
 }
 
@@ -130,7 +139,11 @@ func (v *volume) write(do func() error) error {
 func (v *volume) CheckInterval() time.Duration { return 0 }
 
 func (v *volume) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, error) {
-	f, err := call(v, flag&os.O_CREATE != 0, func() (cache.File, error) { return v.SteadyDisk.OpenFile(name, flag, perm) })
+	kind := diskRead
+	if flag&os.O_CREATE != 0 {
+		kind = diskWrite
+	}
+	f, err := call(v, kind, func() (cache.File, error) { return v.SteadyDisk.OpenFile(name, flag, perm) })
 	if err != nil {
 		return nil, err
 	}
@@ -138,15 +151,15 @@ func (v *volume) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, 
 }
 
 func (v *volume) Lstat(name string) (fs.FileInfo, error) {
-	return call(v, false, func() (fs.FileInfo, error) { return os.Lstat(name) })
+	return call(v, diskRead, func() (fs.FileInfo, error) { return os.Lstat(name) })
 }
 
 func (v *volume) Rename(from, to string) error {
-	return v.write(func() error { return os.Rename(from, to) })
+	return v.change(diskWrite, func() error { return os.Rename(from, to) })
 }
 
 func (v *volume) Remove(name string) error {
-	return v.write(func() error { return os.RemoveAll(name) })
+	return v.change(diskWrite, func() error { return os.RemoveAll(name) })
 }
 
 type volumeFile struct {
@@ -155,7 +168,7 @@ type volumeFile struct {
 }
 
 func (f volumeFile) WriteAt(p []byte, off int64) (int, error) {
-	return call(f.v, true, func() (int, error) { return f.File.WriteAt(p, off) })
+	return call(f.v, diskWrite, func() (int, error) { return f.File.WriteAt(p, off) })
 }
 
-func (f volumeFile) Sync() error { return f.v.write(f.File.Sync) }
+func (f volumeFile) Sync() error { return f.v.change(diskSync, f.File.Sync) }

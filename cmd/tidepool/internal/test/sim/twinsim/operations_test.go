@@ -35,6 +35,11 @@ var (
 	warmList = &operation{name: "warm --list", do: (*session).warmList}
 	why      = &operation{name: "why", do: (*session).why}
 
+	pullImpatiently = &operation{name: "interrupt and repeat a pull of", do: (*session).pullImpatiently, usesRuntime: true}
+	pullPushed      = &operation{name: "pull the pushed", do: (*session).pullPushed, usesRuntime: true}
+	warm            = &operation{name: "warm", do: func(s *session) error { return s.warm(false) }}
+	pin             = &operation{name: "pin", do: func(s *session) error { return s.warm(true) }}
+
 	missAttestation = &operation{name: "miss the attestation of", do: (*session).missAttestation, agent: "cosign/v2.5.0 go-containerregistry/v0.20.6"}
 	listReferrers   = &operation{name: "list the referrers of", do: (*session).listReferrers, agent: "docker/29.0.0 go/go1.25 os/linux arch/amd64"}
 	listTags        = &operation{name: "list the tags of", do: listTagsWith(""), agent: "skopeo/1.20.0"}
@@ -60,6 +65,50 @@ func (s *session) pull() error {
 		return err
 	}
 	return s.pullManifest(s.current.digest)
+}
+
+// pullImpatiently gives up on a pull after 30 seconds, and starts over.
+func (s *session) pullImpatiently() error {
+	s.http.Timeout = 30 * time.Second
+	s.client = patientContainerd
+	s.http.Transport.(*http.Transport).ResponseHeaderTimeout = 0
+	if s.pull() == nil {
+		return nil
+	}
+	s.http.Timeout = 0
+	given := s.current.digest
+	time.Sleep(time.Second)
+	err := s.pull()
+	if isDowngrade := s.current.digest != given && s.current.digest == s.firstDigest(); isDowngrade && !given.IsZero() {
+		return fmt.Errorf("the node was given %s, and then the earlier image", given)
+	}
+	return err
+}
+
+func (s *session) pullPushed() error {
+	base := "/v2/" + s.image.registry + "/" + s.image.repo
+	_, err := s.expect(http.StatusOK, http.MethodGet, base+"/manifests/"+tag, nil)
+	for _, blob := range build(s.image, 0).Blobs {
+		if err == nil {
+			_, err = s.expect(http.StatusOK, http.MethodGet, base+"/blobs/"+blob.Digest.String(), nil)
+		}
+	}
+	return err
+}
+
+func (s *session) warm(pins bool) error {
+	order := fmt.Sprintf(`{"images": [%q], "pin": %t}`, s.fullName(), pins)
+	res, err := s.http.Post("http://"+s.server.host+":5001/api/v1/warm", "application/json", strings.NewReader(order))
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	events, err := io.ReadAll(res.Body)
+	_, reason, hasFailed := strings.Cut(string(events), `"error":`)
+	if hasFailed || res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", res.Status, reason)
+	}
+	return err
 }
 
 func (s *session) pullManifest(d content.Digest) error {

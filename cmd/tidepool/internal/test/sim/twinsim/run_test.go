@@ -87,7 +87,7 @@ func (w *world) prepare() {
 		w.publish(m)
 	}
 	for _, s := range w.during {
-		if s.operation != push && len(w.versionsOf(s.image)) == 0 {
+		if s.operation != push && s.operation != pullPushed && len(w.versionsOf(s.image)) == 0 {
 			w.publish(s.image)
 		}
 	}

@@ -152,7 +152,7 @@ func (w *world) start(servers ...*instance) {
 			Dial:   w.dialFrom(s.host),
 			Listen: func(_, addr string) (net.Listener, error) { return w.network.Listen(addr) },
 		}
-		if w.fault.component == disk && s == w.exits[0] {
+		if w.fault.isOfDisk() && s == w.exits[0] {
 			env.FS = &w.volume
 		}
 		ctx := w.t.Context()

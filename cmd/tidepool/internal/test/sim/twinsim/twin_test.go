@@ -7,6 +7,7 @@
 //   - faults_test.go lists the components that can fail, and how they hang. local_test.go adds the disk, the bucket and the secret files.
 //   - run_test.go plays a history, and observe_test.go watches health and load meanwhile.
 //   - compare_test.go has the promises, and allowances_test.go their only exceptions.
+//   - slow_side_test.go checks the opposite mistake: a dependency that is only slow must give what a healthy one gives.
 package twinsim
 
 import (
