@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"math/rand/v2"
 	"slices"
@@ -74,7 +75,7 @@ func newFakeRegistry() *fakeRegistry {
 
 // addBlob adds a blob to a repository.
 func (r *fakeRegistry) addBlob(registry, repo string, b []byte) Ref {
-	return r.addContent(registry, repo, Sum(b), bytes.NewReader(b))
+	return r.addContent(registry, repo, fixtureDigest(b), bytes.NewReader(b))
 }
 
 // addContent adds content to a repository under the digest d, which may be wrong.
@@ -291,6 +292,25 @@ func (b *body) Close() error {
 	b.closed = true
 	b.h.live--
 	return nil
+}
+
+var (
+	fixtureDigests sync.Map // by a fast hash of the content
+	fixtureSeed    = maphash.MakeSeed()
+)
+
+// fixtureDigest is Sum for content that many tests share. SHA-256 dominates these tests on a CPU without instructions for it.
+func fixtureDigest(b []byte) Digest {
+	if len(b) < 1<<20 {
+		return Sum(b)
+	}
+	key := maphash.Bytes(fixtureSeed, b)
+	digest, isKnown := fixtureDigests.Load(key)
+	if !isKnown {
+		digest = Sum(b)
+		fixtureDigests.Store(key, digest)
+	}
+	return digest.(Digest)
 }
 
 // randomBytes returns n random bytes that depend only on the seed.

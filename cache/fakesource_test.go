@@ -29,7 +29,7 @@ func newFakeSource() *fakeSource {
 func (s *fakeSource) put(b []byte) Ref {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d := Sum(b)
+	d := fixtureDigest(b)
 	s.all[d] = b
 	return Ref{Registry: "docker.io", Repo: "library/a", Kind: KindBlob, Digest: d}
 }

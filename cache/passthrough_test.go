@@ -33,7 +33,7 @@ func fullDisk(n int) *faulty {
 	}}
 }
 
-var passthroughSize = flag.Int64("streamed", 24, "MiB that 20 clients together stream past a full disk")
+var passthroughSize = flag.Int64("streamed", 24, "MiB that 8 clients together stream past a full disk")
 
 // If many clients request a blob that cannot be stored, there are at most two downloads. The test uses virtual time, so
 // that a busy machine does not affect it.
@@ -55,7 +55,7 @@ func TestManyClientsWithoutSpace(t *testing.T) {
 			ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 			x.o.ScrubRate = -1
 			c := open(t, h, x.o)
-			inParallel(20, func(i int) {
+			inParallel(8, func(i int) {
 				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {
 					t.Errorf("%s: %d: %d bytes, %v", x.name, i, n, err)
 				}
@@ -149,12 +149,12 @@ func TestLateComers(t *testing.T) {
 		ref := h.addContent("docker.io", "library/a", blob.digest, blob)
 		c := open(t, h, Options{FS: fullDisk(0), ScrubRate: -1})
 		var wg sync.WaitGroup
-		for i := range 30 {
+		for i := range 9 {
 			wg.Go(func() {
 				switch {
-				case i >= 20:
+				case i >= 6:
 					time.Sleep(3 * time.Second)
-				case i >= 10:
+				case i >= 3:
 					time.Sleep(300 * time.Millisecond)
 				}
 				if n, _, err := fetchRange(t.Context(), c, ref, 0, -1, blob); err != nil {

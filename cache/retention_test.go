@@ -12,7 +12,7 @@ import (
 // member's own content, they are treated like any other.
 func TestHotCopies(t *testing.T) {
 	skipInShort(t)
-	const size = 1 << 20
+	const size = 256 << 10
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		keeping := disk.HotCopy

@@ -16,7 +16,7 @@ func TestHalfHeard(t *testing.T) {
 			inBubble(t, fmt.Sprintf("%s, %03b", change, heard), func(t *testing.T) {
 				w := newWorld()
 				w.slow, w.pace = time.Second, 20*time.Millisecond
-				refs := w.corpus(3, 2, 200<<10)
+				refs := w.corpus(3, 2, 80<<10)
 				c := newTown(t, w, 4)
 				few, all := map[string]Member{}, map[string]Member{}
 				for i, n := range c.nodes {

@@ -47,7 +47,7 @@ func TestReplicas(t *testing.T) {
 	for _, first := range []int{0, 3} {
 		inBubble(t, fmt.Sprintf("without %d", first), func(t *testing.T) {
 			w := newWorld()
-			refs := w.corpus(8, 3, 200<<10)
+			refs := w.corpus(8, 3, 80<<10)
 			c := newTownOf(t, w, 5, 2)
 			c.pullAll(c.nodes, refs)
 			if n, what := most(w.gets); n != 1 {

@@ -190,6 +190,8 @@ func (c *town) without(gone ...*node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(gone, n) })
 }
 
+var pullBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
 // pull reads an object through a member and compares it.
 func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
 	b, err := n.store.Open(ctx, ref, cache.Whole)
@@ -197,9 +199,10 @@ func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
 		return fmt.Errorf("%s: %s: %w", n.Name, ref, err)
 	}
 	defer b.Close()
-	var got bytes.Buffer
-	got.Grow(int(min(max(0, b.Size), 1<<20)) + bytes.MinRead) // a lying member may announce any size
-	if err := b.SendRange(ctx, &got, 0, -1); err != nil {
+	got := pullBuffers.Get().(*bytes.Buffer)
+	defer pullBuffers.Put(got)
+	got.Reset()
+	if err := b.SendRange(ctx, got, 0, -1); err != nil {
 		return fmt.Errorf("%s: %s: %w", n.Name, ref, err)
 	}
 	w.mu.Lock()

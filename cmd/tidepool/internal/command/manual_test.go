@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,6 +90,12 @@ var (
 func TestManualLinks(t *testing.T) {
 	testenv.Slow(t)
 	pages := manual(t)
+	anchors := map[string][]string{}
+	for name, text := range pages {
+		for _, h := range heading.FindAllStringSubmatch(text, -1) {
+			anchors[name] = append(anchors[name], strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))
+		}
+	}
 	for name, text := range pages {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			if strings.Contains(m[1], "://") {
@@ -103,11 +110,7 @@ func TestManualLinks(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 				continue
 			}
-			there := anchor == ""
-			for _, h := range heading.FindAllStringSubmatch(pages[target], -1) {
-				there = there || anchor == strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")
-			}
-			if !there {
+			if anchor != "" && !slices.Contains(anchors[target], anchor) {
 				t.Errorf("%s: %s has no heading %s", name, target, anchor)
 			}
 		}
