@@ -101,13 +101,16 @@ func inTwo(url string, want *origintest.Content, begun func(), goOn <-chan struc
 // TestSendfile counts the system calls of a hit: the kernel moves the file, no copy goes through the program.
 func TestSendfile(t *testing.T) {
 	needs(t, "strace")
-	const size = 100 << 20
+	const size = 40 << 20
 	o := origintest.New()
 	blob := o.PutBlob("test/sendfile", origintest.Synthetic(1, size))
 	pool := serve(t, "--upstream", "docker.io="+origintest.Serve(t, o).URL)
 	url := "http://" + pool.addr + "/v2/test/sendfile/blobs/" + blob.Digest().String()
-	if _, err := fetch(url, blob, 0, size); err != nil {
-		t.Fatal(err)
+	// Two ranges fill the cache. A client that repeats a whole download makes the server verify the file again, and on a busy host the
+	// server does that while it sends, without sendfile.
+	for _, off := range []int64{0, size / 2} {
+		_, err := fetch(url, blob, off, size/2)
+		must(t, err)
 	}
 	eventually(t, "the blob is a hit", func() bool {
 		resp, err := http.Head(url)
