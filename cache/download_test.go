@@ -19,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 func TestOneFetchBeforeDuringAfter(t *testing.T) {
@@ -49,6 +50,7 @@ func TestOneFetchBeforeDuringAfter(t *testing.T) {
 
 func TestRandomRangesEachByteOnce(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	h := newFakeRegistry()
 	size, readers := int64(64<<20), 50
 	if longTests {
@@ -71,6 +73,7 @@ func TestRandomRangesEachByteOnce(t *testing.T) {
 
 func TestManyRangesEachByteOnce(t *testing.T) {
 	raceOnlyInShort(t)
+	extended.Only(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(3, 256<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -153,6 +156,7 @@ func fetchParts(ctx context.Context, c *Cache, ref Ref, parts []disk.Span, want 
 
 func TestLazyReader(t *testing.T) {
 	raceOnlyInShort(t)
+	extended.Only(t)
 	h := newFakeRegistry()
 	blob := newComputedContent(5, 256<<20)
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)

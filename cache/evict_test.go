@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestBudgetUnderLoad pulls far more than the budget, with many clients at once, completely and in ranges. Some go on
 // reading while their content is evicted. The disk usage must never exceed the budget.
 func TestBudgetUnderLoad(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	const budget = 8 << 20
 	w := newTestObjects()
 	for i := range 60 {

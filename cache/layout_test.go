@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be
@@ -40,6 +41,7 @@ func TestBadState(t *testing.T) {
 			}
 			do := kinds[kind]
 			t.Run(name+"/"+kind, func(t *testing.T) {
+				extended.Unless(t, kind == "noise")
 				synctest.Test(t, func(t *testing.T) {
 					w := newTestObjects(10, 100<<10)
 					w.image("latest")

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // missing returns how many of these blobs are not stored.
@@ -73,6 +75,7 @@ func TestOneOffContent(t *testing.T) {
 // until somebody requests the blob again.
 func TestLargeOneOff(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	const size, large = 1 << 20, 12 << 20
 	for _, part := range []int64{large, large / 4} {
 		synctest.Test(t, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // interruptedDownload returns a directory with a download that was interrupted at stop. The process was killed or has
@@ -97,8 +98,9 @@ func TestContinue(t *testing.T) {
 			return errors.Join(os.Remove(m.Name()), os.Mkdir(m.Name(), 0o700))
 		}, stop},
 	}
-	for _, c := range cases {
+	for i, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
+			extended.Unless(t, i < 3)
 			synctest.Test(t, func(t *testing.T) {
 				w := newTestObjects()
 				dir, ref := interruptedDownload(t, w, data, stop, c.killed)

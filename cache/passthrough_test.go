@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // fullDisk is a disk that has no space for downloads after n writes.
@@ -39,6 +40,7 @@ var passthroughSize = flag.Int64("streamed", 24, "MiB that 8 clients together st
 // that a busy machine does not affect it.
 func TestManyClientsWithoutSpace(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	size := *passthroughSize << 20
 	blob := newComputedContent(1, size)
 	for _, x := range []struct {
@@ -76,6 +78,7 @@ func TestManyClientsWithoutSpace(t *testing.T) {
 // blob.
 func TestSlowReaderLeavesPassthrough(t *testing.T) {
 	raceOnlyInShort(t)
+	extended.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		h := newFakeRegistry()
 		blob := newComputedContent(2, 32<<20)

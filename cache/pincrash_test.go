@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // pinTrial pins two versions of an image, one after the other.
@@ -95,6 +96,7 @@ func (r *pinTrial) verify() error {
 // pin may be lost.
 func TestPinCrash(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	total := 0
 	synctest.Test(t, func(t *testing.T) {
 		r := newPinTrial(t)

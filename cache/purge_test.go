@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // site is a registry with two repositories that share a layer. All of it was pulled.
@@ -269,6 +271,7 @@ func TestPinsInOfMany(t *testing.T) {
 // Content may be purged while it has readers. Each reader gets all of it, and later requests download it again.
 func TestPurgeWhileItIsRead(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	h := newFakeRegistry()
 	data := randomBytes(9, 3<<20)
 	blob := h.addBlob("docker.io", "a", data)

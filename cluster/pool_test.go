@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestEachByteOnce checks that each object is fetched once and has one owner if all members get requests for
@@ -126,6 +127,7 @@ func TestJoin(t *testing.T) {
 // additional requests.
 func TestDisagreement(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	t.Parallel()
 	seeds := uint64(20)
 	if !long {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // unseen is how long gossip does not notice a partition.
@@ -21,6 +22,7 @@ const unseen = 16 * time.Second
 // hardly any request waits for members on the other side.
 func TestSides(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	for _, c := range []struct{ here, there int }{{2, 3}, {1, 2}, {5, 5}, {3, 7}} {
 		if !long && c.here+c.there > 5 {
 			continue
@@ -196,6 +198,7 @@ func TestSoundsNobodyGone(t *testing.T) {
 // others.
 func TestRousedTogether(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newWorld()
 		c := newTown(t, w, 6)

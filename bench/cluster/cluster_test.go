@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 func TestReadTrace(t *testing.T) {
@@ -72,6 +73,7 @@ func wantAtMost(t *testing.T, f figure, limit float64) {
 }
 
 func TestMoves(t *testing.T) {
+	extended.Only(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // uploads has the blobs that clients have uploaded to one server.
@@ -146,6 +147,7 @@ func whole(ctx context.Context, b *Bucket, tag content.Ref) error {
 // loses answers. Each tag that exists afterwards must have all its parts, and each that was pushed last must exist.
 func TestFaultsLoseNothing(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	t.Parallel()
 	for seed := range 100 {
 		synctest.Test(t, func(t *testing.T) {

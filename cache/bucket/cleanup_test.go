@@ -19,6 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // person pushes, moves and deletes tags of its own. Its images share layers with those of others. It knows what must be in the bucket.
@@ -178,6 +179,7 @@ func TestCleanUpLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 80) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			extended.Unless(t, seed == 0)
 			synctest.Test(t, func(t *testing.T) { cleanWhilePushing(t, seed) })
 		})
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // ears records the events that each member received.
@@ -52,6 +53,7 @@ func purge(repo string) membership.Event {
 
 func TestEventsReachAll(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	for _, n := range []int{2, 5, 30} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {

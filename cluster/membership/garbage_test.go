@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -154,6 +155,7 @@ func stillHears(t *testing.T, one, two *membership.Members) {
 // with a huge decompressed size.
 func TestGarbageWithTheKeyBreaksNothing(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	one, two, at := real(t)
 	heap := inUse()
 	all := append(garbage(), bomb(t, 64<<20), bomb(t, 30<<20)) // the limit is 40

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // accusation returns a packet that declares a member suspect, as a member sends that has lost contact (memberlist's
@@ -64,6 +65,7 @@ func waitsInUpdateNode() bool {
 // by lining UpdateNode up behind one refutation, with more accusations waiting, and tries until it has happened.
 func TestWhoRefutesIsHeard(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	t.Parallel() // memberlist waits three seconds for the change that it has dropped
 	r := &refutations{paused: make(chan struct{}, 1), resume: make(chan struct{})}
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}), zapcore.AddSync(io.Discard), zap.DebugLevel)

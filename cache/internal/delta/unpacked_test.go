@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -187,6 +188,7 @@ func TestAnyUnpackedPairComesBack(t *testing.T) {
 
 // The history is moved, and the matches of several segments are ranked.
 func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
+	extended.Only(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}
@@ -199,6 +201,7 @@ func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
 
 func TestOddZstdFiles(t *testing.T) {
 	skipInShort(t)
+	extended.Only(t)
 	text := origintest.FilesVersion(3, 0, 100_000)
 	plain := zstdOf(text)
 	withDictionary, hugeWindow := slices.Insert(slices.Clone(plain), 6, 7), slices.Clone(plain)

@@ -12,11 +12,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestEvictionInBatches evicts half of a large number of objects at once. Other requests must be answered before the
 // eviction has finished.
 func TestEvictionInBatches(t *testing.T) {
+	extended.Only(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}

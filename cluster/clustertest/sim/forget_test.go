@@ -5,10 +5,13 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestClaimDoesNotWaitForFormerReplica stops the holder of a large repository while a former replica is still removing its files.
 func TestClaimDoesNotWaitForFormerReplica(t *testing.T) {
+	extended.Only(t)
 	skipIfShort(t)
 	const tags = 500
 	scripted(t, 2, 2, func(s script) {

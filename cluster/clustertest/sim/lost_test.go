@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // script is a simulated cluster to which a test does one thing after the other.
@@ -213,6 +214,7 @@ func TestEmptyDiskIsMissing(t *testing.T) {
 
 // TestStopOfAllKeepsCopies stops the members one after the other, and loses the disk of the last one.
 func TestStopOfAllKeepsCopies(t *testing.T) {
+	extended.Only(t)
 	skipIfShort(t)
 	scripted(t, 3, 2, func(s script) {
 		repos := s.pushMany("releases/app", 12)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 var eventRuns = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")
@@ -40,7 +41,7 @@ func TestPushesByEvent(t *testing.T) {
 					t.Skip("-short runs only one event")
 				}
 				if copies != 2 || !slices.Contains(basicEvents, event) {
-					extended(t)
+					extended.Only(t)
 				}
 				t.Parallel()
 				var sum sim.PushResult
@@ -59,7 +60,7 @@ func TestPushesByEvent(t *testing.T) {
 
 // TestImportsBeforeGossipNoticesDeaths requests imported images from a member that does not know yet that all their replicas are dead.
 func TestImportsBeforeGossipNoticesDeaths(t *testing.T) {
-	extended(t)
+	extended.Only(t)
 	t.Parallel()
 	runPushes(t, sim.PushOptions{Seed: 3, Event: "import, kill of 4 in 5", Copies: 2, Gossip: true})
 	// Gossip has randomness of its own, so each of these seeds reaches the critical state only in some runs.
@@ -69,7 +70,7 @@ func TestImportsBeforeGossipNoticesDeaths(t *testing.T) {
 }
 
 // basicEvents run in a plain go test.
-var basicEvents = []string{"join 3 to 4", "leave", "kill", "power cut", "empty disk", "cut off", "hanging disk", "full disk", "old snapshot", "clone"}
+var basicEvents = []string{"join 3 to 4", "kill", "cut off"}
 
 // variantEvents run only in the long tests. Each is a variant of an event that runs in CI.
 var variantEvents = []string{
@@ -115,6 +116,7 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 func TestPushesWithRandomEvents(t *testing.T) {
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			extended.Unless(t, seed == 0)
 			if testing.Short() {
 				t.Skip("-short runs only a single event")
 			}

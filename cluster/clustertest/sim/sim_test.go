@@ -11,17 +11,10 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 var long = os.Getenv("TIDEPOOL_LONG") != ""
-
-// extended skips t in a plain go test. CI runs it on every change.
-func extended(t *testing.T) {
-	t.Helper()
-	if os.Getenv("TIDEPOOL_E2E") != "required" && !long && flag.Lookup("test.run").Value.String() == "" {
-		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
-	}
-}
 
 // skipInShort leaves all but the first seed out of the short tests.
 func skipInShort(t *testing.T, seed uint64) {
@@ -56,8 +49,8 @@ func TestSeeds(t *testing.T) {
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 347, 411, 631, 725) { // the last four found bugs
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			skipInShort(t, seed)
-			if seed > 1 {
-				extended(t)
+			if seed > 0 {
+				extended.Only(t)
 			}
 			t.Parallel()
 			var r sim.Result

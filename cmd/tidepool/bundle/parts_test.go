@@ -105,6 +105,7 @@ func (b *cutBody) Read(p []byte) (int, error) {
 // TestInterrupted interrupts an export again and again. It goes on each time, and the result is the same as without.
 func TestInterrupted(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	o := origintest.New()
 	const app = "docker.io/library/app"
 	o.PutImage(app, "1", origintest.Spec{Layers: []origintest.Layer{{Size: 3 << 20}, {Size: 10 << 10}, {Size: 2 << 20}}})

@@ -80,6 +80,7 @@ func offline(t *testing.T) (url string) {
 // there only at the end.
 func TestImportInterrupted(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	const size, piece = 70 << 20, 16 << 20
 	o := origintest.New()
 	const app = "docker.io/library/app"

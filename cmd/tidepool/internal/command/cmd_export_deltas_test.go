@@ -130,6 +130,7 @@ func TestVisitWithDeltas(t *testing.T) {
 
 func TestWhenLayersStayWhole(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	g, _ := visited(t)
 	r, err := site.ReadReceipt(g.read("receipt.txt"), nil)
 	g.must(err)

@@ -342,6 +342,7 @@ func TestListMisasked(t *testing.T) {
 // TestListsAtOnce imports lists of one signer at the same time. The site remembers all of them.
 func TestListsAtOnce(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	g := newAirGap(t)
 	tags := []string{"1", "2", "3", "4", "5", "6"}
 	g.versions("library/app", append(tags, "7")...)

@@ -13,6 +13,7 @@ import (
 // still needs.
 func TestImportCountsOnlyRoomThatReplacedImagesFree(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	const mib = 1 << 20
 	imageOf := func(seed uint64, size int64) *origintest.Image {

@@ -66,6 +66,7 @@ exec "$TIDEPOOL" "$@"`,
 // configuration on a page is in force for the commands after it.
 func TestManualCommands(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	for _, name := range append([]string{"sh", "curl", "jq"}, alsoRun...) {
 		program(t, name) // skips the whole test; if only the pages were skipped, the count below would fail
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // These stories need several rare events at once, so only a few seeds of TestSiteOverYears come upon them.
@@ -23,6 +25,7 @@ func TestReplacedImageKeepsAllItsPlatforms(t *testing.T) {
 }
 
 func TestListsAfterAWrongClock(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	// misdated imports a list from the future, and keeps its receipt.
 	misdated := func(s *story, code int, images ...string) (receipt string) {
@@ -107,6 +110,7 @@ func TestRecalledTagLeavesWithItsList(t *testing.T) {
 }
 
 func TestImportCountsTheDisksOfAllMembers(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	playStory(t, "three members", "512KiB", func(s *story) {
 		s.site = s.years.newSite(3, "512KiB", 0)

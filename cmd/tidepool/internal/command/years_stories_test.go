@@ -112,6 +112,7 @@ func (s *story) size(file string) int64 {
 }
 
 func TestImportNeverMakesASiteWorse(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	playStory(t, "a tag stays if the new image has lost a platform", "1GiB", func(s *story) {
 		good := s.upstream.publish(simTool, bothPlatforms, "1")
@@ -163,6 +164,7 @@ func TestImportNeverMakesASiteWorse(t *testing.T) {
 }
 
 func TestOrderOfBundlesDoesNotMatter(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	playStory(t, "signatures of all bundles", "1GiB", func(s *story) {
 		r := s.upstream.publish(simApp, bothPlatforms, "1")
@@ -355,6 +357,7 @@ func TestWhatClientsCanPullIsCarried(t *testing.T) {
 
 // TestClusterImportsImagesThatShareALayer imports into repositories that different members own.
 func TestClusterImportsImagesThatShareALayer(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	playStory(t, "unconfigured registry", "1GiB", func(s *story) {
 		s.site = s.years.newSite(3, "1GiB", 0)
@@ -370,6 +373,7 @@ func TestClusterImportsImagesThatShareALayer(t *testing.T) {
 
 // TestOfflineClusterListsAllTags checks what --remove relies on before it deletes an image by its digest: that it knows all its tags.
 func TestOfflineClusterListsAllTags(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	playStory(t, "configured registry", "1GiB", func(s *story) {
 		s.site = s.years.newSite(3, "1GiB", 0)

@@ -22,6 +22,7 @@ import (
 // TestAirGap fills a site that has no way out from a medium, and updates it. All registries have ended by then. Real
 // clients pull by the usual names.
 func TestAirGap(t *testing.T) {
+	testenv.Extended(t)
 	programs := []string{"docker-registry", "dockerd", "docker", "containerd", "ctr", "podman", "skopeo"}
 	if !testenv.InNetwork(t, programs...) {
 		return

@@ -55,6 +55,7 @@ func herd(n int, name string) error {
 // TestChainOfProxies puts proxies behind each other: what tidepool asks, it asks once for a whole herd; what is held is
 // served without what is behind; and errors mean at the front what they mean at the end.
 func TestChainOfProxies(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	front := func(url string) string { return serve(t, "--upstream", "docker.io="+url).addr }
 	for name, chain := range map[string]func(end string) (head string){

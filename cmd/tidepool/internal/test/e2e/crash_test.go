@@ -186,6 +186,7 @@ func (p *process) peak(t *testing.T) int64 {
 // TestKilledAmongPulls kills tidepool in the middle of 50 pulls and starts it again: everything can be pulled, with
 // the right bytes, little is fetched twice, and nothing half-done is left on the disk.
 func TestKilledAmongPulls(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t)
 	const pulls, images, layer = 50, 10, 6 << 20

@@ -12,6 +12,7 @@ import (
 // nginx with proxy_cache turns HEAD into GET, fetches a whole layer for a range of it, and completes a download that its client has left.
 func TestDeltasBehindCachingProxy(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "nginx")
 	for name, c := range map[string]struct {

@@ -156,6 +156,7 @@ func TestDeltasBetweenClusters(t *testing.T) {
 }
 
 func TestPodmanGetsUpdateByDeltas(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	o, line := origintest.New(), new(origintest.Line)
 	old, img := update(2, 1<<20, 0)

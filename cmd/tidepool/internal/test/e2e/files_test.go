@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // Data on SMB or NFS, or owned by another user: what the system refuses there is warned of, and pulls are served.
 func TestFilesOfOthers(t *testing.T) {
+	testenv.Extended(t)
 	needs(t, "strace")
 	for name, c := range map[string]struct{ call, want string }{
 		"no modes":     {"fchmodat:error=EPERM", "cannot change the mode of the data directory"},
@@ -35,6 +37,7 @@ func TestFilesOfOthers(t *testing.T) {
 
 // Blocks are counted in f_frsize; f_bsize, which over a network is far more, is how much to read at once.
 func TestDiskInFragments(t *testing.T) {
+	testenv.Extended(t)
 	needs(t, "strace")
 	bin, err := program()
 	must(t, err)

@@ -36,6 +36,7 @@ http {
 // TestBehindSharedCaches checks that a cache in front of tidepool never changes what a client gets.
 func TestBehindSharedCaches(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for program, startCache := range frontCaches {
 		t.Run(program, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -150,6 +151,7 @@ func (c loginRequests) use(token string, library, team int) {
 // TestTokensOutliveServers uses a token after a restart, at another member of the cluster, and with a new secret of the
 // cluster: docker does not log in again in the middle of an upload.
 func TestTokensOutliveServers(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts servers: left out under -short")

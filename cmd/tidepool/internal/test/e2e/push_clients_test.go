@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/crane"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // hosted is tidepool's own registry in these tests.
@@ -43,6 +45,7 @@ func TestPushClients(t *testing.T) {
 		pushed(t, at("by/crane2"), img.digest)
 	})
 	t.Run("podman", func(t *testing.T) {
+		testenv.Extended(t)
 		p := newPodman(t, pool.addr).(podman)
 		policy := mustWrite(t, filepath.Join(p.dir, "policy.json"), anySignature)
 		archive := filepath.Join(t.TempDir(), "image.tar")
@@ -55,6 +58,7 @@ func TestPushClients(t *testing.T) {
 		pushed(t, at("by/podman"), string(digest))
 	})
 	t.Run("docker", func(t *testing.T) {
+		testenv.Extended(t)
 		d := startDockerd(t, pool.addr).(docker)
 		archive := filepath.Join(t.TempDir(), "image.tar")
 		must(t, crane.Save(mine, at("by/docker"), archive))
@@ -69,6 +73,7 @@ func TestPushClients(t *testing.T) {
 		pushed(t, at("by/docker2"), digest)
 	})
 	t.Run("containerd", func(t *testing.T) {
+		testenv.Extended(t)
 		c := startContainerd(t, pool.addr).(containerd)
 		archive := filepath.Join(t.TempDir(), "image.tar")
 		run(t, []string{"TMPDIR=" + t.TempDir()}, "skopeo", "--insecure-policy", "copy", "-q", "oci:"+layout, "oci-archive:"+archive+":v1")

@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/crane"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
 // turns is a switch that sends each request to another member.
@@ -33,6 +35,7 @@ func turns(t *testing.T, members ...*tidepool) string {
 // TestPushToCluster pushes through a switch that sends each request to another member. Each member serves the images at once, and
 // goes on when the one that took them is killed.
 func TestPushToCluster(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	c := gather(t, 3, "http://127.0.0.1:1", "--hosted", hosted, "--replicas", "2", "--offline")
 	at := turns(t, c.members...)

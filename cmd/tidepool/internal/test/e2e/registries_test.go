@@ -38,6 +38,7 @@ type registryRow struct {
 // TestRegistries pulls from each registry of the table by `skopeo copy` through one tidepool: cold, warm, with the login
 // renewed in the middle of a blob, and with the login revoked. It prints what came of it.
 func TestRegistries(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "docker-registry", "skopeo")
 	all := newRegistriesTest(t)

@@ -59,6 +59,7 @@ func impostor(t *testing.T) *refuser {
 // TestSetupKeepsCertificateChecks has podman and skopeo log in, push and list tags by the file that setup writes, at a
 // registry whose certificate nobody trusts: they must not say a word to it.
 func TestSetupKeepsCertificateChecks(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "podman", "skopeo")
 	needsRoot(t)
@@ -89,6 +90,7 @@ func TestSetupKeepsCertificateChecks(t *testing.T) {
 // TestSetupWithAuthority has clients pull from a tidepool whose certificate is of an authority that this machine does not
 // trust, by the files that setup writes.
 func TestSetupWithAuthority(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "containerd", "ctr", "skopeo")
 	needsRoot(t)

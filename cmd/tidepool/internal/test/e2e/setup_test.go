@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -52,6 +53,7 @@ func app(t *testing.T, repo string, seed uint64) (at, digest string) {
 // TestSetupIsUnderstood has clients pull by the files that setup writes: the registry that they ask for is not there but
 // through tidepool.
 func TestSetupIsUnderstood(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "containerd", "ctr", "podman", "skopeo")
 	needsRoot(t)

@@ -31,6 +31,7 @@ type crowdedServer struct {
 // TestStalledClientsDoNotExhaustMemory has each crowd ask for more than the memory limit, while another client keeps pulling.
 func TestStalledClientsDoNotExhaustMemory(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	crowds := map[string]func(s *crowdedServer, scale int){
 		"layers":    (*crowdedServer).stallOnLayers,
 		"manifests": (*crowdedServer).stallOnManifests,

@@ -2,10 +2,11 @@
 package testenv
 
 import (
-	"flag"
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // required is set by .ci/run, which asks for all tests.
@@ -34,9 +35,7 @@ func NeedsLong(t *testing.T) {
 // Extended skips t in a plain go test. It is for an expensive test of a feature that other tests cover there. CI runs it on every change.
 func Extended(t *testing.T) {
 	t.Helper()
-	if !required && !Long && flag.Lookup("test.run").Value.String() == "" {
-		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
-	}
+	extended.Only(t)
 }
 
 // Slow skips t under -short. It is for tests that take well over a tenth of a second.

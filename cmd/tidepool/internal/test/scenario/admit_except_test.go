@@ -116,6 +116,7 @@ func TestScannerGetsWhatIsHeldBack(t *testing.T) {
 // TestScannerInCluster checks the same at members that have not seen the image's manifests, and at those that do not own its tag.
 func TestScannerInCluster(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	o := origintest.New()
 	first := o.PutImage(repo, "1", origintest.Spec{Platforms: twoPlatforms})

@@ -40,7 +40,7 @@ func TestViewsAgreeWithPulls(t *testing.T) {
 	testenv.Slow(t)
 	for i, seed := range tunetest.Seeds(t, 40, agreementRegressions...) {
 		bubble(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
-			if i > 1 {
+			if i > 0 {
 				testenv.Extended(t)
 			}
 			checkAgreement(t, rand.New(rand.NewPCG(seed, 0)))

@@ -54,6 +54,7 @@ func (h *privateRegistry) restart() {
 
 func TestPermissionWhileDown(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for name, fail := range map[string]func(*origintest.Rule){
 		"drops":  func(r *origintest.Rule) { r.Drop() },

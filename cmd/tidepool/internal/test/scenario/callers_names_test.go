@@ -19,6 +19,7 @@ const otherNames = asking + `aliases: [{from: "old.test/**", to: "corp.test/**"}
 // by the registry's own name, whoever has pulled it before.
 func TestPrivateContentByOtherNames(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, hides := range []bool{false, true} {
 		bubble(t, map[bool]string{false: "denies", true: "hides"}[hides], func(t *testing.T) {

@@ -229,6 +229,7 @@ func (h *privateRegistry) servesAll(when, user string) {
 // are tried only without the race detector, so .ci/steps runs the test without it as well.
 func TestCallersAreKeptApart(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for name, hides := range map[string]bool{"says so": false, "hides": true} {
 		bubble(t, name, func(t *testing.T) { callers(t, hides).areKeptApart(hides) })

@@ -60,6 +60,7 @@ func awaitCopies(t *testing.T, what string, isSo func() bool) {
 // TestZoneKeeperInCluster pulls blobs that belong to no image, so that only the zones' keepers copy them.
 func TestZoneKeeperInCluster(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	o := origintest.New()
 	all := membersWith(t, o, 6, map[string][]string{"cluster-zone": {"east", "west"}}, "")

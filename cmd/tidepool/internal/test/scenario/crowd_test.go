@@ -90,6 +90,7 @@ func fewer(n int) int {
 // range must be correct. Bytes are downloaded once, except for a small overlap of requests.
 func TestCrowdOfRanges(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	const n = 8 << 20
 	size := int64(64 << 20)
 	if testenv.Long {
@@ -115,6 +116,7 @@ func TestCrowdOfRanges(t *testing.T) {
 // blob that is not stored. Each part must be correct, and few bytes may be downloaded twice.
 func TestCrowdOfManyRanges(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	const size = 256 << 20
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(3, size))
@@ -217,6 +219,7 @@ func (w *pool) several(ctx context.Context, c *origintest.Content, spans []span)
 // be downloaded.
 func TestLazyReader(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	const size, n = 256 << 20, 64 << 10
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(4, size))
@@ -283,6 +286,7 @@ func (w *pool) piece(ctx context.Context, c *origintest.Content, off, n int64) e
 // in memory, or on disk if the budget has space for it.
 func TestCrowdOnBlobThatIsNotStored(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	full := new(diskFS)
 	full.full.Store(true)
 	for _, c := range []struct {

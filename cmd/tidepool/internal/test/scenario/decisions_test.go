@@ -47,6 +47,7 @@ func (f *fleet) wantPins(want []string) {
 func (w *pool) health() string { return string(w.admin("/healthz?verbose").body) }
 
 func TestPinsSurviveRolloutWithEmptyDisks(t *testing.T) {
+	testenv.Extended(t)
 	fleetTest(t, 3, fleetSetup{}, func(t *testing.T, f *fleet) {
 		want := f.pinSome(12)
 		f.hub.When().Status(http.StatusServiceUnavailable)
@@ -196,6 +197,7 @@ func dialNoMember(network *origintest.Net) func(context.Context, string, string)
 }
 
 func TestDecisionsInABucketSurviveARotatedSecret(t *testing.T) {
+	testenv.Extended(t)
 	fleetTest(t, 3, fleetSetup{hasBucket: true}, func(t *testing.T, f *fleet) {
 		const second, third = "the second secret of this test\n", "the third secret of this test\n"
 		want := f.pinSome(3)

@@ -40,6 +40,7 @@ func (s site) takesAs(o *origintest.Origin, name, tag string, img *origintest.Im
 
 func TestBestBaseIsFound(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	image := origintest.ImageOf
 	type pulled struct {
@@ -230,6 +231,7 @@ func TestDeltaIsMadeAhead(t *testing.T) {
 
 func TestLinkIsMeasuredAsItIsNow(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	large := origintest.Build(origintest.Spec{Layers: []origintest.Layer{{Size: 17 << 20, Form: origintest.Raw}}})
 	fastSite := func(t *testing.T) (*origintest.Origin, *pool, site) {

@@ -109,6 +109,7 @@ func sends(data, named []byte) http.HandlerFunc {
 
 func TestHostilePeer(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	layer, other := layerOf(versions()[1]), layerOf(versions()[2])
 	good, ofOther := deltaTo(t, layer.Content.Bytes(), layer.Digest), deltaTo(t, other.Content.Bytes(), other.Digest)
@@ -278,6 +279,7 @@ func pullsInTheEnd(t *testing.T, w *pool, img *origintest.Image) {
 
 func TestDeltasOfPrivateImages(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	old, img := versions()[0], versions()[1]
 	registry := func() *origintest.Origin {

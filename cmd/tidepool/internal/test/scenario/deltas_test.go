@@ -162,6 +162,7 @@ func TestPeopleSeeDeltas(t *testing.T) {
 
 func TestWhenDeltasAreAskedFor(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, c := range []struct {
 		fetch string
@@ -329,6 +330,7 @@ func TestAddressOfDelta(t *testing.T) {
 
 func TestRangesComeFromDelta(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "site", func(t *testing.T) {
 		o, _, s := updating(t)

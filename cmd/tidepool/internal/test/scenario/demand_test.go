@@ -29,6 +29,7 @@ func (c fullCache) readAs(agent string, images ...agingtest.Image) {
 }
 
 func TestScannersDoNotDisplaceRegularImages(t *testing.T) {
+	testenv.Extended(t)
 	for name, x := range map[string]struct {
 		agent   string
 		rounds  int
@@ -60,6 +61,7 @@ func TestScannersDoNotDisplaceRegularImages(t *testing.T) {
 }
 
 func TestScanDoesNotDisplaceWhatWasJustPulled(t *testing.T) {
+	testenv.Extended(t)
 	for name, idle := range map[string]time.Duration{"beside regular images": 0, "alone": 15 * day} {
 		onFullCache(t, name, "", func(t *testing.T, c fullCache) {
 			time.Sleep(idle)
@@ -75,6 +77,7 @@ func TestScanDoesNotDisplaceWhatWasJustPulled(t *testing.T) {
 }
 
 func TestPrefetchedImagesAwaitTheirRollout(t *testing.T) {
+	testenv.Extended(t)
 	for name, x := range map[string]struct {
 		headers []string
 		images  int
@@ -97,6 +100,7 @@ func TestPrefetchedImagesAwaitTheirRollout(t *testing.T) {
 }
 
 func TestScanDoesNotBeginRegularUse(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		time.Sleep(15 * day)
 		image := c.Publish("team/app", 1, 5)
@@ -115,6 +119,7 @@ func TestScanDoesNotBeginRegularUse(t *testing.T) {
 }
 
 func TestCompletionDoesNotFetchImagesInTurn(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		images := c.Publish("team/app", 30, 5)
 		c.useRegularly(images...)
@@ -151,6 +156,7 @@ func storedBytes(t *testing.T, data string) (sum int64) {
 }
 
 func TestDiskIsReservedOnlyForBytesThatArrive(t *testing.T) {
+	testenv.Extended(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		w := inBubble(t, o, plan{file: "upstreams: {apps.test: {type: hosted}}", flags: map[string][]string{"disk": {"40MiB"}}})
@@ -213,6 +219,7 @@ func (w blockedWriter) Write(p []byte) (int, error) {
 }
 
 func TestStalledClientsGiveUpTheirDownloadSlots(t *testing.T) {
+	testenv.Extended(t)
 	for name, hasRanges := range map[string]bool{"a registry with ranges": true, "one without": false} {
 		bubble(t, name, func(t *testing.T) {
 			o := origintest.New()

@@ -42,6 +42,7 @@ func (r pullRequests) exceeds(most pullRequests) bool {
 // number may be one higher than usual.
 func TestRequestsOfFailingPulls(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	basic := func(o *origintest.Origin) { o.RequireBasic() }
 	token := func(o *origintest.Origin) { o.RequireToken(origintest.TokenServer{}) }

@@ -64,6 +64,7 @@ func (s *scrapes) haveFired(t *testing.T, want ...string) {
 }
 
 func TestAlertsOnAFullCache(t *testing.T) {
+	testenv.Extended(t)
 	const samples = int(8 * time.Hour / scrapeInterval)
 	healthy := scrapes{series: map[string][]string{}}
 	onFullCache(t, "healthy", "admit: {rules: [{on: 'docker.io/library/**', age: 3d}]}", func(t *testing.T, c fullCache) {

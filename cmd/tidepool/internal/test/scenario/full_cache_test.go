@@ -68,6 +68,7 @@ func (c fullCache) pullInOutage(images ...agingtest.Image) {
 }
 
 func TestNewReleaseDisplacesEarlierOnes(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "every week", "", func(t *testing.T, c fullCache) {
 		time.Sleep(7 * day)
 		for week := range 4 {
@@ -92,6 +93,7 @@ func TestNewReleaseDisplacesEarlierOnes(t *testing.T) {
 }
 
 func TestRuntimesHeadRequestsCountAsUse(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		image := c.Publish("team/app", 1, 4)[0]
 		c.Pull(image)
@@ -108,6 +110,7 @@ func TestRuntimesHeadRequestsCountAsUse(t *testing.T) {
 }
 
 func TestOnlyPinsDisplaceListedImages(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		listed := c.Publish("team/app", 36, 2)
 		c.keepListed(listed...)
@@ -139,6 +142,7 @@ func TestOnlyPinsDisplaceListedImages(t *testing.T) {
 }
 
 func TestWarmedImagesStayAmongOneOffs(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		c.Pull(c.Publish("team/ci", 50, 2)...)
 		images := c.Publish("team/app", 15, 2)
@@ -148,6 +152,7 @@ func TestWarmedImagesStayAmongOneOffs(t *testing.T) {
 }
 
 func TestFetchedSignaturesArePartOfTheImage(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		image := c.Publish(repo, 1, 2)[0]
 		tag := content.AttachedTags(image.Top.Digest)[1]
@@ -181,6 +186,7 @@ func TestFetchedSignaturesArePartOfTheImage(t *testing.T) {
 }
 
 func TestBackgroundRequestsFollowRepositoriesNotOneOffs(t *testing.T) {
+	testenv.Extended(t)
 	for name, file := range map[string]string{"defaults": "", "without completion": "in_use: {complete: never}"} {
 		onFullCache(t, name, file, func(t *testing.T, c fullCache) {
 			builds := c.Publish("team/ci", 150, 2)
@@ -207,6 +213,7 @@ func TestBackgroundRequestsFollowRepositoriesNotOneOffs(t *testing.T) {
 }
 
 func TestEvictedImageBecomesRegularWithItsNextUse(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		image := c.Publish("team/nightly", 1, 4)[0]
 		c.Pull(image)
@@ -223,6 +230,7 @@ func TestEvictedImageBecomesRegularWithItsNextUse(t *testing.T) {
 }
 
 func TestConfirmationsArePacedAndDoNotWaitForDownloads(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		c.Origin.When(origintest.Blob, origintest.Repo("team/slow")).Pace(200)
 		c.keepListed(c.Publish("team/slow", 1, 20)...)
@@ -247,6 +255,7 @@ func TestConfirmationsArePacedAndDoNotWaitForDownloads(t *testing.T) {
 }
 
 func TestDeletedRepositoryDoesNotDelayConfirmations(t *testing.T) {
+	testenv.Extended(t)
 	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
 		c.Pull(c.Publish("team/deleted", 200, 0.02)...)
 		time.Sleep(time.Hour)

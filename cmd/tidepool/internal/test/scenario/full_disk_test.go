@@ -78,6 +78,7 @@ func largeLayer(i int) string { return strings.Repeat(fmt.Sprintf("%4d", i), 512
 // TestDeletesOnDiskThatOthersFill has another program take each byte that a deletion frees.
 func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	const app = apps + "/app"
 	start := func(t *testing.T) (*pool, *sharedDisk) {
@@ -127,6 +128,7 @@ func TestDeletesOnDiskThatOthersFill(t *testing.T) {
 // TestReplacedImagesMakeRoom pushes one tag until more than the disk was pushed. The oldest images go.
 func TestReplacedImagesMakeRoom(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "", func(t *testing.T) {
 		w, d := onSharedDisk(t, origintest.New())

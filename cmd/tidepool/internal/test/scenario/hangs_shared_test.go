@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -55,6 +56,7 @@ func TestOverdueConfirmationIsNotWaitedForAgain(t *testing.T) {
 }
 
 func TestTagMovesToStoredManifestWhoseConfirmationHangs(t *testing.T) {
+	testenv.Extended(t)
 	inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {
 		w := s.members[0]
 		w.pullsFrom(hubApp, s.hub.PutImage("team/app", "1", origintest.Spec{}))

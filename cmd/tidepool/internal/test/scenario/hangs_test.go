@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -102,6 +103,7 @@ func TestCachedImageIsServedPastHangingMember(t *testing.T) {
 }
 
 func TestCommandsGetPastHangingMember(t *testing.T) {
+	testenv.Extended(t)
 	inTopologies(t, virtualSite, func(t *testing.T, s *wholeSite) {
 		image := s.hub.PutImage("team/app", "1", origintest.Spec{})
 		w := s.members[0]
@@ -129,6 +131,7 @@ func TestSlowFirstMemberKeepsItsNames(t *testing.T) {
 }
 
 func TestRememberedAbsenceIsServedDuringHang(t *testing.T) {
+	testenv.Extended(t)
 	inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {
 		image := s.hub.PutImage("team/app", "1", origintest.Spec{})
 		attestation := hubApp + "/manifests/sha256-" + image.Top.Digest.Hex() + ".att"
@@ -272,6 +275,7 @@ func TestPushContinuesDuringHang(t *testing.T) {
 }
 
 func TestPinnedImageIsFoundAtAnyMemberDuringHang(t *testing.T) {
+	testenv.Extended(t)
 	bubble(t, "", func(t *testing.T) {
 		s := startSite(t, siteSetup{members: 6, access: "shared", bucket: "none"})
 		image := s.hub.PutImage("team/app", "1", origintest.Spec{Layers: slices.Repeat([]origintest.Layer{{Size: 100}}, 12)})
@@ -314,6 +318,7 @@ func TestImageInTheBucketIsServedDuringHang(t *testing.T) {
 }
 
 func TestEarlierImageIsServedWhileLayersSendOnlyHeaders(t *testing.T) {
+	testenv.Extended(t)
 	for name, isGivenBefore := range map[string]bool{"at once": false, "on the retry": true} {
 		t.Run(name, func(t *testing.T) {
 			inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {

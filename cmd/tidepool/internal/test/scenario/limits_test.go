@@ -88,6 +88,7 @@ func (w *manyClients) visit(i int) {
 // configured rate there must be no ban, and clients must not notice the limit.
 func TestNeverBanned(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	period := 20 * time.Minute
 	if testenv.Long {

@@ -42,6 +42,7 @@ func (w *pool) lists(t *testing.T, path string, n int, between func()) (all []st
 // repeat other tags.
 func TestTagsMoveBetweenPages(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "pages", func(t *testing.T) {
 		for _, rule := range []string{"fresh: never", "fresh: 5m", "fresh: 1h, grace: 1h", "fresh: forever, lists: 1m"} {

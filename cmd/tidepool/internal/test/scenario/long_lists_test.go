@@ -106,6 +106,7 @@ func (r *tagRegistry) checkWalk(t *testing.T, page string, servers []*pool, more
 // TestLongTagLists has lists that take too long or have too many pages to be cached.
 func TestLongTagLists(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	const list = "/v2/app/tags/list"
 	slow := func() *tagRegistry { return &tagRegistry{tags: 60, pageSize: 3, delay: 5 * time.Second} }

@@ -15,6 +15,7 @@ import (
 // after pushed images have stopped waiting for it.
 func TestViewsAgreeOnALostMember(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for name, wait := range map[string]time.Duration{"soon": time.Minute, "late": 12 * time.Minute} {
 		bubble(t, name, func(t *testing.T) {

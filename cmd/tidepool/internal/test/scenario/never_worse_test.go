@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -190,6 +191,7 @@ func TestEveryViewReportsDeniedPulls(t *testing.T) {
 }
 
 func TestPublicImagesPullWithRejectedCredentials(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
 		bubble(t, fmt.Sprint(status), func(t *testing.T) {

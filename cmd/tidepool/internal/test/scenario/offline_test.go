@@ -156,6 +156,7 @@ func TestOffline(t *testing.T) {
 // are not stored are pinned as soon as their registry can be asked.
 func TestPinnedOffline(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		img := o.PutImage(repo, "latest", origintest.Spec{})

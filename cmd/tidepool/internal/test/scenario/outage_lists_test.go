@@ -47,6 +47,7 @@ func listOf(images ...string) inuse.ListOrder { return inuse.ListOrder{Images: i
 // TestListKeepsWhatNodesNeverAskFor has pods run an image for longer than any request counts, while the job that sends the list fails.
 func TestListKeepsWhatNodesNeverAskFor(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		platforms := []string{"linux/arm64", "linux/amd64"}

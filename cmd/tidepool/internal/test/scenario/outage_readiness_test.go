@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -173,6 +174,7 @@ func TestPrivateImagesStayListedUntilAccessEnds(t *testing.T) {
 }
 
 func TestCountIsExactOrLabeledWhileMembersRestart(t *testing.T) {
+	testenv.Extended(t)
 	bubble(t, "", func(t *testing.T) {
 		s := startSite(t, siteSetup{members: 3, names: "direct", access: "anonymous", bucket: "none"})
 		var list inuse.ListOrder

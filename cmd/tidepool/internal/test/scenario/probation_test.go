@@ -13,6 +13,7 @@ import (
 // A bulk client's single read never outranks what runtimes have just used, however they used it and whatever the scanned images look like.
 func TestRolloutSurvivesAScan(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, members := range []int{1, 3} {
 		for name, use := range map[string][]imageClient{

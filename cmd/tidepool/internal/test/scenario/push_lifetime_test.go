@@ -101,6 +101,7 @@ func TestSignaturesBelongToTheirImage(t *testing.T) {
 // as somebody pulls it. After it was deleted, pulls do not keep it.
 func TestReplacedImageStays(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for file, stays := range map[string]time.Duration{"": 30 * day, "push: {untagged: 2d}\n": 2 * day, "push: {untagged: 2d, replaced: 9d}\n": 9 * day} {
 		bubble(t, file, func(t *testing.T) {
@@ -182,6 +183,7 @@ func TestDeletedImagesMakeRoom(t *testing.T) {
 // TestManyUploads checks that finished uploads do not count, and that a client with many unfinished ones does not stop others.
 func TestManyUploads(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "finished", func(t *testing.T) {
 		w := hosting(t, "")

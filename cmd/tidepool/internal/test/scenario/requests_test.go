@@ -160,6 +160,7 @@ func TestExactRequests(t *testing.T) {
 // comes first.
 func TestAcceptSelectsNothing(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	types := []string{origintest.OCIIndex, origintest.OCIManifest, origintest.DockerList, origintest.DockerManifest,
 		"application/vnd.oci.artifact.manifest.v1+json"}

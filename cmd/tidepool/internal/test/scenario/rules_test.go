@@ -145,6 +145,7 @@ func TestRules(t *testing.T) {
 // the same as for a repository that does not exist.
 func TestRefusalsRevealNothing(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	bubble(t, "spellings", func(t *testing.T) {
 		w := newRuled(t)

@@ -282,6 +282,7 @@ func TestRequestRateIsShared(t *testing.T) {
 // Manifests are fetched by the owners of their repositories, so a client spends at all members. It still has one share.
 func TestSharesInCluster(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	o := origintest.New()
 	o.RateLimit(hubLimit, hubWindow, "192.0.2.7")

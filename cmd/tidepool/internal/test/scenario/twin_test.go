@@ -19,6 +19,7 @@ import (
 // every member must answer as the single server does. In between, no member may return to an image that a later push has replaced.
 func TestClusterAnswersAsItsTwin(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 20, 1, 2, 3, 109, 189) { // the last two found faults with wrong clocks
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

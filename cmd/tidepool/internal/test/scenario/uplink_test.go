@@ -18,8 +18,8 @@ func TestUplinkBudget(t *testing.T) {
 		const budget, seconds = 20_000_000, 8
 		o := origintest.New()
 		held := o.PutBlob(repo, origintest.Synthetic(1, 4<<20))
-		large := o.PutBlob(repo, origintest.Synthetic(2, 2*budget*seconds))
-		other := o.PutBlob(repo, origintest.Synthetic(3, 2*budget*seconds))
+		large := o.PutBlob(repo, origintest.Synthetic(2, budget*seconds))
+		other := o.PutBlob(repo, origintest.Synthetic(3, budget*seconds))
 		w := inBubble(t, o, plan{file: "uplink: {limit: 20MB/s, windows: [{from: '01:00', to: '02:00', limit: off}]}"})
 		for time.Now().Hour() < 2 { // outside the window
 			time.Sleep(time.Hour)

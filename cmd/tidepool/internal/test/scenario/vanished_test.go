@@ -53,6 +53,7 @@ func largeImage(seed uint64, size int64) origintest.Spec {
 // images that fill the disk, and an operator can have it served again.
 func TestVanishedImageIsNamedAndKept(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for status, want := range map[int]int{404: 404, 401: 403} {
 		bubble(t, fmt.Sprint(status), func(t *testing.T) {

@@ -54,6 +54,9 @@ func TestInsideNamesNeverLeave(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"well", "empty", "down", "denying", "limiting", "loses it"} {
 		bubble(t, state, func(t *testing.T) {
+			if state != "empty" {
+				testenv.Extended(t)
+			}
 			c := newVirtualPool(t, "hold: 0s\n")
 			for _, o := range []*origintest.Origin{c.quay, c.registry} { // where anybody may put what is called so
 				for _, repo := range []string{"internal/app", "internal/a/b", "tool", "library/tool"} {

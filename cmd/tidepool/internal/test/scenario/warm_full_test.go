@@ -47,6 +47,7 @@ func isOnDisks(img *origintest.Image, members ...*pool) bool {
 }
 
 func TestPinOnAFullDisk(t *testing.T) {
+	testenv.Extended(t)
 	bubble(t, "later layers do not evict earlier ones", func(t *testing.T) {
 		o := origintest.New()
 		w, _ := fullOfPopularImages(t, o)
@@ -107,6 +108,7 @@ func warmsAndReportsLosses(t *testing.T, o *origintest.Origin, n int, members ..
 }
 
 func TestWarmReportsWhatItCouldNotKeep(t *testing.T) {
+	testenv.Extended(t)
 	check := func(t *testing.T, o *origintest.Origin, members ...*pool) {
 		if failed := warmsAndReportsLosses(t, o, 3, members...); failed != 0 {
 			t.Errorf("%d images failed, although all fit", failed)

@@ -509,6 +509,7 @@ func TestWarmRules(t *testing.T) {
 // TestWarmAndClients checks that warming does not slow down clients.
 func TestWarmAndClients(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	bubble(t, "uplink", func(t *testing.T) {
 		const budget = 20_000_000
 		o := origintest.New()

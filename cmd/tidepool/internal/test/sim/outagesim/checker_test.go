@@ -93,7 +93,7 @@ func (c *checker) failf(format string, args ...any) {
 }
 
 // TestImagesInUseSurviveOutages searches for a history after which a promise does not hold. The seed selects the incident in turn,
-// and then the number of members: by default, one incident of each kind is tried, the first with three members.
+// and then the number of members: in CI, one incident of each kind is tried, the first with three members.
 func TestImagesInUseSurviveOutages(t *testing.T) {
 	seeds := tunetest.Seeds(t, 8*len(incidents), quickOutageSeeds...)
 	if *outageSeeds != "" {
@@ -109,7 +109,7 @@ func TestImagesInUseSurviveOutages(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			if *outageSeeds == "" && !slices.Contains(quickOutageSeeds[:2], seed) {
+			if *outageSeeds == "" {
 				testenv.Extended(t)
 			}
 			t.Parallel()

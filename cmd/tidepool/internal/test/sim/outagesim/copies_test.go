@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/agingtest"
+	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -63,6 +65,7 @@ func (z *zonedSite) crossedZones() (bytes int64) {
 }
 
 func TestBlobEntersEachZoneOnce(t *testing.T) {
+	testenv.Extended(t)
 	onZonedSite(t, "", 9, func(t *testing.T, z *zonedSite) {
 		images := z.publishApps(6, 5)
 		var size int64
@@ -97,6 +100,7 @@ func TestImagesOutliveMembersInAnOutage(t *testing.T) {
 		"all disks are replaced": {3, func(c *site) { c.roll(true) }},
 	} {
 		onZonedSite(t, name, x.members, func(t *testing.T, z *zonedSite) {
+			extended.Unless(t, name == "one of three dies")
 			images := append(z.publishApps(10, 1), z.Publish("team/ci", 10, 1)...)
 			z.Pull(images...)
 			time.Sleep(30 * time.Hour) // most permissions of the one-offs have expired
@@ -132,6 +136,7 @@ func TestSecondCopiesAreReplacedSoonAfterTheLastDeparture(t *testing.T) {
 }
 
 func TestOnFullDisksOnlyRegularImagesGetASecondCopy(t *testing.T) {
+	testenv.Extended(t)
 	onZonedSite(t, "", 3, func(t *testing.T, z *zonedSite) {
 		z.Pull(z.Publish("team/ci", 100, 4)...)
 		regular := z.publishApps(10, 4)
@@ -151,6 +156,7 @@ func TestOnFullDisksOnlyRegularImagesGetASecondCopy(t *testing.T) {
 }
 
 func TestRollingRestartKeepsAFullCache(t *testing.T) {
+	testenv.Extended(t)
 	for name, days := range map[string]int{"one-offs": 1, "regular images": 2} {
 		onZonedSite(t, name, 3, func(t *testing.T, z *zonedSite) {
 			images := z.publishApps(100, 4)

@@ -83,6 +83,7 @@ func (b *bench) insist(t *testing.T, m published) {
 
 // A kubelet pulls one image at a time, so a pull that hangs also holds up the ones that are cached.
 func TestSustainedHangFailsPullsEarly(t *testing.T) {
+	testenv.Extended(t)
 	for name, matches := range map[string][]origintest.Match{"everything": nil, "manifests": {origintest.Manifest, withToken}} {
 		inTopologies(t, name, func(t *testing.T, b *bench, cachesInARow time.Duration) {
 			rule, end := b.during(matches...)
@@ -132,6 +133,7 @@ func TestSustainedHangOfLayersEndsAtTheTimeout(t *testing.T) {
 }
 
 func TestImageThatWasWantedDuringAHangArrivesSoonAfterIt(t *testing.T) {
+	testenv.Extended(t)
 	// The lengths fall into different phases of the repeats, before and after the verdict.
 	lengths := []time.Duration{5 * time.Second, 12 * time.Second, 41 * time.Second, 110 * time.Second, 222 * time.Second}
 	for name, hang := range map[string]struct {
@@ -172,6 +174,7 @@ func TestImageThatWasWantedDuringAHangArrivesSoonAfterIt(t *testing.T) {
 // Clients ask for one new object a second, and leave after 20 seconds. /v2/ still responds.
 func TestOverloadedRegistryGetsBoundedRequests(t *testing.T) {
 	testenv.Slow(t)
+	testenv.Extended(t)
 	const clients = 330
 	for kind, limit := range map[origintest.Kind]int{
 		origintest.Manifest: int(verdictAfter/time.Second) + maxRepeats + 2, // the clients before the verdict, a probe and a trial

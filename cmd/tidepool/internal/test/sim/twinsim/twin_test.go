@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	// quickSeeds have each deployment, each component and each kind of hang.
+	// quickSeeds have each deployment, each component and each kind of hang. A plain go test runs only the first.
 	quickSeeds = []uint64{0, 5, 10, 12, 19, 36}
 
 	seedsThatFoundBugs = []uint64{27, 42, 48, 73, 105, 122, 234}
@@ -55,7 +55,7 @@ func compareTwins(t *testing.T, failing []*component, quickSeeds, otherSeeds []u
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			if !slices.Contains(quickSeeds, seed) {
+			if seed != quickSeeds[0] {
 				testenv.Extended(t)
 			}
 			t.Parallel()
