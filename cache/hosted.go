@@ -312,6 +312,12 @@ func (c *Cache) PushedAs(name Ref) (pins []Pin) {
 	return pins
 }
 
+// PullsRecordedFor returns how far back the records of pulls are complete.
+func (c wiring) PullsRecordedFor() time.Duration { return c.cleanup.Pulls.Span() }
+
+// LimitPullRecords takes over another member's PullsRecordedFor, if that is shorter.
+func (c wiring) LimitPullRecords(span time.Duration) { c.cleanup.Pulls.Limit(span) }
+
 // The rest connects the cache with package hosted: what requests need of pushed content, and what pushed content needs of the
 // cache.
 
@@ -327,7 +333,9 @@ func (c *Cache) openHosted() *hosted.Store {
 	o := hosted.Options{
 		Now: c.o.Now, Clustered: c.policy.Clustered(), Hosted: c.policy.Hosted, TagRule: c.o.tagRule, Unpushed: c.o.Unpushed, UnusedFor: c.o.UnusedFor,
 		Claims: c.o.Claims, Listed: c.isListed,
-		Pulled: func(ctx context.Context, names []Ref) ([]time.Time, error) { return c.tags.Pulls.Anywhere(ctx, names) },
+		Pulled: func(ctx context.Context, names []Ref) ([]time.Time, error) {
+			return c.cleanup.Pulls.LastPossible(ctx, names)
+		},
 	}
 	if b, ok := c.o.Bucket.(interface{ Wiring() any }); ok {
 		if o.Progress, ok = b.Wiring().(hosted.BucketProgress); ok {
@@ -410,6 +418,9 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 	if err := set(); err != nil {
 		return err
 	}
+	if record, _ := h.c.catalog.Tag(req); record.AsOf.After(at) && record.AsOf.After(h.c.o.Now()) {
+		h.c.permissions.Tags.Forget(req) // it is from before the clock was set back, and would outrank the push
+	}
 	h.c.tags.AddToHistory(req, catalog.Tag{Desc: d, AsOf: at})
 	h.c.tags.AnnounceMove(req, known.Digest, d.Digest, at)
 	return nil
@@ -418,6 +429,7 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 func (h cacheForHosted) HandOver(tag Ref) { h.c.tags.AdoptPinned(tag) }
 
 func (h cacheForHosted) Changed(repo Ref) {
+	h.c.cleanup.Pulls.Arrived(repo)
 	if !h.c.policy.Hosted(repo.Registry) { // otherwise no source is asked
 		h.c.fetcher.ForgetMissing(repo.Repository())
 	}

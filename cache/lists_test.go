@@ -90,7 +90,7 @@ func TestStoredTags(t *testing.T) {
 func TestHints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var later atomic.Int64
-		o := Options{Dir: t.TempDir(), Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }}
+		o := Options{Dir: t.TempDir(), FS: steadyDisk{}, Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }}
 		c := open(t, newFakeRegistry(), o)
 		c.LeaveHint("a", "x/y")
 		c.LeaveHint("b", "z")
@@ -100,7 +100,8 @@ func TestHints(t *testing.T) {
 		if a, b := c.Hint("a"), c.Hint("b"); a != "x/y" || b != "" {
 			t.Errorf("%q, %q", a, b)
 		}
-		later.Store(int64(cleanup.RecordTTL - time.Hour))
+		later.Store(int64(cleanup.RecordTTL - 4*day - time.Hour))
+		time.Sleep(4 * day) // until the clock is trusted
 		c.LeaveHint("new", "n")
 		c.store.Metadata.Flush()
 		c.cleanup.Prune(t.Context(), cleanup.DefaultHistory)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
@@ -27,7 +28,7 @@ func TestPrune(t *testing.T) {
 		w.tag("lost", gone.data[lost])
 		dir := t.TempDir()
 		var later atomic.Int64
-		c := mustOpen(t, w, Options{Dir: dir, Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }})
+		c := mustOpen(t, w, Options{Dir: dir, FS: steadyDisk{}, Now: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }})
 		if err := errors.Join(w.pullAll(t.Context(), c), gone.pullAll(t.Context(), c)); err != nil {
 			t.Fatal(err)
 		}
@@ -58,10 +59,10 @@ func TestPrune(t *testing.T) {
 			t.Errorf("%d facts left of %d after a day", got, before)
 		}
 		later.Store(int64(cleanup.RecordTTL))
-		time.Sleep(cleanup.Interval)
+		time.Sleep(4*day + cleanup.Interval) // until the clock is trusted
 		var left []string
 		c.store.Metadata.Scan("", func(k string, v []byte) bool {
-			if d, _, ok := cleanup.Subject(k, v); !ok || !c.disk.Holds(d) {
+			if d, _, ok := cleanup.Subject(k, v); !ok || !c.disk.Holds(d) && k != catalog.CoverageKey {
 				left = append(left, k)
 			}
 			return true

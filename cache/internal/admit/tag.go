@@ -99,7 +99,7 @@ func (c *Controller) chooseByAge(ctx context.Context, req Request, rule *AdmitRu
 	}
 	if req.DryRun == 0 {
 		if req.Urgency() == content.Interactive && content.RequesterOf(ctx).Purpose != content.ToInspect {
-			c.catalog.MarkPulled(req.Ref) // also for the clients of other members
+			c.catalog.MarkPulled(req.Ref, c.policy.Now(), c.pins.TagRule(req.Ref).DeletesTags()) // also for the clients of other members
 		}
 		if isOwner && !req.HeldOnly {
 			c.listTags(ctx, req, rule)

@@ -19,6 +19,10 @@ const (
 	pulledHint = "pulled\x00"
 	// PullerHint begins the keys of hints that record who last pulled a tag.
 	PullerHint = "pull\x00"
+	// CoverageHint is the key of the hint that says how far back the records of pulls are complete.
+	CoverageHint = "records since"
+	// CoverageKey is the key of that hint's record.
+	CoverageKey = hintPrefix + CoverageHint
 )
 
 // Hint returns the text for key, or "" if there is none.
@@ -35,7 +39,17 @@ func (c *Catalog) LeaveHint(key, text string) {
 		c.db.Put(hintPrefix+key, nil)
 		return
 	}
-	c.db.Put(hintPrefix+key, append(binary.LittleEndian.AppendUint64(nil, uint64(c.now().UnixNano())), text...))
+	c.db.Put(hintPrefix+key, c.encodeHint(text))
+}
+
+// RenewHint is LeaveHint for a text whose latest change may be lost in a crash: see metadata.DB.Renew.
+func (c *Catalog) RenewHint(key, text string) {
+	_, written, _ := hintSubject(key, c.db.Get(hintPrefix+key))
+	c.db.Renew(hintPrefix+key, c.encodeHint(text), c.now().Sub(written))
+}
+
+func (c *Catalog) encodeHint(text string) []byte {
+	return append(binary.LittleEndian.AppendUint64(nil, uint64(c.now().UnixNano())), text...)
 }
 
 // hintSubject is Subject for a hint.
@@ -49,12 +63,20 @@ func hintSubject(key string, value []byte) (d content.Digest, at time.Time, ok b
 	return d, time.Unix(0, int64(binary.LittleEndian.Uint64(value))), true
 }
 
-// MarkPulled records that a client has just asked for a tag. It writes at most once a minute.
-func (c *Catalog) MarkPulled(tag content.Ref) {
-	now := c.now()
-	if age := now.Sub(c.Pulled(tag)); age < 0 || age >= time.Minute {
-		c.LeaveHint(pulledHint+tag.String(), now.UTC().Format(time.RFC3339))
+// MarkPulled records a pull of a tag, to the minute, unless a later one is on record. If retention depends on it, it is written promptly.
+func (c *Catalog) MarkPulled(tag content.Ref, at time.Time, hasRetention bool) {
+	switch {
+	case at.Sub(c.Pulled(tag)) < time.Minute:
+	case hasRetention:
+		c.SetPulled(tag.String(), at)
+	default:
+		c.RenewHint(pulledHint+tag.String(), at.UTC().Format(time.RFC3339))
 	}
+}
+
+// SetPulled replaces the last pull of the tag with a name.
+func (c *Catalog) SetPulled(name string, at time.Time) {
+	c.LeaveHint(pulledHint+name, at.UTC().Format(time.RFC3339))
 }
 
 // Pulled returns when a client last asked for a tag, or the zero time if that is unknown.

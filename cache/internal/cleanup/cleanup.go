@@ -1,4 +1,5 @@
 // Package cleanup deletes content and records: when an operator purges them (purge.go), and when they have grown old (prune.go).
+// It also keeps the evidence by which retention deletes pushed tags (pulls.go).
 // Eviction is not here, but in package disk.
 package cleanup
 
@@ -44,6 +45,8 @@ type Options struct {
 
 // Cleaner deletes from one cache.
 type Cleaner struct {
+	Pulls *PullHistory
+
 	policy   *policy.Policy
 	store    *store.Store
 	disk     *disk.Store
@@ -60,10 +63,12 @@ type Cleaner struct {
 
 // New returns a Cleaner.
 func New(o Options) *Cleaner {
-	return &Cleaner{
+	c := &Cleaner{
 		policy: o.Policy, store: o.Store, disk: o.Store.Disk, metadata: o.Store.Metadata, catalog: o.Store.Catalog, pins: o.Pins,
 		access: o.Permissions.Access, callers: o.Permissions.Callers, fetcher: o.Fetcher, inUse: o.InUse, tags: o.Tags, log: o.Log,
 	}
+	c.Pulls = openPullHistory(c)
+	return c
 }
 
 const (

@@ -15,7 +15,7 @@ import (
 
 // The metadata of stored content is always kept. That of other content is limited by age and by number, so that the database follows
 // what is stored rather than what was ever pulled. Denials, deletions and first-seen times have files of their own, and the digests of
-// frozen tags are exempt.
+// frozen tags and the records of pushed tags are exempt.
 
 const (
 	// RecordTTL is the age at which the metadata for content that is not stored is deleted. Any use would have renewed it.
@@ -50,6 +50,7 @@ func (c *Cleaner) keepPruned(ctx context.Context) {
 func (c *Cleaner) Prune(ctx context.Context, limits HistoryLimits) {
 	p := pruning{
 		c:                c,
+		now:              c.pins.EarliestNow(),
 		oldestTag:        c.oldestToKeep(ctx, catalog.TagPrefix, limits.Tags),
 		oldestPermission: c.oldestToKeep(ctx, permission.AccessPrefix, limits.Permissions),
 	}
@@ -82,8 +83,8 @@ func (c *Cleaner) oldestToKeep(ctx context.Context, prefix string, n int) time.T
 
 // pruning is one pass over the metadata.
 type pruning struct {
-	c                           *Cleaner
-	oldestTag, oldestPermission time.Time
+	c                                *Cleaner
+	now, oldestTag, oldestPermission time.Time
 }
 
 func (p pruning) keeps(key string, value []byte) bool {
@@ -92,10 +93,10 @@ func (p pruning) keeps(key string, value []byte) bool {
 	if !ok {
 		return false
 	}
-	if !about.IsZero() && c.disk.Holds(about) {
+	if key == catalog.CoverageKey || !about.IsZero() && c.disk.Holds(about) {
 		return true
 	}
-	isExpired := c.policy.Now().Sub(at) >= RecordTTL
+	isExpired := p.now.Sub(at) >= RecordTTL
 	if strings.HasPrefix(key, permission.AccessPrefix) {
 		return !isExpired && (!at.Before(p.oldestPermission) || p.isBlobInMemory(about))
 	}
@@ -108,6 +109,8 @@ func (p pruning) keeps(key string, value []byte) bool {
 		return !isExpired
 	case name.Kind != content.KindManifest:
 		return false
+	case c.pins.IsPushed(name), p.now.Sub(at) < c.pins.TagRule(name).Keep && c.policy.Hosted(name.Registry):
+		return true // retention needs its last pull, also if other members have the tag
 	case strings.HasPrefix(key, catalog.TagPrefix) && c.policy.ConfiguredAging(name).Fresh == policy.Forever && !c.policy.InBucket(name.Registry):
 		return true // or the registry could replace the image
 	}

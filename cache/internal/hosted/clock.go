@@ -17,8 +17,8 @@ import (
 
 const (
 	clockFile = "clock"
-	// maxJump is longer than a weekend without power. jumpWait is long enough for somebody to read the warning.
-	maxJump, jumpWait = 3 * 24 * time.Hour, 3 * 24 * time.Hour
+	// MaxJump is longer than a weekend without power. jumpWait is long enough for somebody to read the warning.
+	MaxJump, jumpWait = 3 * 24 * time.Hour, 3 * 24 * time.Hour
 )
 
 // clockState is the content of clockFile.
@@ -54,9 +54,9 @@ func (c *clock) read() clockState {
 	now, passed, was := c.wall().Round(0), time.Since(c.at), c.state
 	s := clockState{Trusted: was.Trusted.Add(passed), Seen: now, Jumped: was.Jumped}
 	switch {
-	case was.Trusted.IsZero(), now.Sub(s.Trusted).Abs() <= maxJump:
+	case was.Trusted.IsZero(), now.Sub(s.Trusted).Abs() <= MaxJump:
 		s.Jumped = time.Time{}
-	case s.Jumped.IsZero(), now.Sub(was.Seen.Add(passed)).Abs() > maxJump:
+	case s.Jumped.IsZero(), now.Sub(was.Seen.Add(passed)).Abs() > MaxJump:
 		s.Jumped = now
 		c.disk.Log.Warn("the clock has jumped", zap.Error(s.doubt()))
 	case now.Sub(s.Jumped) >= jumpWait:
@@ -95,6 +95,21 @@ func (c *clock) save() {
 		c.disk.Log.Debug("cannot record the time", zap.Error(err))
 	}
 }
+
+// IsClockTrusted reports whether the clock has not jumped lately.
+func (s *Pins) IsClockTrusted() bool { return s.clock.read().Jumped.IsZero() }
+
+// EarliestNow returns the time by which to delete: the earlier of the two that are possible while the clock is in doubt.
+func (s *Pins) EarliestNow() time.Time {
+	state := s.clock.read()
+	if state.Seen.Before(state.Trusted) {
+		return state.Seen
+	}
+	return state.Trusted
+}
+
+// LatestNow returns the time at which to record a use: the later of the two.
+func (s *Pins) LatestNow() time.Time { return s.clock.stamp() }
 
 // ClockDoubt returns an error while retention waits because the clock has jumped.
 func (s *Pins) ClockDoubt() error {

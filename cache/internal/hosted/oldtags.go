@@ -56,6 +56,16 @@ func (r PushRule) Expired(tags []PushedTag, now time.Time) (expired []content.Re
 	return expired
 }
 
+// RetainedTags returns the tags that a rule may delete some day: those of one repository, or of all if only is nil.
+func (s *Store) RetainedTags(only *content.Ref) (names []content.Ref) {
+	for _, p := range s.list(only) {
+		if p.IsPushed() && p.Ref.Tag != "" && s.TagRule(p.Ref).DeletesTags() {
+			names = append(names, p.Ref)
+		}
+	}
+	return names
+}
+
 // expireTags deletes the old tags that nobody has pulled or restored lately.
 func (s *Store) expireTags(ctx context.Context) {
 	s.eachRepository(nil, func(repo content.Ref, tags []PushedTag) {

@@ -89,6 +89,9 @@ func (s *Store) push(ctx context.Context, c Change, p Push, doc manifest.Documen
 	at := later(s.timeOf(c), s.lastPushed(p.Ref).Add(1)) // retention goes by this order, whatever the clock has done
 	for _, name := range names {
 		at = later(at, s.decidedAt(OverrideOwner, name).Add(1))
+		if pinned, ok := s.Name(name); ok && p.Import {
+			at = later(at, pinned.AsOf.Add(2)) // it may be from before the clock was set back; stamp may subtract 1
+		}
 	}
 	for _, name := range names {
 		if IsRestore(p) && s.hasAll(name, parts.found) {

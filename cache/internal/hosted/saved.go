@@ -53,9 +53,7 @@ type savedPins struct {
 // Save writes the index, if enough has changed since it was written, or in any case if the process ends. It also records the time.
 func (s *Pins) Save(end bool) {
 	s.Wait()
-	if !s.Empty() {
-		s.clock.save()
-	}
+	s.clock.save()
 	changes := s.Changes()
 	if changes == s.saved || !end && changes-s.saved < saveAfter {
 		return

@@ -52,7 +52,7 @@ type Options struct {
 	Claims    Claims                     // nil: this member decides by what it has
 	Hosted    func(registry string) bool // whether a registry is tidepool's own
 	TagRule   func(tag content.Ref) PushRule
-	// Pulled returns when clients have last pulled some tags, at any member of the cluster; zero: never.
+	// Pulled returns the latest time at which clients may have pulled each tag, at any member of the cluster.
 	Pulled    func(ctx context.Context, tags []content.Ref) ([]time.Time, error)
 	Unpushed  func(Pin)                          // called when a client or a rule has deleted pushed content
 	UnusedFor func(why Unused) time.Duration     // how long unused content is kept

@@ -77,7 +77,7 @@ const (
 
 // hasExpired reports whether content has been unused for long enough to be deleted.
 func (s *Store) hasExpired(why Unused, since time.Time) bool {
-	return why != ReplacedByImport && s.Now().Sub(since) > s.UnusedFor(why) && s.clock.read().Jumped.IsZero()
+	return why != ReplacedByImport && s.Now().Sub(since) > s.UnusedFor(why) && s.IsClockTrusted()
 }
 
 // expireUnused deletes the content that was not used for long enough, and what belongs to it.

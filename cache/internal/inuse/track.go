@@ -129,7 +129,7 @@ func (u *Tracker) track(ctx context.Context) {
 			return
 		}
 		u.interpretSightings(ctx)
-		u.records.prune(u.now())
+		u.records.prune(u.pins.EarliestNow())
 		var renewed map[Ref]bool
 		if u.disk.Scanned.Load() {
 			renewed = u.checkBacklog(ctx, all)

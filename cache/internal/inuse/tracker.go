@@ -106,7 +106,7 @@ func Open(h Host, o Options) *Tracker {
 	u.placement, _ = o.Peers.(placement)
 	u.planner.placement = u.placement
 	var err error
-	if u.records, err = openList(u.disk.In("in-use.jsonl"), u.now(), u.recordChanged); err != nil {
+	if u.records, err = openList(u.disk.In("in-use.jsonl"), u.pins.EarliestNow(), u.recordChanged); err != nil {
 		u.log.Error("cannot read all of the list of images in use: they count again from their next pull", zap.Error(err))
 		u.doubtUntil = u.now().Add(24 * time.Hour)
 	}

@@ -212,9 +212,9 @@ func (u *Tracker) Deleted(tag Ref) {
 }
 
 // LastNamed returns what the registry named for a tag when a node last got it, at whichever member; zero: that is not known. A member
-// that has just taken over the tag may know nothing else, or only an earlier digest.
+// that has just taken over the tag may know nothing else, or only an earlier digest. A single server needs it only for a lost record.
 func (u *Tracker) LastNamed(req Request) (a store.Found) {
-	if u == nil || u.options.Peers == nil {
+	if u == nil || u.options.Peers == nil && u.permissions.Tags.Known(req).Exists() {
 		return a
 	}
 	if req.Caller != "" || req.Ref.Tag == "" || u.policy.ByCaller(req.Ref.Registry) {

@@ -14,6 +14,7 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -40,6 +41,7 @@ type DB struct {
 	lastError  atomic.Pointer[error]     // why the file could not be opened
 	fresh      atomic.Bool               // the file was missing or empty when it was first opened
 	setAsideAt atomic.Pointer[time.Time] // when a damaged file was last replaced
+	onLoss     atomic.Pointer[func()]
 	changes    atomic.Uint64
 	flush      *time.Timer // runs while records wait
 	flushing   sync.Mutex  // so that an older value is not written after a newer one
@@ -47,6 +49,7 @@ type DB struct {
 	mu      sync.Mutex // guards the fields below; locked only briefly
 	recent  simplelru.LRUCache[string, []byte]
 	waiting map[string][]byte // not in the file yet; a nil value deletes the key
+	isDue   bool              // the flush timer is set for more than renewals
 	failing bool              // the last write failed
 }
 
@@ -70,6 +73,8 @@ const (
 	maxRecent = 1 << 16
 	// flushInterval limits how many records a killed process loses.
 	flushInterval = 200 * time.Millisecond
+	// renewalInterval is how long renewals may wait, and maxRenewal how far a crash can therefore set back the time in a record.
+	renewalInterval, maxRenewal = 10 * time.Minute, 6 * time.Hour
 	// maxWaiting limits the number of records that wait to be written.
 	maxWaiting = 1 << 17
 	// batchSize is how many records are read or deleted at once, so that others do not wait long.
@@ -81,6 +86,7 @@ const (
 var (
 	factsBucket   = []byte("facts")
 	errNoDatabase = errors.New("no database")
+	errCorrupt    = errors.New("corrupt")
 	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
 )
 
@@ -105,6 +111,20 @@ func (t *DB) SetAsideAt() time.Time {
 		return *at
 	}
 	return time.Time{}
+}
+
+// OnLoss has fn called whenever records turn out to be lost, and immediately if the file has none or cannot be read. fn may call Put.
+func (t *DB) OnLoss(fn func()) {
+	t.onLoss.Store(&fn)
+	if hasRecords, _ := view(t, func(*bbolt.Bucket) bool { return true }); !hasRecords {
+		fn()
+	}
+}
+
+func (t *DB) reportLoss() {
+	if fn := t.onLoss.Load(); fn != nil {
+		(*fn)()
+	}
 }
 
 // IsUnlinked reports whether somebody has removed or replaced the open file, so that the next process will not find what is written to it.
@@ -136,7 +156,7 @@ func (t *DB) Get(key string) []byte {
 	if v, ok := t.Cached(key); ok {
 		return v
 	}
-	v, err := view(t, func(b *bbolt.Bucket) []byte { return unseal([]byte(key), b.Get([]byte(key))) })
+	v, err := view(t, func(b *bbolt.Bucket) []byte { return t.verify([]byte(key), b.Get([]byte(key))) })
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if newer, ok := t.cachedLocked(key); ok { // set while the file was read
@@ -171,6 +191,23 @@ func (t *DB) Put(key string, value []byte) {
 	t.write(key, value)
 }
 
+// Renew is Put for a record in which only a time has advanced. Small advances wait for the next commit, because a commit for each cache
+// hit would wear out flash storage.
+func (t *DB) Renew(key string, value []byte, advance time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	defer t.changes.Add(1)
+	t.recent.Add(key, value)
+	if advance < 0 || advance > maxRenewal || len(t.waiting) >= batchSize {
+		t.write(key, value)
+		return
+	}
+	if len(t.waiting) == 0 {
+		t.flush.Reset(renewalInterval)
+	}
+	t.waiting[key] = value
+}
+
 // PutMemory sets the value of key in memory only.
 func (t *DB) PutMemory(key string, value []byte) {
 	t.mu.Lock()
@@ -181,7 +218,8 @@ func (t *DB) PutMemory(key string, value []byte) {
 
 // write queues a record to be written, unless too many are waiting. t.mu must be held.
 func (t *DB) write(key string, value []byte) {
-	if len(t.waiting) == 0 {
+	if !t.isDue {
+		t.isDue = true
 		t.flush.Reset(flushInterval)
 	}
 	if _, ok := t.waiting[key]; ok || len(t.waiting) < maxWaiting {
@@ -232,7 +270,7 @@ func (t *DB) Flush() bool {
 			delete(t.waiting, k)
 		}
 	}
-	if len(t.waiting) > 0 {
+	if t.isDue = len(t.waiting) > 0; t.isDue {
 		t.flush.Reset(flushInterval)
 	}
 	return true
@@ -266,6 +304,15 @@ func unseal(key, sealed []byte) []byte {
 		return nil
 	}
 	return append([]byte{}, sealed[:n]...)
+}
+
+// verify is unseal that reports a corrupt record as a loss.
+func (t *DB) verify(key, sealed []byte) []byte {
+	value := unseal(key, sealed)
+	if value == nil && sealed != nil {
+		t.reportLoss()
+	}
+	return value
 }
 
 func factSum(key, value []byte) uint32 {
@@ -306,9 +353,18 @@ func (t *DB) await(b *dbHandle, done <-chan error) (err error) {
 	case <-b.broken:
 		return errNoDatabase
 	}
-	if damaged(err) && t.handle.CompareAndSwap(b, nil) {
+	isUnmapped := errors.Is(err, berrors.ErrInvalidMapping) // after a failed mmap, bbolt needs to be reopened
+	if !isUnmapped && !damaged(err) {
+		return err
+	}
+	t.reportLoss() // first, because reads find nothing from here on
+	if t.handle.CompareAndSwap(b, nil) {
 		close(b.broken)
-		t.setAside(err)
+		if isUnmapped {
+			_ = recoverPanic(b.db.Close)
+		} else {
+			t.setAside(err)
+		}
 		t.open()
 	}
 	return err
@@ -319,19 +375,19 @@ func recoverPanic(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("corrupt: %v", r)
+			err = fmt.Errorf("%w: %v", errCorrupt, r)
 		}
 	}()
 	return fn()
 }
 
-// damaged reports whether err was caused by a damaged file. Other causes are the disk, or another process.
+// signsOfDamage are the errors that only another file can cure.
+var signsOfDamage = []error{
+	errCorrupt, berrors.ErrInvalid, berrors.ErrVersionMismatch, berrors.ErrChecksum, berrors.ErrIncompatibleValue, syscall.EACCES,
+}
+
+// damaged reports whether err proves that the file is unusable. An unrecognized error does not: bbolt reports a full disk as plain text.
 func damaged(err error) bool {
-	switch {
-	case err == nil, errors.Is(err, errNoDatabase), errors.Is(err, berrors.ErrTimeout),
-		errors.Is(err, berrors.ErrDatabaseReadOnly), errors.Is(err, berrors.ErrDatabaseNotOpen):
-		return false
-	default:
-		return !errors.As(err, new(syscall.Errno)) || errors.Is(err, syscall.EACCES)
-	}
+	isTruncated := err != nil && strings.HasPrefix(err.Error(), "file size too small")
+	return isTruncated || slices.ContainsFunc(signsOfDamage, func(sign error) bool { return errors.Is(err, sign) })
 }

@@ -114,7 +114,7 @@ func checkFile(path string) error {
 		return nil
 	}
 	if err == nil && !fi.Mode().IsRegular() {
-		err = fmt.Errorf("%s is not a regular file but %s", path, fi.Mode())
+		err = fmt.Errorf("%w: %s is not a regular file but %s", errCorrupt, path, fi.Mode())
 	}
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func checkFile(path string) error {
 		n, _ := f.ReadAt(b[:], at)
 		if n == len(b) && binary.LittleEndian.Uint32(b[16:]) == boltMagic &&
 			binary.LittleEndian.Uint64(b[48:]) == unsyncedFreelist {
-			return errors.New("written by another program")
+			return fmt.Errorf("%w: written by another program", errCorrupt)
 		}
 	}
 	return nil

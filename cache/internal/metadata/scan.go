@@ -69,7 +69,7 @@ func (t *DB) scanFile(prefix string, fn func(key string, value []byte) bool) {
 		facts, _ := view(t, func(b *bbolt.Bucket) (facts []fact) {
 			c := b.Cursor()
 			for k, v := c.Seek([]byte(from)); bytes.HasPrefix(k, []byte(prefix)) && k != nil && len(facts) < batchSize; k, v = c.Next() {
-				facts = append(facts, fact{string(k), unseal(k, v)})
+				facts = append(facts, fact{string(k), t.verify(k, v)})
 			}
 			return facts
 		})

@@ -205,7 +205,10 @@ func (a *Access) get(req Request) (accessRecord, bool) {
 }
 
 func (a *Access) put(req Request, r accessRecord) {
-	a.db.Put(accessKey(req.Ref, a.recordedCaller(req)), r.encode())
+	key := accessKey(req.Ref, a.recordedCaller(req))
+	cached, _ := a.db.Cached(key)
+	old, _ := decodeAccess(cached)
+	a.db.Renew(key, r.encode(), r.at.Sub(old.at))
 }
 
 func (a *Access) putProof(registry string, d Digest, r accessRecord) {

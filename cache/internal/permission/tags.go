@@ -54,7 +54,13 @@ func (t *Tags) Pinned(req Request) (record catalog.Tag, ok bool) {
 func (t *Tags) IsPushed(req Request) bool { return req.Caller == "" && t.pins.IsPushed(req.Ref) }
 
 // Set records what a tag or a list points to.
-func (t *Tags) Set(req Request, record catalog.Tag) { t.put(req, record.Encode()) }
+func (t *Tags) Set(req Request, record catalog.Tag) {
+	if old, _ := t.store.Catalog.Tag(req); old.Digest == record.Digest && !t.policy.ByCaller(req.Ref.Registry) {
+		t.store.Metadata.Renew(catalog.TagKey(req), record.Encode(), record.AsOf.Sub(old.AsOf))
+		return
+	}
+	t.put(req, record.Encode())
+}
 
 // Forget deletes the record of a tag or a list. Its content stays available by digest.
 func (t *Tags) Forget(req Request) { t.put(req, nil) }

@@ -65,7 +65,7 @@ func (p *Pulls) save(matters func(Request) bool) {
 	defer p.mu.Unlock()
 	for tag, pull := range p.unsaved {
 		if text, err := json.Marshal(pull); err == nil && matters(Request{Ref: tag}) {
-			p.catalog.LeaveHint(catalog.PullerHint+tag.String(), string(text))
+			p.catalog.RenewHint(catalog.PullerHint+tag.String(), string(text))
 		}
 	}
 	clear(p.unsaved)

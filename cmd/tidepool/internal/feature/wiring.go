@@ -12,6 +12,8 @@ import (
 
 // StoreWiring is the part of cache.Cache.Wiring that features use. Package cache describes the methods.
 type StoreWiring interface {
+	PullsRecordedFor() time.Duration
+	LimitPullRecords(span time.Duration)
 	FollowRecords(PinRecords)
 	EachMissingPart(fn func(cache.Pin, cache.Part) bool)
 	DropPushed(ctx context.Context, repo content.Ref, digests []content.Digest, upTo time.Time) error

@@ -22,6 +22,8 @@ type partsQuery struct {
 type partsAnswer struct {
 	Stored []bool      `json:"stored"`
 	Pulled []time.Time `json:"pulled"`
+
+	RecordedFor *time.Duration `json:"recorded_for,omitempty"` // how far back Pulled is complete; earlier versions do not say
 }
 
 func (s *service) partsOf(q partsQuery) (a partsAnswer) {
@@ -32,6 +34,7 @@ func (s *service) partsOf(q partsQuery) (a partsAnswer) {
 	for _, image := range q.Images {
 		a.Pulled = append(a.Pulled, s.Store.Pulled(feature.TagOf(image)))
 	}
+	a.RecordedFor = new(s.Wired().PullsRecordedFor())
 	return a
 }
 
@@ -136,6 +139,9 @@ func (s *service) pulledElsewhere(ctx context.Context, tags []content.Ref) ([]ti
 		q.Images = append(q.Images, tag.String())
 	}
 	silent := s.askParts(ctx, nil, func(string) partsQuery { return q }, func(_ partsQuery, a partsAnswer) {
+		if a.RecordedFor != nil {
+			s.Wired().LimitPullRecords(*a.RecordedFor)
+		}
 		for i, at := range a.Pulled {
 			if at.After(last[i]) {
 				last[i] = at
