@@ -21,7 +21,6 @@ import (
 func (l *loader) check() {
 	l.checkServers()
 	l.checkClients()
-	l.checkStore()
 	if !l.known(l.DefaultUpstream) {
 		l.wrong("default_upstream", "%q is not configured: list it under upstreams, or name another one", l.DefaultUpstream)
 	}

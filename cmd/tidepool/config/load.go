@@ -69,6 +69,8 @@ type Inputs struct {
 	Flags map[string][]string // the flags that were given, without dashes, and their values
 	Env   []string            // as os.Environ has it
 	Stdin io.Reader
+
+	ForClient bool // the command runs no server, so it does not need a data directory
 }
 
 // Loaded is a configuration with the origins of its values.
@@ -100,6 +102,9 @@ func Load(in Inputs) (Loaded, error) {
 	if whole {
 		l.complete()
 		l.check()
+		if l.Data != "" || !in.ForClient {
+			l.checkStore()
+		}
 		l.warnFiles()
 		l.warnRules()
 		l.warnAccessURL()

@@ -225,7 +225,8 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 // Ask sends a request and reads the whole answer.
 func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (status int, body []byte, err error) {
 	limit := QueryTimeout
-	if method != http.MethodGet || t.AsksUpstream {
+	readsEveryImage := strings.HasPrefix(path, "/api/v1/images")
+	if method != http.MethodGet || t.AsksUpstream || readsEveryImage {
 		limit = ChangeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

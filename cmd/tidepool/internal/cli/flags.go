@@ -31,7 +31,7 @@ func ConfigFlags(cmd *cobra.Command, names ...string) func() (config.Loaded, err
 		}
 	}
 	return func() (config.Loaded, error) {
-		return config.Load(config.Inputs{File: *file, Flags: given, Env: os.Environ(), Stdin: cmd.InOrStdin()})
+		return config.Load(config.Inputs{File: *file, Flags: given, Env: os.Environ(), Stdin: cmd.InOrStdin(), ForClient: len(names) > 0})
 	}
 }
 
