@@ -11,8 +11,8 @@ import (
 )
 
 // clientProbes finds clients that disappeared without closing their connections, for example after a power loss. By
-// default, the kernel would keep such connections for a quarter of an hour.
-var clientProbes = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 15 * time.Second, Count: 3}
+// default, the kernel would keep such connections for a quarter of an hour. Earlier probes would be a large part of an idle site's traffic.
+var clientProbes = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
 
 // ackTimeout is the maximum time without a TCP acknowledgement for sent data. A slow client may report a full receive
 // buffer for as long as it needs to read 64 KiB. At minRate, that is a third of this time.

@@ -34,8 +34,8 @@ func TestDeadClientsAreNoticed(t *testing.T) {
 			level, which, want int
 		}{
 			{"keep-alive", unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1},
-			{"seconds before the first probe", unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 15},
-			{"seconds between probes", unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, 15},
+			{"seconds before the first probe", unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 30},
+			{"seconds between probes", unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, 10},
 			{"probes", unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 3},
 			{"milliseconds without a word", unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 180_000},
 		} {

@@ -554,6 +554,12 @@ components:
         silent: {$ref: "#/components/schemas/Silent"}
         days: {type: integer}
         since: {type: string, format: date-time, description: When counting began.}
+        background_bytes:
+          type: integer
+          format: int64
+          description: >-
+            Bytes from upstreams that no client waited for, as in prefetching and completion. Subtract them for the net saving. One member's
+            figure can be negative, because others download for its clients.
         between_members_bytes: {type: integer, format: int64, minimum: 0, description: Content that cluster members have sent each other.}
         between_zones_bytes: {type: integer, format: int64, minimum: 0, description: The part of it that crossed zones.}
         price: {type: number, description: "The cost of one gigabyte from an upstream, from uplink.price in the configuration."}

@@ -104,6 +104,8 @@ function metrics({points, step_s: step, latency_bounds_s: bounds, silent}, days)
  */
 function savings(days, report) {
   const today = days[days.length - 1].saved, bytes = sum(days, d => d.saved.bytes), byDeltas = report?.saved_by_deltas_bytes ?? 0;
+  const background = Math.max(report?.background_bytes ?? 0, 0);
+  const net = bytes + byDeltas - background;
   /**
    * @param {string} figure
    * @param {string} detail
@@ -113,10 +115,11 @@ function savings(days, report) {
     ["Pulls saved", value(count(sum(days, d => d.saved.pulls)), `${count(today.pulls)} today`)],
     ["Bytes saved", value(size(bytes), `${size(today.bytes)} today`)],
     ["Saved by deltas", byDeltas > 0 && value(size(byDeltas), "")],
+    ["Background downloads", background > 0 && value(size(background), `net ${net < 0 ? "cost" : "saving"} ${size(Math.abs(net))}`)],
     ["Sent between members", report?.between_members_bytes &&
       value(size(report.between_members_bytes), `${size(report.between_zones_bytes ?? 0)} between zones`) || ""],
     ["Waiting time saved", report && report.saved_seconds >= 1 && value(duration(report.saved_seconds), "estimated")],
-    ["Money saved", report?.price && value((report.price * (bytes + byDeltas) / 1e9).toFixed(2), `at ${report.price} per GB`) || ""],
+    ["Money saved", report?.price && value((report.price * net / 1e9).toFixed(2), `at ${report.price} per GB`) || ""],
   ]), dailyPulls(days)];
 }
 

@@ -72,7 +72,7 @@ declare namespace Api {
   interface Usage { name: string; saved: Sum; spent_pulls: number; downloaded_bytes: number }
   interface Report {
     sum: Usage; saved_seconds: number; saved_by_deltas_bytes?: number; price?: number;
-    between_members_bytes?: number; between_zones_bytes?: number;
+    between_members_bytes?: number; between_zones_bytes?: number; background_bytes?: number;
     repositories: Usage[]; clients: Usage[]; networks?: Usage[]; users: Usage[] | null; groups: Usage[] | null;
   }
 

@@ -20,6 +20,9 @@ import (
 // a server.
 var StateEvery = 10 * time.Second
 
+// statisticsEvery is StateEvery for statistics. Their files are large and change with every request, which would wear out flash storage.
+const statisticsEvery = 15 * time.Minute
+
 // maxState is the largest state file that is read.
 const maxState = 16 << 20
 
@@ -41,11 +44,18 @@ func (h *Host) ReadState(name string) []byte {
 }
 
 // KeepState saves a state file regularly, and at Close. changed returns its content; nil if the file has that already.
-func (h *Host) KeepState(name string, changed func() []byte) {
+func (h *Host) KeepState(name string, changed func() []byte) { h.keepFile(name, StateEvery, changed) }
+
+// KeepStatistics is KeepState for a file of which a crash may lose minutes.
+func (h *Host) KeepStatistics(name string, changed func() []byte) {
+	h.keepFile(name, max(StateEvery, statisticsEvery), changed)
+}
+
+func (h *Host) keepFile(name string, every time.Duration, changed func() []byte) {
 	path := filepath.Join(h.Config.Data, name)
 	h.Go(func(ctx context.Context) {
 		for last := false; !last; {
-			last = system.Sleep(ctx, StateEvery) != nil
+			last = system.Sleep(ctx, every) != nil
 			if b := changed(); b != nil {
 				if err := system.ReplaceFile(path, b, 0o600, nil); err != nil {
 					h.Log.Warn("cannot write a state file", zap.String("file", path), zap.Error(err))

@@ -25,7 +25,8 @@ func reportCmd() *cobra.Command {
 		Long: `Show how many upstream pulls and bytes the cache has saved in recent days, and how much longer clients would have waited without it,
 broken down by registry, repository, group, user and network. Pulls are counted as Docker Hub counts them: one for each platform of an image. A
 pull is saved if its manifest came from the cache. What tidepool has spent on its own behalf, for example for prefetching, is listed under the
-name tidepool. Each row also has the bytes served to clients, and how many of those were downloaded from upstreams for them.
+name tidepool. Each row also has the bytes served to clients, and how many of those were downloaded from upstreams for them. Background
+downloads, such as prefetching and completion, are in no row: the summary subtracts them to give the net saving.
 
 You can name networks under networks in the server's configuration. With a price, each row shows what its saved bytes are worth. The waiting
 time is estimated from the speed of downloads from upstreams.
@@ -85,8 +86,18 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	if r.ByDeltas > 0 {
 		fmt.Fprintf(out, "Deltas of new layers saved another %s.\n", humanize.IBytes(r.ByDeltas))
 	}
+	net := int64(sum.Saved.Bytes+r.ByDeltas) - max(r.Background, 0)
+	verb := "saved"
+	if net < 0 {
+		verb = "cost"
+		net = -net
+	}
+	if r.Background > 0 {
+		fmt.Fprintf(out, "Background downloads took %s, so on balance the cache %s %s.\n", humanize.IBytes(uint64(r.Background)), verb,
+			humanize.IBytes(uint64(net)))
+	}
 	if price > 0 {
-		fmt.Fprintf(out, "At %g per gigabyte, that saved %.2f.\n", price, price*float64(sum.Saved.Bytes+r.ByDeltas)/1e9)
+		fmt.Fprintf(out, "At %g per gigabyte, that %s %.2f.\n", price, verb, price*float64(net)/1e9)
 	}
 	if r.BetweenMembers > 0 {
 		fmt.Fprintf(out, "In return, members sent each other %s, of which %s crossed zones.\n", humanize.IBytes(r.BetweenMembers),

@@ -30,7 +30,7 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) { return &
 // Start continues the history of the last process.
 func (s *service) Start() error {
 	s.history.load(s.ReadState(HistoryFile))
-	s.KeepState(HistoryFile, s.history.Unsaved)
+	s.KeepStatistics(HistoryFile, s.history.Unsaved)
 	return nil
 }
 

@@ -50,8 +50,6 @@ const (
 	pullsFile = "pulled.json"
 	// maxPulls bounds the memory and the file. When it is reached, the older half is forgotten.
 	maxPulls = 10_000
-	// pullTimesEvery is how often the file is rewritten only because known images were pulled again.
-	pullTimesEvery = 10 * time.Minute
 )
 
 type pullKey struct{ registry, repo, tag, digest string }
@@ -61,9 +59,7 @@ type recentPulls struct {
 	mu        sync.Mutex
 	last      map[pullKey]time.Time
 	forgotten time.Time // the latest pull that is not remembered
-
-	hasNew, hasRepeated bool // since the file was written
-	saved               time.Time
+	changed   bool      // since the file was written
 }
 
 // savedPulls is the content of the file.
@@ -82,13 +78,11 @@ func (p *recentPulls) load(text []byte) {
 	}
 }
 
-// unsaved returns the content of the file if it should be written now.
-func (p *recentPulls) unsaved(now time.Time, isLastChance bool) []byte {
+// unsaved returns the content of the file, or nil if it has not changed.
+func (p *recentPulls) unsaved() []byte {
 	p.mu.Lock()
-	isDue := p.hasNew || p.hasRepeated && (isLastChance || now.Sub(p.saved) >= pullTimesEvery)
-	if isDue {
-		p.hasNew, p.hasRepeated, p.saved = false, false, now
-	}
+	isDue := p.changed
+	p.changed = false
 	p.mu.Unlock()
 	if !isDue {
 		return nil
@@ -101,8 +95,8 @@ func (p *recentPulls) unsaved(now time.Time, isLastChance bool) []byte {
 func (p *recentPulls) add(key pullKey, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, isKnown := p.last[key]
-	p.last[key], p.hasRepeated, p.hasNew = at, true, p.hasNew || !isKnown
+	p.last[key] = at
+	p.changed = true
 	if len(p.last) <= maxPulls {
 		return
 	}

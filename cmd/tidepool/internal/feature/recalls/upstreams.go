@@ -21,7 +21,10 @@ import (
 )
 
 const (
-	pollEvery = time.Minute
+	// pollEvery is shorter than the minute after which both ends close an idle connection. A TLS handshake costs far more than a poll.
+	pollEvery = 55 * time.Second
+	// renewHintEvery keeps the hint from expiring.
+	renewHintEvery = 24 * time.Hour
 	// pollEarlierEvery is for an upstream of an earlier version, which logs each request as a failure.
 	pollEarlierEvery = 15 * time.Minute
 	// pollTimeout is enough for a long first list on a slow link.
@@ -39,6 +42,7 @@ type follower struct {
 	registries feature.RegistriesWiring
 	upstream   string
 	polls      map[string]poll // by the endpoint's origin
+	hinted     time.Time       // when the hint was last written
 }
 
 type poll struct {
@@ -57,7 +61,8 @@ func (s *service) followUpstreams(ctx context.Context, l *feature.Live) {
 			if !isTidepool(name) {
 				return false
 			}
-			running.Go(func() { follower{s, l.WiredRegistries(), name, map[string]poll{}}.run(ctx) })
+			f := &follower{service: s, registries: l.WiredRegistries(), upstream: name, polls: map[string]poll{}}
+			running.Go(func() { f.run(ctx) })
 			return true
 		})
 	}
@@ -68,7 +73,7 @@ func (s *service) followUpstreams(ctx context.Context, l *feature.Live) {
 	}
 }
 
-func (f follower) run(ctx context.Context) {
+func (f *follower) run(ctx context.Context) {
 	defer f.unreachable.Delete(f.upstream)
 	for origins := f.origins(); ctx.Err() == nil; origins = f.origins() { // at a shutdown too, which leaves the hint
 		f.pollAll(ctx, origins)
@@ -77,18 +82,21 @@ func (f follower) run(ctx context.Context) {
 }
 
 // origins returns the endpoints that have answered as a tidepool, before a restart if none has since.
-func (f follower) origins() []string {
+func (f *follower) origins() []string {
 	key := tidepoolsHint + f.upstream
 	origins := f.registries.Tidepools(f.upstream)
 	if len(origins) == 0 {
 		isRemoved := func(origin string) bool { return errors.Is(f.polls[origin].err, content.ErrUnsupported) }
 		origins = slices.DeleteFunc(strings.Fields(f.Store.Hint(key)), isRemoved)
 	}
-	f.Store.LeaveHint(key, strings.Join(origins, " "))
+	if text := strings.Join(origins, " "); text != f.Store.Hint(key) || time.Since(f.hinted) >= renewHintEvery {
+		f.Store.LeaveHint(key, text)
+		f.hinted = time.Now()
+	}
 	return origins
 }
 
-func (f follower) pollAll(ctx context.Context, origins []string) {
+func (f *follower) pollAll(ctx context.Context, origins []string) {
 	var failure error
 	for _, origin := range origins {
 		p := f.polls[origin]
@@ -109,7 +117,7 @@ func (f follower) pollAll(ctx context.Context, origins []string) {
 }
 
 // read merges an endpoint's list, and returns its digest. Only a record can lift a recall, so a list that lacks one changes nothing.
-func (f follower) read(ctx context.Context, origin string, known content.Digest) (content.Digest, error) {
+func (f *follower) read(ctx context.Context, origin string, known content.Digest) (content.Digest, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	body, err := f.registries.Recalls(ctx, f.upstream, origin, known)
@@ -129,7 +137,7 @@ func (f follower) read(ctx context.Context, origin string, known content.Digest)
 	return content.Sum(body), nil
 }
 
-func (f follower) merge(offered []cache.UpstreamRecall) error {
+func (f *follower) merge(offered []cache.UpstreamRecall) error {
 	count := len(slices.DeleteFunc(f.inherited.All(), func(x cache.UpstreamRecall) bool { return x.Upstream != f.upstream }))
 	var taken []cache.UpstreamRecall
 	var records []cache.Recall

@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// transfers are the bytes of content that a member has received from others: the price of what the cluster saves at its upstreams.
+// transfers are the price of what is saved at upstreams: the bytes that a server has received from other members, and in the background.
 type transfers struct {
 	All        uint64 `json:"bytes"`
 	OtherZones uint64 `json:"other_zones"`
+	Background int64  `json:"background,omitempty"` // see Report.Background
 }
 
 // memberTraffic turns the counters of this process into daily sums that survive restarts.
@@ -50,6 +51,7 @@ func (t *memberTraffic) update() {
 	today := t.days[date]
 	today.All += current.All - t.counted.All
 	today.OtherZones += current.OtherZones - t.counted.OtherZones
+	today.Background += current.Background - t.counted.Background
 	t.days[date] = today
 	t.counted = current
 	t.isUnsaved = true
@@ -64,6 +66,7 @@ func (t *memberTraffic) sum(days int) (sum transfers) {
 		if date >= t.firstOf(days) {
 			sum.All += day.All
 			sum.OtherZones += day.OtherZones
+			sum.Background += day.Background
 		}
 	}
 	return sum
@@ -82,9 +85,19 @@ func (t *memberTraffic) written() []byte {
 	return text
 }
 
-func (s *service) received() transfers {
-	if s.Cluster == nil {
-		return transfers{}
+// received returns the counters of this process. Whatever has come from upstreams and was not downloaded for a client is background traffic.
+func (s *service) received() (t transfers) {
+	for _, u := range s.Metrics.Upstreams() {
+		s.fromUpstreams[u.Name] = u.Bytes
 	}
-	return transfers{s.Cluster.Traffic.Received.Load(), s.Cluster.Traffic.FromOtherZones.Load()}
+	all := s.Metrics.Deltas().Saved // so that layers have their full size, as in the other sums
+	for _, n := range s.fromUpstreams {
+		all += n
+	}
+	t.Background = int64(all) - s.forClients.Load()
+	if s.Cluster != nil {
+		t.All = s.Cluster.Traffic.Received.Load()
+		t.OtherZones = s.Cluster.Traffic.FromOtherZones.Load()
+	}
+	return t
 }

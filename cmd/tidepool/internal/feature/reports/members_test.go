@@ -12,12 +12,12 @@ func TestTrafficBetweenMembersSurvivesRestarts(t *testing.T) {
 	for range maxReportDays + 5 { // a new process each day
 		now = now.AddDate(0, 0, 1)
 		var err error
-		if traffic, err = newMemberTraffic(saved, func() transfers { return transfers{10, 4} }, func() time.Time { return now }); err != nil {
+		if traffic, err = newMemberTraffic(saved, func() transfers { return transfers{10, 4, 1} }, func() time.Time { return now }); err != nil {
 			t.Fatal(err)
 		}
 		saved = traffic.written()
 	}
-	if got, want := traffic.sum(7), (transfers{70, 28}); got != want || len(traffic.days) != maxReportDays {
+	if got, want := traffic.sum(7), (transfers{70, 28, 7}); got != want || len(traffic.days) != maxReportDays {
 		t.Errorf("a week has %+v, of %d saved days; want %+v of %d", got, len(traffic.days), want, maxReportDays)
 	}
 }

@@ -20,6 +20,9 @@ type Report struct {
 
 	BetweenMembers uint64 `json:"between_members_bytes,omitempty"` // content that cluster members have sent each other
 	BetweenZones   uint64 `json:"between_zones_bytes,omitempty"`   // the part of it that crossed zones
+
+	// Background is what came from upstreams beyond Sum.Downloaded. It can be negative at a member for whose clients others have downloaded.
+	Background int64 `json:"background_bytes,omitempty"`
 }
 
 func (s *service) mergeReport(doc *Report, others map[string]Report, silent []string) {
@@ -28,6 +31,7 @@ func (s *service) mergeReport(doc *Report, others map[string]Report, silent []st
 		doc.Add(other.Traffic)
 		doc.BetweenMembers += other.BetweenMembers
 		doc.BetweenZones += other.BetweenZones
+		doc.Background += other.Background
 	}
 	doc.Networks = byName(s.Live().Config.Networks, doc.Clients)
 }
@@ -49,6 +53,7 @@ func (s *service) report(req *http.Request) (Report, error) {
 	}
 	moved := s.members.sum(days)
 	doc := Report{Traffic: s.saved.Traffic(days), Price: float64(l.Config.Uplink.Price), BetweenMembers: moved.All, BetweenZones: moved.OtherZones}
+	doc.Background = moved.Background
 	doc.Networks = byName(l.Config.Networks, doc.Clients)
 	if !l.ShowsClients(req) {
 		doc.Users = nil

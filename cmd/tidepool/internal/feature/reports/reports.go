@@ -4,6 +4,7 @@ package reports
 import (
 	"net/http"
 	"path/filepath"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -20,11 +21,14 @@ type service struct {
 	clients  *seenClients
 	members  *memberTraffic
 	failures failures
+
+	fromUpstreams map[string]uint64 // bytes received, also from those that a reload has removed; guarded by members.mu
+	forClients    atomic.Int64      // the part that clients have waited for
 }
 
 // New makes the feature.
 func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-	s := &service{Host: h}
+	s := &service{Host: h, fromUpstreams: map[string]uint64{}}
 	var err error
 	if s.saved, err = metrics.NewSaved(s.ReadState(savedFile), s.Now); err != nil { // before Start, because the cache's own work may spend pulls
 		s.Log.Warn("cannot read the saved counters; counting from 0", zap.String("file", filepath.Join(s.Config.Data, savedFile)), zap.Error(err))
@@ -49,9 +53,9 @@ func (s *service) Start() (err error) {
 	if s.members, err = newMemberTraffic(s.ReadState(membersFile), s.received, s.Now); err != nil {
 		s.Log.Warn("cannot read the traffic between members; counting from 0", zap.String("file", membersFile), zap.Error(err))
 	}
-	s.KeepState(membersFile, s.members.written)
-	s.KeepState(savedFile, s.saved.Written)
-	s.KeepState(clientsFile, s.clients.written)
+	s.KeepStatistics(membersFile, s.members.written)
+	s.KeepStatistics(savedFile, s.saved.Written)
+	s.KeepStatistics(clientsFile, s.clients.written)
 	return nil
 }
 

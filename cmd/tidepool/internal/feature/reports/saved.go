@@ -21,6 +21,7 @@ func (s *service) count(named config.Networks, x *feature.Use) {
 	c := metrics.Count{Sent: uint64(max(x.Sent, 0)), User: userOf(x)}
 	if x.Tier == cache.FromUpstream.String() && !s.InBucket(x.Ref.Registry) {
 		c.Fetched = x.Took
+		s.forClients.Add(int64(c.Sent))
 	} else {
 		c.Saved.Bytes = c.Sent
 		if x.Ref.Kind == content.KindManifest && !content.IsIndex(x.MediaType) { // Docker counts one pull for each platform

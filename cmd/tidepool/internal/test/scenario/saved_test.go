@@ -53,7 +53,7 @@ func TestSavings(t *testing.T) {
 }
 
 // TestDamagedStateFiles checks that no state file of an earlier process prevents a start, and that a crash loses only
-// the last ten seconds.
+// the latest counts.
 func TestDamagedStateFiles(t *testing.T) {
 	bubble(t, "written down as it changes", func(t *testing.T) {
 		o := origintest.New()
