@@ -41,7 +41,7 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 // Start reads which images were pulled before the restart.
 func (s *service) Start() error {
 	s.pulls.load(s.ReadState(pullsFile))
-	s.KeepStatistics(pullsFile, s.pulls.unsaved)
+	s.KeepState(pullsFile, func() []byte { return s.pulls.unsaved(s.Now(), s.Ends.Err() != nil) })
 	s.Go(s.local.maintain)
 	if s.Bucket != nil {
 		s.Go(s.inBucket.maintain)

@@ -50,6 +50,8 @@ const (
 	pullsFile = "pulled.json"
 	// maxPulls bounds the memory and the file. When it is reached, the older half is forgotten.
 	maxPulls = 10_000
+	// pullTimesEvery is how often the file is rewritten only because known images were pulled again.
+	pullTimesEvery = 10 * time.Minute
 )
 
 type pullKey struct{ registry, repo, tag, digest string }
@@ -59,7 +61,9 @@ type recentPulls struct {
 	mu        sync.Mutex
 	last      map[pullKey]time.Time
 	forgotten time.Time // the latest pull that is not remembered
-	changed   bool      // since the file was written
+
+	hasNew, hasRepeated bool // since the file was written
+	saved               time.Time
 }
 
 // savedPulls is the content of the file.
@@ -78,11 +82,13 @@ func (p *recentPulls) load(text []byte) {
 	}
 }
 
-// unsaved returns the content of the file, or nil if it has not changed.
-func (p *recentPulls) unsaved() []byte {
+// unsaved returns the content of the file if it should be written now.
+func (p *recentPulls) unsaved(now time.Time, isLastChance bool) []byte {
 	p.mu.Lock()
-	isDue := p.changed
-	p.changed = false
+	isDue := p.hasNew || p.hasRepeated && (isLastChance || now.Sub(p.saved) >= pullTimesEvery)
+	if isDue {
+		p.hasNew, p.hasRepeated, p.saved = false, false, now
+	}
 	p.mu.Unlock()
 	if !isDue {
 		return nil
@@ -95,8 +101,8 @@ func (p *recentPulls) unsaved() []byte {
 func (p *recentPulls) add(key pullKey, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.last[key] = at
-	p.changed = true
+	_, isKnown := p.last[key]
+	p.last[key], p.hasRepeated, p.hasNew = at, true, p.hasNew || !isKnown
 	if len(p.last) <= maxPulls {
 		return
 	}
