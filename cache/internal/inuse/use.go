@@ -214,7 +214,7 @@ func (u *Tracker) Deleted(tag Ref) {
 // LastNamed returns what the registry named for a tag when a node last got it, at whichever member; zero: that is not known. A member
 // that has just taken over the tag may know nothing else, or only an earlier digest. A single server needs it only for a lost record.
 func (u *Tracker) LastNamed(req Request) (a store.Found) {
-	if u == nil || u.options.Peers == nil && u.permissions.Tags.Known(req).Exists() {
+	if u == nil || u.options.Peers == nil && !u.mayHaveLostRecord(req) {
 		return a
 	}
 	if req.Caller != "" || req.Ref.Tag == "" || u.policy.ByCaller(req.Ref.Registry) {
@@ -225,6 +225,21 @@ func (u *Tracker) LastNamed(req Request) (a store.Found) {
 		a.AsOf = v.Named
 	}
 	return a
+}
+
+// releasedHint begins the hints that a tag's record was dropped on purpose. They are lost together with the other metadata.
+const releasedHint = "released\x00"
+
+// Released records the end of a tag's rollback. The digest that nodes last got from the registry is the one that was rolled back, so it must
+// not stand in for the tag's record.
+func (u *Tracker) Released(tag Ref) {
+	if u != nil {
+		u.catalog.LeaveHint(releasedHint+tag.String(), "yes")
+	}
+}
+
+func (u *Tracker) mayHaveLostRecord(req Request) bool {
+	return !u.permissions.Tags.Known(req).Exists() && u.catalog.Hint(releasedHint+req.Ref.String()) == ""
 }
 
 // HasPart reports whether a manifest or a blob belongs to an image that is in use in its repository, at whichever member.

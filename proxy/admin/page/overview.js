@@ -119,7 +119,7 @@ function savings(days, report) {
     ["Sent between members", report?.between_members_bytes &&
       value(size(report.between_members_bytes), `${size(report.between_zones_bytes ?? 0)} between zones`) || ""],
     ["Waiting time saved", report && report.saved_seconds >= 1 && value(duration(report.saved_seconds), "estimated")],
-    ["Money saved", report?.price && value((report.price * net / 1e9).toFixed(2), `at ${report.price} per GB`) || ""],
+    ["Money saved", report?.price && value((Math.round(report.price * net / 1e7) / 100).toFixed(2), `at ${report.price} per GB`) || ""],
   ]), dailyPulls(days)];
 }
 
