@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 const day = 24 * time.Hour

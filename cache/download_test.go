@@ -17,9 +17,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 func TestOneFetchBeforeDuringAfter(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 // TestBudgetUnderLoad pulls far more than the budget, with many clients at once, completely and in ranges. Some go on

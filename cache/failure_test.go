@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 // The faults of a source in the middle of a download, their results, and the number of requests that they may cause.

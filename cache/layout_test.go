@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be

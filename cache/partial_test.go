@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 // interruptedDownload returns a directory with a download that was interrupted at stop. The process was killed or has

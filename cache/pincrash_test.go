@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 // pinTrial pins two versions of an image, one after the other.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 )
 
 // site is a registry with two repositories that share a layer. All of it was pulled.

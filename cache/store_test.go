@@ -19,8 +19,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // stored returns a data directory with the files of an earlier process. It must be used inside a synctest bubble.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 // TestHalfHeard checks pulls while only some members know of a change, in all combinations. There is no deadlock, each

@@ -11,8 +11,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // TestEachByteOnce checks that each object is fetched once and has one owner if all members get requests for

@@ -12,7 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/system"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 // kept returns how many times the content of the world is stored on average, without hot copies.

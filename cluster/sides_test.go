@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // unseen is how long gossip does not notice a partition.

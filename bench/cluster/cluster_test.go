@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 func TestReadTrace(t *testing.T) {
@@ -73,7 +72,6 @@ func wantAtMost(t *testing.T, f figure, limit float64) {
 }
 
 func TestMoves(t *testing.T) {
-	extended.Only(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // uploads has the blobs that clients have uploaded to one server.

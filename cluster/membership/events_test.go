@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // ears records the events that each member received.

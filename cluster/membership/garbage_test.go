@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

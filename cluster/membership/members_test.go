@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 func TestMembersConverge(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // accusation returns a packet that declares a member suspect, as a member sends that has lost contact (memberlist's

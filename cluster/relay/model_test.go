@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 // model is a network of members whose links have the same rate. Their clocks count steps of a 250th of the time that

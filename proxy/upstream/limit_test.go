@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/proxy/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/proxy/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

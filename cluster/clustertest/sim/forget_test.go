@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 // TestClaimDoesNotWaitForFormerReplica stops the holder of a large repository while a former replica is still removing its files.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // script is a simulated cluster to which a test does one thing after the other.

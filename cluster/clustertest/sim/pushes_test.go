@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 var eventRuns = flag.Uint64("event-runs", map[bool]uint64{true: 4, false: 1}[long], "how often each event is simulated with each number of copies")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 var long = os.Getenv("TIDEPOOL_LONG") != ""

@@ -11,7 +11,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // clients are the programs that pull, each of which starts as the function says and asks the mirror.
@@ -102,7 +101,7 @@ func TestRealClients(t *testing.T) {
 	bought := map[*image]bool{} // what an earlier client pulled
 	for i, c := range clients {
 		t.Run(c.name, func(t *testing.T) {
-			extended.Unless(t, c.name == "containerd" || c.name == "crane")
+			testenv.ExtendedUnless(t, c.name == "containerd" || c.name == "crane")
 			it := tour{scene: s, client: c.start(t, s.pool.addr)}
 			mine := s.catalogue(t, c.name, uint64(2+i))
 			if !testenv.Long { // the index for all clients, and one of the other images in turn

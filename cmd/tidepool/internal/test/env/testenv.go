@@ -2,11 +2,10 @@
 package testenv
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"testing"
-
-	"github.com/tidepool-oci/tidepool/internal/extended"
 )
 
 // required is set by .ci/run, which asks for all tests.
@@ -35,7 +34,17 @@ func NeedsLong(t *testing.T) {
 // Extended skips t in a plain go test. It is for an expensive test of a feature that other tests cover there. CI runs it on every change.
 func Extended(t *testing.T) {
 	t.Helper()
-	extended.Only(t)
+	if !required && !Long && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
+	}
+}
+
+// ExtendedUnless makes t an extended test unless it belongs to the sample of a table that always runs.
+func ExtendedUnless(t *testing.T, isInSample bool) {
+	t.Helper()
+	if !isInSample {
+		Extended(t)
+	}
 }
 
 // Slow skips t under -short. It is for tests that take well over a tenth of a second.

@@ -70,7 +70,7 @@ var layers = []string{
 }
 
 // testCode is above all layers.
-const testCode = "bench/** **/*test/** internal/extended"
+const testCode = "bench/** **/*test/** */internal/extended"
 
 // prohibitions are direct imports that the layers alone would allow.
 var prohibitions = []struct{ packages, imports, why string }{

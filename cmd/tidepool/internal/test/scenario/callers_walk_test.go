@@ -15,7 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -35,7 +34,7 @@ func TestCallersRandomly(t *testing.T) {
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 18, 0, 1, 2, 3, 4, 5, 6, 7, 8) { // nine cover each rule with each kind of registry
 		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			extended.Unless(t, seed < 3)
+			testenv.ExtendedUnless(t, seed < 3)
 			newWalk(t, seed).run()
 		})
 	}

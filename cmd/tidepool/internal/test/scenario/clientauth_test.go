@@ -19,7 +19,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -203,7 +202,7 @@ func TestCertificatesAndTokensRandomly(t *testing.T) {
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 9, 0, 1, 2, 3) {
 		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			extended.Unless(t, seed == 0)
+			testenv.ExtendedUnless(t, seed == 0)
 			d := newClientAuth(t)
 			newWalk(t, seed, d.disguise).run()
 		})

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/habits"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -42,7 +42,7 @@ func TestOutageServesThePermittedAndNobodyWhoWasDenied(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			extended.Unless(t, seed <= 2)
+			testenv.ExtendedUnless(t, seed <= 2)
 			synctest.Test(t, func(t *testing.T) {
 				t.Cleanup(func() { time.Sleep(10 * time.Second) }) // TLS connections take a moment to close
 				w := newWorld(t, seed)

@@ -9,7 +9,6 @@ import (
 
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/agingtest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -100,7 +99,7 @@ func TestImagesOutliveMembersInAnOutage(t *testing.T) {
 		"all disks are replaced": {3, func(c *site) { c.roll(true) }},
 	} {
 		onZonedSite(t, name, x.members, func(t *testing.T, z *zonedSite) {
-			extended.Unless(t, name == "one of three dies")
+			testenv.ExtendedUnless(t, name == "one of three dies")
 			images := append(z.publishApps(10, 1), z.Publish("team/ci", 10, 1)...)
 			z.Pull(images...)
 			time.Sleep(30 * time.Hour) // most permissions of the one-offs have expired

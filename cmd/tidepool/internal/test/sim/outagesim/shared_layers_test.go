@@ -13,8 +13,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/sim/agingtest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -24,7 +24,7 @@ func TestSharedContentHasTwoCopiesInEveryRepository(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		s := setup{members: 2 + random.IntN(3), credentials: seed%2 == 0}
 		onSiteWith(t, fmt.Sprint("seed=", seed), s, func(t *testing.T, z *zonedSite) {
-			extended.Unless(t, seed == 0)
+			testenv.ExtendedUnless(t, seed == 0)
 			images := z.publishRelatives(random, 12)
 			z.Pull(images...)
 			check := func(after string) {

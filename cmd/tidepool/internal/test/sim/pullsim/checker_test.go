@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/tunetest"
-	"github.com/tidepool-oci/tidepool/internal/extended"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -26,7 +26,7 @@ func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			extended.Unless(t, seed <= 2)
+			testenv.ExtendedUnless(t, seed <= 2)
 			synctest.Test(t, func(t *testing.T) {
 				t.Cleanup(func() { time.Sleep(10 * time.Second) }) // TLS connections take a moment to close
 				w := newWorld(t, seed)

@@ -1,5 +1,7 @@
 // Package extended marks the tests that a plain go test skips: further seeds, matrix cells and expensive scenarios of features that other
 // tests cover. They run in CI on every change, in the long tests, and when -run selects them.
+//
+// Each top-level directory has its own copy, because a shared package would become part of the released API.
 package extended
 
 import (
