@@ -80,7 +80,7 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	}
 	if !s.inUse.Swap(true) {
 		s.disk.KeepReserve()
-		s.clock.save()
+		s.clock.begin()
 	}
 	var old *stored
 	s.change(func() { old = s.index.set(newStored(p)) })
