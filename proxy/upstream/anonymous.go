@@ -64,15 +64,16 @@ func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q qu
 	if e.isPrivate(path) {
 		return nil, rejection
 	}
-	q.anonymous = true
-	r, err := c.sendWithLogins(ctx, e, q)
-	if err == nil && r.StatusCode < http.StatusBadRequest {
+	r, err := c.sendAnonymously(ctx, e, q)
+	if faultOf(err).needsGET { // It is repeated here, because a new request would try the rejected credentials again.
+		q.method = http.MethodGet
+		q.span = ""
+		r, err = c.sendAnonymously(ctx, e, q)
+	}
+	if err == nil {
 		isRetried.Store(true)
 		c.logins.reportRejected(e, faultOf(rejection).login)
 		return r, nil
-	}
-	if err == nil {
-		err = c.refusal(r)
 	}
 	if errors.Is(err, content.ErrDenied) {
 		e.notePrivate(path)
@@ -84,4 +85,13 @@ func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q qu
 		return nil, &both
 	}
 	return nil, rejection
+}
+
+func (c *registryClient) sendAnonymously(ctx context.Context, e *endpoint, q query) (*response, error) {
+	q.anonymous = true
+	r, err := c.sendWithLogins(ctx, e, q)
+	if err == nil && r.StatusCode >= http.StatusBadRequest {
+		return nil, c.refusal(r)
+	}
+	return r, err
 }
