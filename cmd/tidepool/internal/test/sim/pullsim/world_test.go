@@ -90,6 +90,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 	if w.quirk.MovesAuthentication {
 		w.credentials = "none"
 	}
+	if w.quirk.MovesAuthentication && w.oddity == habits.Nexus { // The manual's exception: a range that a redirect's target refuses.
+		w.oddity = habits.PublicECR
+	}
 	var conf upstream.Config
 	if w.credentials != "none" {
 		w.user = habits.User
