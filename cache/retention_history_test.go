@@ -292,3 +292,20 @@ func TestRetentionRemembersPullsForItsWholePeriod(t *testing.T) {
 		s.wantUnusedTagsToExpire()
 	})
 }
+
+func TestOnlyAnEmptyStoreTrustsAClockThatIsAhead(t *testing.T) {
+	for _, isEmpty := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newRetainingSite(t, 90*day)
+			if !isEmpty {
+				s.pull(s.push())
+			}
+			s.reboot(tenYears)
+			s.push()
+			if doubt := s.hosted.ClockDoubt(); (doubt == nil) != isEmpty {
+				t.Errorf("empty: %t: got %v after a push, want retention to pause only if there are older tags", isEmpty, doubt)
+			}
+			s.pass(day)
+		})
+	}
+}

@@ -85,15 +85,14 @@ func (c *clock) stamp() time.Time {
 	return later(s.Seen, s.Trusted)
 }
 
-// begin is save for the first pin of an empty store. Nothing can expire early because of an earlier jump forward, which was most likely a
-// long power-off, so that is no reason to pause retention or to warn.
-func (c *clock) begin() {
+// acceptJumpForward is for the first pin of an empty store. Nothing can expire early because of such a jump, which was most likely a long
+// power-off, so it is no reason to pause retention or to warn.
+func (c *clock) acceptJumpForward() {
 	if s := c.read(); s.Seen.After(s.Trusted) {
 		c.mu.Lock()
 		c.state = clockState{}
 		c.mu.Unlock()
 	}
-	c.save()
 }
 
 // save records the time for the next start.

@@ -80,7 +80,10 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	}
 	if !s.inUse.Swap(true) {
 		s.disk.KeepReserve()
-		s.clock.begin()
+		if s.Empty() {
+			s.clock.acceptJumpForward()
+		}
+		s.clock.save()
 	}
 	var old *stored
 	s.change(func() { old = s.index.set(newStored(p)) })
