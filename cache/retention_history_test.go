@@ -255,7 +255,9 @@ func TestRetentionKeepsAnOldTagInUse(t *testing.T) {
 		},
 		"database lost while running": func(s *retainingSite) {
 			s.boot(0)
+			synctest.Wait()
 			s.must(os.Truncate(s.database(), 0))
+			s.Hint("not in memory") // One read must find the damage alone. A second would stay on bbolt's mutex, and stop virtual time.
 			s.pass(day)
 			s.shutDown()
 		},
