@@ -8,6 +8,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
+// chartKeys are the keys of the configuration that the chart has values of its own for.
+var chartKeys = []string{"listen", "admin", "metrics", "data", "disk", "memory", "cluster", "shutdown_delay", "drain", "reload_on_change"}
+
 // examples has a value other than the default for each key of the configuration that the chart leaves to its users.
 var examples = map[string]string{
 	"access": "{open: true}", "admit": "{rules: [{'on': 'docker.io/**', age: 3d}]}", "bucket": "{url: 's3://images', region: eu-central-1, aws: {}}, upstreams: {r.corp: {type: hosted}}", "aliases": "[{from: k8s.gcr.io/**, to: registry.k8s.io/**}]", "any_upstream": "true", "connections_per_client": "7",
@@ -29,7 +32,7 @@ func TestRestarts(t *testing.T) {
 	for key := range keys.Properties {
 		if example, ok := examples[key]; ok {
 			changes = append(changes, key+": "+example)
-		} else if !slices.Contains(set, key) && key != "door" {
+		} else if !slices.Contains(chartKeys, key) && key != "door" {
 			t.Errorf("examples has nothing for %s", key)
 		}
 	}
