@@ -3,69 +3,67 @@ package inuse
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // reported returns the records that this member counts. Listed images that could not even be looked up are among them.
-func (u *Tracker) reported() []*Record {
-	now := u.now()
-	return u.withoutTwins(slices.DeleteFunc(u.records.All(), func(x *Record) bool {
-		isInUse := x.isActive(now) && u.isTracked(x) && !x.isOnlyObserved(now)
-		return !isInUse && x.obstacle() == "" || !u.isFirstOnRing(x.Ref())
+func (r *reporter) reported() []*Record {
+	now := r.now()
+	return r.withoutTwins(slices.DeleteFunc(r.records.All(), func(x *Record) bool {
+		isInUse := x.isActive(now) && r.isTracked(x) && !x.isOnlyObserved(now)
+		return !isInUse && x.obstacle() == "" || !r.isFirstOnRing(x.Ref())
 	}))
 }
 
 // assess makes a dry run of a new node's first attempt to pull each image in an outage.
-func (u *Tracker) assess(ctx context.Context, records []*Record) Report {
+func (r *reporter) assess(ctx context.Context, records []*Record) Report {
 	report := Report{Reasons: map[Reason]int{}, ImportantAtRisk: map[Reason]int{}}
 	var subjects []subject
 	for _, x := range records {
-		if d, problem := u.resolveInOutage(ctx, x); problem.Reason == "" {
-			subjects = append(subjects, subject{look{x.Ref().At(d), u.audienceOf(x)}, x, true})
-		} else if !u.isEvicted(x) {
-			report.count(x, x.class(u.now()), u.refine(x, problem))
+		if d, problem := r.resolveInOutage(ctx, x); problem.Reason == "" {
+			subjects = append(subjects, subject{target{x.Ref().At(d), r.audienceOf(x)}, x, true})
+		} else if !r.isEvicted(x) {
+			report.count(x, x.class(r.now()), r.refine(x, problem))
 		}
 	}
 	var safe []*Record
-	for i, s := range u.inspect(ctx, subjects) {
+	for i, s := range r.inspect(ctx, subjects) {
 		x := subjects[i].record
 		var problem Problem
 		switch {
-		case u.wasEvicted(x, s): // it is about to be retired
+		case r.wasEvicted(x, s): // it is about to be retired
 			continue
 		case !s.isComplete():
-			problem = u.whyIncomplete(x, subjects[i].image.Digest, s)
-		case s.isExposed && x.class(u.now()) > ordinary:
+			problem = r.whyIncomplete(x, subjects[i].image.Digest, s)
+		case s.isExposed && x.class(r.now()) > ordinary:
 			problem = Problem{Reason: NoRoom, Detail: "it is stored, but any new content may evict it"}
 		default:
 			safe = append(safe, x)
 		}
-		report.count(x, x.class(u.now()), u.refine(x, problem))
+		report.count(x, x.class(r.now()), r.refine(x, problem))
 	}
-	report.Redundant = u.countRedundant(ctx, safe)
+	report.Redundant = r.countRedundant(ctx, safe)
 	return report
 }
 
 // resolveInOutage returns the digest that an image's clients would get. Builders get no fallback, so they decide where there are any.
-func (u *Tracker) resolveInOutage(ctx context.Context, x *Record) (Digest, Problem) {
+func (r *reporter) resolveInOutage(ctx context.Context, x *Record) (Digest, Problem) {
 	switch {
 	case x.obstacle() != "":
 		return Digest{}, Problem{Reason: x.obstacle()}
-	case u.isOnlyForCallers(x.Registry):
+	case r.isOnlyForCallers(x.Registry):
 		return Digest{}, Problem{Reason: CallerOnly}
-	case x.Tag != "" && u.client.Route(ctx, nil).DependsOnCaller(x.Ref()):
+	case x.Tag != "" && r.client.Route(ctx, nil).DependsOnCaller(x.Ref()):
 		const why = "clients with credentials reach it through a virtual upstream whose earlier member has access: caller"
 		return Digest{}, Problem{Reason: CallerOnly, Detail: why}
 	}
-	isBuilt := u.now().Sub(x.Built) <= Period
-	a, err := u.client.Preview(ctx, Request{Ref: x.Ref(), Runtime: !isBuilt, Attests: u.needsAttestations(x), DryRun: content.InOutage})
+	isBuilt := r.now().Sub(x.Built) <= Period
+	a, err := r.client.Preview(ctx, Request{Ref: x.Ref(), Runtime: !isBuilt, Attests: r.needsAttestations(x), DryRun: content.InOutage})
 	switch {
 	case errors.Is(err, content.ErrNotHeld): // its signature has yet to be verified
-		return Digest{}, u.whyIncomplete(x, x.Newest().Digest, state{})
+		return Digest{}, r.whyIncomplete(x, x.Newest().Digest, state{})
 	case content.IsUnreachable(err):
 		return Digest{}, Problem{Reason: Expired}
 	}
@@ -73,55 +71,53 @@ func (u *Tracker) resolveInOutage(ctx context.Context, x *Record) (Digest, Probl
 }
 
 // whyIncomplete returns the problem of an image whose clients would get an incomplete version.
-func (u *Tracker) whyIncomplete(x *Record, version Digest, s state) Problem {
-	u.mu.Lock()
-	t, hasTask := u.tasks[x.Ref()]
-	u.mu.Unlock()
+func (r *reporter) whyIncomplete(x *Record, version Digest, s state) Problem {
+	t, hasTask := r.taskOf(x.Ref())
 	switch {
 	case s.isUncertain:
 		return Problem{Reason: MemberSilent}
 	case t.problem.Reason != "":
 		return t.problem
-	case u.plan().verdicts[x.Ref()] == noRoom:
+	case r.plan().verdicts[x.Ref()] == noRoom:
 		return Problem{Reason: NoRoom}
-	case version != x.Newest().Digest && !u.options.Prefetch():
+	case version != x.Newest().Digest && !r.options.Prefetch():
 		return Problem{Reason: Moved}
 	case !hasTask:
-		u.Recheck(x.Ref()) // something was evicted or lost since the last check
+		r.recheck(x.Ref()) // something was evicted or lost since the last check
 	}
 	return Problem{Reason: Pending}
 }
 
 // refine returns the reason whose remedy works for an image.
-func (u *Tracker) refine(x *Record, problem Problem) Problem {
+func (r *reporter) refine(x *Record, problem Problem) Problem {
 	switch {
-	case u.policy.ByCaller(x.Registry) && slices.Contains([]Reason{Denied, Withdrawn, Expired}, problem.Reason):
+	case r.policy.ByCaller(x.Registry) && slices.Contains([]Reason{Denied, Withdrawn, Expired}, problem.Reason):
 		return Problem{Reason: CallerOnly}
-	case problem.Reason == Denied && (x.WasRequested(u.now()) || !x.Stored.Complete.IsZero()):
+	case problem.Reason == Denied && (x.WasRequested(r.now()) || !x.Stored.Complete.IsZero()):
 		problem.Reason = Withdrawn
 	}
 	return problem
 }
 
-// CheckRest finishes a dry run that has resolved a name to a: it returns an error if the client needs a part that neither the cluster has
-// nor the registry supplies.
-func (u *Tracker) CheckRest(ctx context.Context, req Request, a store.Found) error {
-	isCredentialed := req.Login != (content.Login{}) // members only say what they would serve to anonymous clients
-	if u == nil || isCredentialed || u.policy.HostedOrInBucket(req.Ref.Registry) {
-		return nil
+// countRedundant returns how many of some safe images would also survive the loss of any one member.
+func (r *reporter) countRedundant(ctx context.Context, safe []*Record) (n int) {
+	if r.placement == nil {
+		return 0
 	}
-	isSuspect := a.Stale() || req.DryRun == content.InOutage || u.permissions.Refusals.IsDown(req.Ref.Registry)
-	if !isSuspect && u.records.Find(req.Ref) == nil { // looking at an image that nobody uses should not fetch its manifests
-		return nil
+	var parts []Ref
+	for _, x := range safe {
+		for i := range x.Stored.Manifests + x.Stored.Blobs {
+			parts = append(parts, x.Stored.entry(i).in(x.Ref()))
+		}
 	}
-	x := subject{look: look{req.Ref.At(a.Digest), u.audienceFor(req, req.Platform)}}
-	if u.owns(req.Ref) {
-		x.record = Of(req.Ref)
+	found := r.placement.HaveTwoCopies(ctx, parts)
+	for _, x := range safe {
+		count := x.Stored.Manifests + x.Stored.Blobs
+		isNamed := !x.Newest().Chosen // see LastNamed
+		if isNamed && x.Stored.Complete == x.Newest().Digest && !slices.Contains(found[:count], false) {
+			n++
+		}
+		found = found[count:]
 	}
-	s := u.inspect(ctx, []subject{x})[0]
-	if s.isComplete() || u.isSupplied(ctx, req.At(a.Digest), x.audience, isSuspect) {
-		return nil
-	}
-	part := s.missing[0]
-	return fmt.Errorf("%s needs the %s %s, which is not cached, and %s is %w", req.Ref, part.Kind, part.Digest, req.Ref.Registry, content.ErrUnavailable)
+	return n
 }

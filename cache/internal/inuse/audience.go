@@ -26,30 +26,30 @@ func (a audience) withAttestations(wanted bool) audience {
 }
 
 // audienceOf returns all clients that are known to use an image.
-func (u *Tracker) audienceOf(x *Record) audience {
-	return audience(u.records.platformsOf(x)).withAttestations(u.needsAttestations(x))
+func (in *inspector) audienceOf(x *Record) audience {
+	return audience(in.records.platformsOf(x)).withAttestations(in.needsAttestations(x))
 }
 
 // needsAttestations reports whether an image is kept ready for clients that pull those. They cost a further pull, so one Docker host does
 // not make them parts of every one-off at the site.
-func (u *Tracker) needsAttestations(x *Record) bool {
-	now := u.now()
-	inRepository, anywhere := u.records.lastAttested(x.Ref())
+func (in *inspector) needsAttestations(x *Record) bool {
+	now := in.now()
+	inRepository, anywhere := in.records.lastAttested(x.Ref())
 	return now.Sub(inRepository) <= Period || now.Sub(anywhere) <= Period && x.class(now).isImportant()
 }
 
 // audienceFor returns what the client of a request needs, on a platform or else on all that are in use. A dry run assumes the most
 // demanding client of the repository.
-func (u *Tracker) audienceFor(req Request, platform string) audience {
+func (in *inspector) audienceFor(req Request, platform string) audience {
 	attests := req.Attests
 	if req.DryRun != 0 && !attests {
-		last, _ := u.records.lastAttested(req.Ref)
-		attests = u.now().Sub(last) <= Period
+		last, _ := in.records.lastAttested(req.Ref)
+		attests = in.now().Sub(last) <= Period
 	}
 	if platform != "" {
 		return audience(PlatformName(platform)).withAttestations(attests)
 	}
-	return audience(u.records.platformsOf(cmp.Or(u.records.Find(req.Ref), Of(req.Ref)))).withAttestations(attests)
+	return audience(in.records.platformsOf(cmp.Or(in.records.Find(req.Ref), Of(req.Ref)))).withAttestations(attests)
 }
 
 // needs returns the entries of a manifest or an index that the clients fetch. If an index has none of their platforms, those were guessed

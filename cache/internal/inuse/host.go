@@ -60,3 +60,6 @@ type Client interface {
 	// Route returns the route through the places of a name.
 	Route(ctx context.Context, places []Ref) content.Route
 }
+
+// background returns a request that yields to clients, and leaves them the reserve of a pull rate limit.
+func background(ref Ref) Request { return Request{Ref: ref, Spare: true}.WithUrgency(content.Warming) }

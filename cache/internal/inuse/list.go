@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
@@ -16,6 +18,7 @@ const maxOrdinary = 10_000
 // List holds the records, indexed by repository and by digest.
 type List struct {
 	*keyed.List[*Record]
+	log *zap.Logger
 
 	mu        sync.RWMutex // the list is not used while it is held
 	byName    map[string]*Record
@@ -42,8 +45,9 @@ type change struct {
 }
 
 // openList reads the list from its file, see keyed.Open. changed is called for each later change, and must not use the list.
-func openList(path string, now time.Time, changed func(change)) (*List, error) {
+func openList(path string, now time.Time, log *zap.Logger, changed func(change)) (*List, error) {
 	l := &List{byName: map[string]*Record{}, repos: map[Ref]*repository{}, byDigest: map[content.Short]recordSet{}, platforms: map[string]int{}}
+	l.log = log
 	isOpen := false
 	observe := func(records []*Record) {
 		if !isOpen { // the file is indexed below, without its obsolete records
@@ -210,6 +214,30 @@ func (l *List) lastAttested(ref Ref) (inRepository, anywhere time.Time) {
 		inRepository = repo.attested
 	}
 	return inRepository, l.attested
+}
+
+// put merges records into the list, and skips invalid ones.
+func (l *List) put(records ...*Record) {
+	if _, err := l.Merge(records...); err != nil {
+		l.log.Debug("cannot record an image in use", zap.Error(err))
+	}
+}
+
+// amend adds to the record of an image what change sets.
+func (l *List) amend(was *Record, change func(*Record)) {
+	next := Of(was.Ref())
+	next.Used = was.Used // so that it is void if the record has ended meanwhile
+	change(next)
+	l.put(next)
+}
+
+// retire ends all work on an image until its next use, unless it ranks above ordinary.
+func (l *List) retire(x *Record, now time.Time) {
+	if x.class(now) == ordinary {
+		l.amend(x, func(next *Record) {
+			next.Stored = Stored{At: later(later(now.UTC(), x.Used), x.Stored.At.Add(1)), Named: x.Stored.Named}
+		})
+	}
 }
 
 // prune forgets the obsolete records. Each member does so for itself.

@@ -23,7 +23,7 @@ func Measure(ctx context.Context, image Ref, holds func(Digest) bool, peek func(
 		return x, false
 	}
 	known := map[Ref]Holding{image: {Servable: true, Entries: entriesOf(top)}}
-	w := walk{images: []subject{{look: look{image, everyone}}}, survey: func(_ context.Context, q Question) (reply Reply, _ bool) {
+	w := walk{images: []subject{{target: target{image, everyone}}}, survey: func(_ context.Context, q Question) (reply Reply, _ bool) {
 		for _, part := range q.Parts {
 			h, isKnown := known[part]
 			if part.Kind == content.KindBlob {
@@ -42,7 +42,7 @@ func Measure(ctx context.Context, image Ref, holds func(Digest) bool, peek func(
 		names = slices.Compact(slices.Sorted(maps.Values(top.Platforms())))
 	}
 	for _, name := range names {
-		w.images = append(w.images, subject{look: look{image, audience(PlatformName(name))}})
+		w.images = append(w.images, subject{target: target{image, audience(PlatformName(name))}})
 	}
 	w.states = make([]state, len(w.images))
 	w.descend(ctx, w.roots())

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
+// listKeeper turns named lists into records.
+//
 // A named list keeps the images that a cluster runs in use, although no node asks for them. Each entry lists the record of a digest. If it
 // has a tag, it also lists the tag's record, because that is the name that a new node asks for. But a list never says what a tag points
 // to: only the registry does, so whoever sends a list cannot change what clients get.
+type listKeeper struct{ *inspector }
 
 const (
 	lookupsAtOnce = 8
@@ -33,21 +35,7 @@ func isPulledByTag(e ListEntry) bool {
 	return e.Places[0].Tag != "" && (e.IsObserved || e.Places[0].Digest.IsZero())
 }
 
-// ReplaceList is ReplaceEntries for images that are given by their places, and all have the same platforms.
-func (u *Tracker) ReplaceList(ctx context.Context, list string, platforms []string, images [][]Ref, isComplete bool,
-) (skipped, failed []error, left int) {
-	entries := make([]ListEntry, len(images))
-	for i, places := range images {
-		entries[i] = ListEntry{Places: places, Platforms: platforms}
-	}
-	return u.ReplaceEntries(ctx, list, entries, isComplete)
-}
-
-// ReplaceEntries makes some images the content of a named list. Unless isComplete is set, images are only added.
-//
-// skipped has an error for each image that cannot be kept, and failed for each that could not be looked up this time. If any has failed,
-// nothing leaves the list. left counts digests.
-func (u *Tracker) ReplaceEntries(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int) {
+func (k *listKeeper) replace(ctx context.Context, list string, entries []ListEntry, isComplete bool) (skipped, failed []error, left int) {
 	skipped = make([]error, len(entries))
 	failed = make([]error, len(entries))
 	found := make([][]located, len(entries))
@@ -59,7 +47,7 @@ func (u *Tracker) ReplaceEntries(ctx context.Context, list string, entries []Lis
 		}
 		slots <- struct{}{}
 		lookups.Go(func() {
-			records, err := u.locate(ctx, e)
+			records, err := k.locate(ctx, e)
 			found[i] = records
 			if isPermanent(err) {
 				skipped[i] = err
@@ -73,12 +61,12 @@ func (u *Tracker) ReplaceEntries(ctx context.Context, list string, entries []Lis
 	listings := listingsOf(list, entries, found)
 	var changes []*Record
 	for _, next := range slices.Concat(found...) {
-		if u.setListing(next.Record, listings[next.Ref()]) {
+		if k.setListing(next.Record, listings[next.Ref()]) {
 			changes = append(changes, next.Record)
 		}
 	}
 	isComplete = isComplete && ctx.Err() == nil && errors.Join(failed...) == nil
-	for _, was := range u.records.All() {
+	for _, was := range k.records.All() {
 		l := was.ListingIn(list)
 		isOnList := l.List != "" && !l.Left
 		if _, stays := listings[was.Ref()]; stays || !isOnList || !isComplete {
@@ -86,13 +74,13 @@ func (u *Tracker) ReplaceEntries(ctx context.Context, list string, entries []Lis
 		}
 		next := Of(was.Ref())
 		l.Left = true
-		u.setListing(next, l)
+		k.setListing(next, l)
 		changes = append(changes, next)
 		if was.Tag == "" {
 			left++
 		}
 	}
-	u.merge(changes...)
+	k.records.put(changes...)
 	return skipped, failed, left
 }
 
@@ -116,27 +104,14 @@ func listingsOf(list string, entries []ListEntry, found [][]located) map[Ref]Lis
 	return listings
 }
 
-// ListedTags returns the tags on lists that this member looks after.
-func (u *Tracker) ListedTags() (tags []Ref) {
-	if u == nil {
-		return nil
-	}
-	for _, x := range u.owned(u.records.All()) {
-		if x.Tag != "" && x.isOnList() && u.policy.Aging(x.Ref()).Fresh != policy.Forever {
-			tags = append(tags, x.Ref())
-		}
-	}
-	return tags
-}
-
 // isPermanent reports whether a listed image cannot be kept however often that is tried.
 func isPermanent(err error) bool {
 	return content.IsAbsent(err) || errors.Is(err, content.ErrUnsupported) || ProblemOf(err).Reason == Blocked
 }
 
 // setListing adds a listing to the next record of a name, and reports whether that record has any news.
-func (u *Tracker) setListing(next *Record, l Listing) bool {
-	was, now := cmp.Or(u.records.Find(next.Ref()), &Record{}), u.now().UTC()
+func (k *listKeeper) setListing(next *Record, l Listing) bool {
+	was, now := cmp.Or(k.records.Find(next.Ref()), &Record{}), k.now().UTC()
 	old := was.ListingIn(l.List)
 	if old.SaysSame(l) && len(next.Versions) == 0 && !was.IsDue(was.Used, now) {
 		return false
@@ -146,42 +121,9 @@ func (u *Tracker) setListing(next *Record, l Listing) bool {
 	return true
 }
 
-// IsListed reports whether a tag or a digest is on a list, or has just left one. Retention never deletes such an image. A digest counts
-// under any registry and repository, because nodes may know it by another name than this server does.
-func (u *Tracker) IsListed(name Ref) bool {
-	if u == nil {
-		return false
-	}
-	if u.now().Before(u.doubtUntil) {
-		return true
-	}
-	if name.Tag != "" {
-		return u.records.Find(name).IsListed(u.now())
-	}
-	return slices.ContainsFunc(u.records.naming(name.Digest), func(x *Record) bool { return x.Tag == "" && x.IsListed(u.now()) })
-}
-
-// withoutTwins leaves out the digests that a listed tag among the records has, so that each image is counted once.
-func (u *Tracker) withoutTwins(records []*Record) []*Record {
-	tagged := map[Ref]class{}
-	now := u.now()
-	for _, x := range records {
-		image := x.Ref().At(x.Newest().Digest)
-		if x.Tag != "" && x.IsListed(now) {
-			tagged[image] = max(tagged[image], x.class(now))
-		}
-	}
-	return slices.DeleteFunc(records, func(x *Record) bool {
-		twin, ok := tagged[x.Ref()]
-		return ok && twin >= x.class(now)
-	})
-}
-
-// ListDigests puts digests on a list without a name, so retention keeps them, but nothing is fetched or reported for them. With isComplete,
-// all others leave the list.
-func (u *Tracker) ListDigests(list string, digests []Digest, isComplete bool) {
+func (k *listKeeper) setDigests(list string, digests []Digest, isComplete bool) {
 	wanted := map[Digest]bool{}
-	for _, r := range u.records.All() {
+	for _, r := range k.records.All() {
 		if isComplete && r.ListingIn(list).List != "" {
 			wanted[r.Digest] = false
 		}
@@ -191,11 +133,11 @@ func (u *Tracker) ListDigests(list string, digests []Digest, isComplete bool) {
 	}
 	for d, isWanted := range wanted {
 		name := Ref{Registry: content.ListsRegistry, Repo: "skipped", Kind: content.KindManifest, Digest: d}
-		if old := u.records.Find(name).ListingIn(list); old.List == "" || old.Left == isWanted {
+		if old := k.records.Find(name).ListingIn(list); old.List == "" || old.Left == isWanted {
 			next := Of(name)
-			next.Used = later(u.now(), old.At.Add(1)).UTC() // another member's clock may be ahead
+			next.Used = later(k.now(), old.At.Add(1)).UTC() // another member's clock may be ahead
 			next.Listings = []Listing{{List: list, At: next.Used, Left: !isWanted}}
-			u.merge(next)
+			k.records.put(next)
 		}
 	}
 }

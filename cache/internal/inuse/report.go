@@ -156,8 +156,12 @@ func (p Problem) advice() string {
 	return advice[p.Reason]
 }
 
-// reports has the last report.
-type reports struct {
+// reporter evaluates which images would survive an outage (assess.go), and caches the result.
+type reporter struct {
+	*inspector
+	recheck func(name Ref)              // has the tracker inspect an image again
+	taskOf  func(name Ref) (task, bool) // what the completer knows about an incomplete image
+
 	making merge.Group[string, Report] // by ring
 	last   atomic.Pointer[datedReport]
 }
@@ -172,11 +176,9 @@ type datedReport struct {
 // quickReport is how long a caller waits for a report. One that was made faster than cheapReport is never reused unasked.
 const quickReport, cheapReport = time.Second, 100 * time.Millisecond
 
-// Report evaluates the images that this member looks after. It may return an earlier result that is not older than maxAge, or with
-// very many images, one that is a few minutes old. ok is false if there is none yet.
-func (u *Tracker) Report(ctx context.Context, maxAge time.Duration) (r Report, ok bool) {
-	last := u.reports.last.Load()
-	ring := u.ringID()
+func (r *reporter) report(ctx context.Context, maxAge time.Duration) (report Report, ok bool) {
+	last := r.last.Load()
+	ring := r.ringID()
 	if last != nil && last.ring != ring { // it has images that other members count now, or lacks some
 		last = nil
 	}
@@ -186,24 +188,24 @@ func (u *Tracker) Report(ctx context.Context, maxAge time.Duration) (r Report, o
 	if last != nil && time.Since(last.at) < maxAge {
 		return last.Report, true
 	}
-	r, _, err := u.reports.making.Do(ctx, ring, quickReport, func(ctx context.Context) (all Report, _ error) {
+	report, _, err := r.making.Do(ctx, ring, quickReport, func(ctx context.Context) (all Report, _ error) {
 		began := time.Now()
-		for records := range slices.Chunk(u.reported(), imagesAtOnce) {
-			all.Add(u.assess(ctx, records))
+		for records := range slices.Chunk(r.reported(), imagesAtOnce) {
+			all.Add(r.assess(ctx, records))
 			if ctx.Err() != nil {
 				return all, ctx.Err()
 			}
 		}
 		for i, risk := range all.AtRisk {
 			if risk.Reason == NoRoom {
-				all.AtRisk[i].Advice = u.disk.Remedy() + ", " + risk.Advice
+				all.AtRisk[i].Advice = r.disk.Remedy() + ", " + risk.Advice
 			}
 		}
-		u.reports.last.Store(&datedReport{all, time.Now(), time.Since(began), ring})
+		r.last.Store(&datedReport{all, time.Now(), time.Since(began), ring})
 		return all, nil
 	})
 	if err != nil && last != nil {
 		return last.Report, true
 	}
-	return r, err == nil
+	return report, err == nil
 }

@@ -3,7 +3,6 @@ package inuse
 import (
 	"context"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -18,29 +17,12 @@ import (
 // roundsBeforeRegistry is how many attempts an owner skips, which takes about a minute. A previous owner usually sends the permissions by then.
 const roundsBeforeRegistry = 3
 
-// StoredParts returns the parts of complete images that are stored here, once for each repository, the most important first.
-func (u *Tracker) StoredParts() (parts []Ref) {
-	if u == nil {
-		return nil
-	}
-	seen := map[Ref]bool{}
-	for _, x := range u.plan().records {
-		for _, part := range u.storedPartsOf(x) {
-			if !seen[part] {
-				seen[part] = true
-				parts = append(parts, part)
-			}
-		}
-	}
-	return parts
-}
-
-func (u *Tracker) storedPartsOf(x *Record) (parts []Ref) {
-	if u.options.Peers == nil || !x.isActive(u.now()) || u.policy.ByCaller(x.Registry) {
+func (r *replicator) storedPartsOf(x *Record) (parts []Ref) {
+	if r.options.Peers == nil || !x.isActive(r.now()) || r.policy.ByCaller(x.Registry) {
 		return nil
 	}
 	for i, d := range x.Stored.Parts[:x.Stored.Manifests+x.Stored.Blobs] {
-		if u.disk.Holds(d) {
+		if r.disk.Holds(d) {
 			parts = append(parts, x.Stored.entry(i).in(x.Ref()))
 		}
 	}
@@ -48,96 +30,69 @@ func (u *Tracker) storedPartsOf(x *Record) (parts []Ref) {
 }
 
 // schedulePermissions queues an image if this member lacks the permission for a part that it stores for the cluster.
-func (u *Tracker) schedulePermissions(x *Record) {
-	if !slices.ContainsFunc(u.storedPartsOf(x), u.lacksPermission) {
-		return
+func (r *replicator) schedulePermissions(x *Record) {
+	if slices.ContainsFunc(r.storedPartsOf(x), r.lacksPermission) {
+		r.queue.Add(x.Ref(), 0)
+		r.queue.Wake()
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.unpermitted[x.Ref()] = backoff{}
-	wake(u.permitters.wake)
 }
 
 // shareArrivals calls schedulePermissions for the images that use a part which has arrived since a plan was made.
-func (u *Tracker) shareArrivals(since *plan) {
+func (r *replicator) shareArrivals(since *plan) {
 	arrived := map[Digest]bool{}
 	for _, d := range since.awaited {
-		if u.disk.Holds(d) {
+		if r.disk.Holds(d) {
 			arrived[d] = true
 		}
 	}
 	if len(arrived) == 0 {
 		return
 	}
-	for _, x := range u.plan().records {
+	for _, x := range r.plan().records {
 		if slices.ContainsFunc(x.Stored.Parts, func(d Digest) bool { return arrived[d] }) {
-			u.schedulePermissions(x)
+			r.schedulePermissions(x)
 		}
 	}
 }
 
-func (u *Tracker) lacksPermission(part Ref) bool {
+func (r *replicator) lacksPermission(part Ref) bool {
 	req := Request{Ref: part}
 	switch {
-	case !u.disk.Holds(part.Digest), u.planner.roleFor(part) == bystander:
+	case !r.disk.Holds(part.Digest), r.planner.roleFor(part) == bystander:
 		return false
-	case u.permissions.Access.IsConfirmed(req), u.permissions.IsGranted(req), u.permissions.Refusals.Last(part) != nil:
+	case r.permissions.Access.IsConfirmed(req), r.permissions.IsGranted(req), r.permissions.Refusals.Last(part) != nil:
 		return false
 	}
-	return !u.owns(part) || u.options.Complete() // without completion, the registry is asked only for clients
+	return !r.owns(part) || r.options.Complete() // without completion, the registry is asked only for clients
 }
 
-// duePermissions returns the queued images that are due, and how long it is until the next one is.
-func (u *Tracker) duePermissions() (due []*Record, wait time.Duration) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	wait = 24 * time.Hour
-	for name, retry := range u.unpermitted {
-		if left := time.Until(retry.next); left > 0 {
-			wait = min(wait, left)
-		} else {
-			due = append(due, Of(name))
+// fetchPermissions works on the queued images until ctx ends.
+func (r *replicator) fetchPermissions(ctx context.Context) {
+	r.queue.Run(ctx, r.queue.Keys, func(ctx context.Context, names []Ref) {
+		for _, name := range names {
+			r.queue.Try(name, quietTime, lastRetry, func(failures int) bool {
+				return r.permit(ctx, r.records.Find(name), failures >= roundsBeforeRegistry)
+			})
 		}
-	}
-	return due, wait
-}
-
-// fetchPermissions works on the queued images of one registry.
-func (u *Tracker) fetchPermissions(ctx context.Context, images []*Record) {
-	for _, x := range images {
-		name := x.Ref()
-		u.mu.Lock()
-		retry := u.unpermitted[name]
-		delete(u.unpermitted, name) // first, because further parts may arrive meanwhile
-		u.mu.Unlock()
-		if u.permit(ctx, u.records.Find(name), retry.failures >= roundsBeforeRegistry) {
-			continue
-		}
-		retry.fail(quietTime, lastRetry)
-		u.mu.Lock()
-		if _, isQueued := u.unpermitted[name]; !isQueued {
-			u.unpermitted[name] = retry
-		}
-		u.mu.Unlock()
-	}
+	})
 }
 
 // permit requests the missing permissions of an image, and reports whether nothing has to be tried again.
-func (u *Tracker) permit(ctx context.Context, x *Record, mayAskRegistry bool) (isDone bool) {
+func (r *replicator) permit(ctx context.Context, x *Record, mayAskRegistry bool) (isDone bool) {
 	isDone = true
-	for _, part := range u.storedPartsOf(x) {
+	for _, part := range r.storedPartsOf(x) {
 		switch {
-		case !u.lacksPermission(part):
+		case !r.lacksPermission(part):
 			continue
-		case u.owns(part) && !mayAskRegistry:
+		case r.owns(part) && !mayAskRegistry:
 			isDone = false
 			continue
-		case u.owns(part):
+		case r.owns(part):
 			_ = system.Sleep(ctx, fetchPause) // the request reports a cancellation
 		}
 		// In an outage, a request for public content succeeds even without a permission.
-		if err := u.fetchPart(ctx, part); !content.IsAbsent(err) && u.lacksPermission(part) {
-			u.log.Debug("cannot get the permission for a part of an image in use", zap.Stringer("part", part), zap.Error(err))
+		if err := r.fetchPart(ctx, part); !content.IsAbsent(err) && r.lacksPermission(part) {
+			r.log.Debug("cannot get the permission for a part of an image in use", zap.Stringer("part", part), zap.Error(err))
 			return false
 		}
 	}

@@ -38,25 +38,25 @@ type Entry struct {
 	Subject  Digest       `json:"subject,omitzero"` // of an attestation: the entry of the same index that it is about
 }
 
-// Answer says what this member has.
-func (u *Tracker) Answer(q Question) Reply {
+// holdings reports what this member has.
+func (in *inspector) holdings(q Question) Reply {
 	reply := make(Reply, len(q.Parts))
 	for i, part := range q.Parts {
 		h := &reply[i]
 		if part.Mutable() {
 			continue
 		}
-		h.Handed = q.Handed && u.wasHanded(part)
+		h.Handed = q.Handed && in.wasHanded(part)
 		// Public content is served without a recorded permission, but only after a request for one has failed, which may take long.
 		req := Request{Ref: part}
-		h.Servable = u.permissions.ServesIfDown(req) &&
-			(u.permissions.Access.IsConfirmed(req) || u.permissions.IsGranted(req) || !u.options.Complete()) &&
-			(u.owns(part) || u.options.Peers.IsNear(part) || u.pins.IsFromHere(part))
-		h.Exposed = h.Servable && u.plan().isExposed(part.Digest) && u.disk.Pins(part.Digest) == 0
-		h.Ranged = !h.Servable && part.Kind == content.KindBlob && u.catalog.Hint(rangedHint+part.Digest.Key()) != ""
-		h.Lapsed = !h.Servable && u.owns(part) && u.disk.Holds(part.Digest)
-		if q.Contents && part.Kind == content.KindManifest && u.disk.Holds(part.Digest) {
-			doc := u.store.PeekManifest(part.Digest)
+		h.Servable = in.permissions.ServesIfDown(req) &&
+			(in.permissions.Access.IsConfirmed(req) || in.permissions.IsGranted(req) || !in.options.Complete()) &&
+			(in.owns(part) || in.options.Peers.IsNear(part) || in.pins.IsFromHere(part))
+		h.Exposed = h.Servable && in.plan().isExposed(part.Digest) && in.disk.Pins(part.Digest) == 0
+		h.Ranged = !h.Servable && part.Kind == content.KindBlob && in.catalog.Hint(rangedHint+part.Digest.Key()) != ""
+		h.Lapsed = !h.Servable && in.owns(part) && in.disk.Holds(part.Digest)
+		if q.Contents && part.Kind == content.KindManifest && in.disk.Holds(part.Digest) {
+			doc := in.store.PeekManifest(part.Digest)
 			h.Entries, h.Servable = entriesOf(doc), h.Servable && doc != nil
 		}
 	}
@@ -64,8 +64,8 @@ func (u *Tracker) Answer(q Question) Reply {
 }
 
 // wasHanded reports whether a node was given a digest, under any name in its repository.
-func (u *Tracker) wasHanded(image Ref) bool {
-	return slices.ContainsFunc(u.records.withVersion(image), func(x *Record) bool { return x.mayRun(image.Digest) })
+func (in *inspector) wasHanded(image Ref) bool {
+	return slices.ContainsFunc(in.records.withVersion(image), func(x *Record) bool { return x.mayRun(image.Digest) })
 }
 
 func entriesOf(doc *manifest.Document) (all []Entry) {
@@ -95,9 +95,9 @@ func entriesOf(doc *manifest.Document) (all []Entry) {
 }
 
 // survey says what the cluster has. complete is false if a member has not replied.
-func (u *Tracker) survey(ctx context.Context, q Question) (all Reply, complete bool) {
-	all = u.Answer(q)
-	if u.options.Peers == nil {
+func (in *inspector) survey(ctx context.Context, q Question) (all Reply, complete bool) {
+	all = in.holdings(q)
+	if in.options.Peers == nil {
 		return all, true
 	}
 	var open []int
@@ -110,7 +110,7 @@ func (u *Tracker) survey(ctx context.Context, q Question) (all Reply, complete b
 	if len(open) == 0 {
 		return all, true
 	}
-	replies, complete := u.options.Peers.Survey(ctx, rest)
+	replies, complete := in.options.Peers.Survey(ctx, rest)
 	for _, reply := range replies {
 		for k, theirs := range reply[:min(len(reply), len(open))] {
 			h := &all[open[k]]

@@ -1,9 +1,17 @@
 // Package inuse keeps the images that a site runs ready for an outage of their registries.
 //
-// Requests (use.go) and lists (replace_list.go) become records, which all members of a cluster share. The owner of a repository adds what
-// each image consists of (track.go, walk.go). From the records, their ranks (rank.go) and its budget, each member computes a plan
-// (plan.go), which says for every image whether to keep it, to fetch what is missing, or that there is no room. Eviction (planner.go),
-// completion (complete.go), second copies (standby.go) and the readiness report (assess.go) all follow that plan.
+// Each image in use has a Record, which all members of a cluster share. The owner of its repository adds what the image consists of
+// (track.go). From the records, their ranks (rank.go) and its disk budget, each member computes a plan (plan.go), which says for every image
+// whether to keep it, to fetch what is missing, or that there is no room. Eviction follows that plan (planner.go).
+//
+// The Tracker maintains the records and the plan. Each other job has a worker, which gets an inspector and callbacks, but never the Tracker:
+//
+//   - observer turns clients' requests into records, and listKeeper does the same for named lists;
+//   - completer fetches missing parts;
+//   - confirmer renews permissions before an outage needs them;
+//   - replicator keeps second copies in a cluster;
+//   - fallback chooses an earlier image if the current one cannot be pulled;
+//   - reporter evaluates which images would survive an outage.
 package inuse
 
 import (
@@ -11,20 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
-	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
-	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
-	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
-	"github.com/tidepool-oci/tidepool/cache/internal/permission"
-	"github.com/tidepool-oci/tidepool/cache/internal/policy"
-	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
-	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
 // Watcher is the part of Tracker that a server needs. The cache hands out only this, because every name that other programs can reach
@@ -40,135 +37,75 @@ type Watcher interface {
 
 // Tracker looks after the images in use of one cache. The methods that requests call do nothing on a nil Tracker.
 type Tracker struct {
-	options     Options
-	placement   placement // nil outside a cluster
-	client      Client
-	policy      *policy.Policy
-	store       *store.Store
-	pins        *hosted.Store
-	permissions *permission.Permissions
-	fetcher     *fetch.Fetcher
-	catalog     *catalog.Catalog
-	planner     *Planner
-	disk        *disk.Store
-	now         func() time.Time
-	log         *zap.Logger
-	records     *List
-	failures    *keyed.List[Failure]
+	*inspector
+	observer   *observer
+	lists      *listKeeper
+	completer  *completer
+	confirmer  *confirmer
+	replicator *replicator
+	fallback   *fallback
+	reporter   *reporter
+
 	// If the file was corrupt, any image may have been listed. By this time, the lists have been sent again.
 	doubtUntil time.Time
-	restarted  time.Time // zero if it has started without records
 
-	seen       bounded.Cooldowns[bounded.Fingerprint] // sightings that would tell nothing new
-	ranged     bounded.Cooldowns[Digest]              // blobs whose hint was set lately
-	fit, unfit bounded.Cooldowns[Ref]                 // images that the registry could, or could not, supply a moment ago
-	wasUnfit   bounded.Cooldowns[Ref]                 // the same for longer, for dry runs
-	lastTags   simplelru.LRUCache[clientRepo, tagUse] // of clients that are no runtimes, in case they go on to fetch a layer
-	platforms  simplelru.LRUCache[string, string]     // by client
-	ended      simplelru.LRUCache[Ref, time.Time]     // when a use last ended in a repository
-	pulls      map[clientRepo]*pull                   // used only by track
-	looks      merge.Group[look, state]
-	probes     waiting.Group[Ref, struct{}]
-	reports    reports
-
-	wakeTracker chan struct{}
-	wakeCopier  chan struct{}
-	completers  *lanes
-	confirmers  *lanes
-	permitters  *lanes
-
-	mu          sync.Mutex
-	backlog     backlog
-	tasks       map[Ref]task
-	unconfirmed map[Ref]backoff // by repository
-	unpermitted map[Ref]backoff // by image, see shared_parts.go
+	changed chan struct{} // signals that another pass is needed
+	mu      sync.Mutex
+	backlog backlog
 }
-
-const (
-	maxClients   = 1 << 13
-	maxSightings = 1 << 14
-	maxFailures  = 10_000
-)
 
 // Open reads the records from the data directory. Call Start before the first request.
 func Open(h Host, o Options) *Tracker {
-	u := &Tracker{
-		options: o, policy: h.Policy, store: h.Store, pins: h.Pins, permissions: h.Permissions, fetcher: h.Fetcher,
-		catalog: h.Store.Catalog, planner: h.Planner, disk: h.Store.Disk, now: h.Policy.Now, log: h.Log,
-		seen: bounded.NewCooldowns[bounded.Fingerprint](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
-		fit: bounded.NewCooldowns[Ref](maxSightings), unfit: bounded.NewCooldowns[Ref](maxSightings),
-		lastTags: bounded.NewLRU[clientRepo, tagUse](maxClients), platforms: bounded.NewLRU[string, string](maxClients),
-		ended: bounded.NewLRU[Ref, time.Time](maxClients), pulls: map[clientRepo]*pull{},
-		wakeTracker: make(chan struct{}, 1), wakeCopier: make(chan struct{}, 1), completers: newLanes(), confirmers: newLanes(),
-		wasUnfit: bounded.NewCooldowns[Ref](maxSightings), backlog: newBacklog(), tasks: map[Ref]task{}, unconfirmed: map[Ref]backoff{},
-		permitters: newLanes(), unpermitted: map[Ref]backoff{},
+	t := &Tracker{changed: make(chan struct{}, 1), backlog: newBacklog()}
+	records, err := openList(h.Store.Disk.In("in-use.jsonl"), h.Pins.EarliestNow(), h.Log, t.recordChanged)
+	if err != nil {
+		h.Log.Error("cannot read all of the list of images in use: they count again from their next pull", zap.Error(err))
+		t.doubtUntil = h.Policy.Now().Add(24 * time.Hour)
 	}
-	u.placement, _ = o.Peers.(placement)
-	u.planner.placement = u.placement
-	var err error
-	if u.records, err = openList(u.disk.In("in-use.jsonl"), u.pins.EarliestNow(), u.recordChanged); err != nil {
-		u.log.Error("cannot read all of the list of images in use: they count again from their next pull", zap.Error(err))
-		u.doubtUntil = u.now().Add(24 * time.Hour)
-	}
-	if u.records.Len() > 0 {
-		u.restarted = time.Now()
-	}
-	u.failures, _ = keyed.Open[Failure]("", nil) // without a file it cannot fail
-	return u
+	t.inspector = newInspector(h, o, records)
+	t.observer = newObserver(t.inspector, t.replan)
+	t.lists = &listKeeper{t.inspector}
+	t.completer = newCompleter(t.inspector, t.Recheck, t.replan)
+	t.confirmer = &confirmer{inspector: t.inspector, recheck: t.Recheck, queue: newQueue()}
+	t.replicator = newReplicator(t.inspector, t.replan)
+	t.fallback = newFallback(t.inspector)
+	t.reporter = &reporter{inspector: t.inspector, recheck: t.Recheck, taskOf: t.completer.taskOf}
+	return t
 }
 
 // Start protects the recorded images before anything is evicted, and starts the background work, which ends with ctx.
-func (u *Tracker) Start(ctx context.Context, client Client, background *sync.WaitGroup) {
-	u.client = client
-	if u.records.Len() > 0 {
-		u.planner.Update(u.records.All(), u.now())
-		u.RecheckAll()
+func (t *Tracker) Start(ctx context.Context, client Client, background *sync.WaitGroup) {
+	t.client = client
+	if t.records.Len() > 0 {
+		t.planner.Update(t.records.All(), t.now())
+		t.RecheckAll()
 	}
-	background.Go(func() { u.track(ctx) })
-	background.Go(func() { u.completers.run(ctx, u.dueTasks, u.complete) })
-	background.Go(func() { u.confirmers.run(ctx, u.dueConfirmations, u.confirmAll) })
+	background.Go(func() { t.track(ctx) })
+	background.Go(func() { t.completer.run(ctx) })
+	background.Go(func() { t.confirmer.run(ctx) })
 	background.Go(func() {
-		keyed.KeepSaved(ctx, u.records.List, func() {}, func(err error) {
-			u.log.Error("cannot save the state that is needed in an outage: a restart would lose the latest changes", zap.Error(err))
+		keyed.KeepSaved(ctx, t.records.List, func() {}, func(err error) {
+			t.log.Error("cannot save the state that is needed in an outage: a restart would lose the latest changes", zap.Error(err))
 		})
 	})
-	if u.options.Peers != nil {
-		background.Go(func() { u.permitters.run(ctx, u.duePermissions, u.fetchPermissions) })
+	if t.options.Peers != nil {
+		background.Go(func() { t.replicator.fetchPermissions(ctx) })
 	}
-	if u.placement != nil {
-		background.Go(func() { u.keepCopies(ctx) })
+	if t.placement != nil {
+		background.Go(func() { t.replicator.keepCopies(ctx) })
 	}
 }
 
 // Close cancels the requests that outlive their clients.
-func (u *Tracker) Close() {
-	if u != nil {
-		u.probes.Close()
-		u.looks.Close()
-		u.reports.making.Close()
+func (t *Tracker) Close() {
+	if t != nil {
+		t.fallback.probes.Close()
+		t.fallback.inspections.Close()
+		t.reporter.making.Close()
 	}
 }
 
 // Lists returns what all members have to share.
-func (u *Tracker) Lists() (*keyed.List[*Record], *keyed.List[Failure]) {
-	return u.records.List, u.failures
-}
-
-func (u *Tracker) plan() *plan { return u.planner.current.Load() }
-
-// IsImportant reports whether an image is listed or in regular use.
-func (u *Tracker) IsImportant(name Ref) bool {
-	x := u.records.Find(name)
-	return x != nil && x.class(u.now()).isImportant()
-}
-
-// IsActive reports whether an image is in use. A one-off stops being in use when it is evicted.
-func (u *Tracker) IsActive(name Ref) bool {
-	x := u.records.Find(name)
-	return x.isActive(u.now()) && !u.isEvicted(x)
-}
-
-// isEvicted reports whether the plan has given up on an ordinary image.
-func (u *Tracker) isEvicted(x *Record) bool {
-	return x.class(u.now()) == ordinary && u.plan().verdicts[x.Ref()] == noRoom
+func (t *Tracker) Lists() (*keyed.List[*Record], *keyed.List[Failure]) {
+	return t.records.List, t.fallback.failures
 }

@@ -16,15 +16,15 @@ const (
 	partsAtOnce = 4000
 )
 
-// look is an image, for some clients.
-type look struct {
+// target is an image, and the clients for which it has to be complete.
+type target struct {
 	image    Ref
 	audience audience
 }
 
 // subject is an image to inspect.
 type subject struct {
-	look
+	target
 	record     *Record // nil: signatures and referrers do not matter
 	asRecorded bool    // if all recorded parts are there, the manifests need not be read
 }
@@ -51,8 +51,8 @@ type wanted struct {
 }
 
 // stateOf inspects one image, without its signatures.
-func (u *Tracker) stateOf(ctx context.Context, at look) state {
-	return u.inspect(ctx, []subject{{look: at}})[0]
+func (in *inspector) stateOf(ctx context.Context, at target) state {
+	return in.inspect(ctx, []subject{{target: at}})[0]
 }
 
 // walk finds out what some images consist of for their clients, and how much of that is stored. It goes level by level, so that each
@@ -65,17 +65,17 @@ type walk struct {
 }
 
 // inspect walks some images, with their attachments, through all that the cluster would serve in an outage.
-func (u *Tracker) inspect(ctx context.Context, images []subject) []state {
-	w := walk{images, make([]state, len(images)), u.survey, u.isDangling}
+func (in *inspector) inspect(ctx context.Context, images []subject) []state {
+	w := walk{images, make([]state, len(images)), in.survey, in.isDangling}
 	var recorded, attached []wanted
 	for i, x := range images {
-		recorded = append(recorded, u.recordedParts(i, x, &w.states[i])...)
+		recorded = append(recorded, in.recordedParts(i, x, &w.states[i])...)
 	}
 	w.visit(ctx, recorded, false)
 	roots := w.roots()
 	w.descend(ctx, roots)
 	for _, root := range roots {
-		attached = append(attached, u.attachments(root.image, images[root.image], &w.states[root.image])...)
+		attached = append(attached, in.attachments(root.image, images[root.image], &w.states[root.image])...)
 	}
 	w.descend(ctx, attached)
 	return w.states
@@ -93,7 +93,7 @@ func (w walk) roots() (all []wanted) {
 }
 
 // recordedParts returns the parts of an image that was found complete before, or nothing if it has to be walked.
-func (u *Tracker) recordedParts(image int, x subject, s *state) (all []wanted) {
+func (in *inspector) recordedParts(image int, x subject, s *state) (all []wanted) {
 	if !x.asRecorded || x.record.Stored.Complete != x.image.Digest || x.record.Stored.Platforms != string(x.audience) {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (u *Tracker) recordedParts(image int, x subject, s *state) (all []wanted) {
 		switch {
 		case i < stored.Manifests+stored.Blobs:
 			all = append(all, wanted{image: image, Entry: stored.entry(i)})
-		case u.disk.Holds(d):
+		case in.disk.Holds(d):
 			s.lists = append(s.lists, stored.entry(i))
 		default:
 			return nil

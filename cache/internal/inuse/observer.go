@@ -1,0 +1,197 @@
+package inuse
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
+	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
+)
+
+// observer turns clients' requests into records. A runtime's request for a tag is recorded immediately. Requests by digest are queued as
+// sightings, and interpreted in the tracker's next pass (sightings.go).
+type observer struct {
+	*inspector
+	replan func() // asks the tracker for another pass
+
+	seen      bounded.Cooldowns[bounded.Fingerprint] // recent sightings, whose repetition says nothing new
+	ranged    bounded.Cooldowns[Digest]              // blobs that were recently marked as read in ranges
+	lastTags  simplelru.LRUCache[clientRepo, tagUse] // of clients other than runtimes, whose use counts once they fetch a layer
+	platforms simplelru.LRUCache[string, string]     // by client
+	ended     simplelru.LRUCache[Ref, time.Time]     // when a use last ended in a repository
+	pulls     map[clientRepo]*pull                   // used only by interpretSightings, so it needs no lock
+
+	mu        sync.Mutex
+	sightings []sighted
+}
+
+const (
+	maxClients   = 1 << 13
+	maxSightings = 1 << 14
+)
+
+func newObserver(in *inspector, replan func()) *observer {
+	return &observer{
+		inspector: in, replan: replan,
+		seen: bounded.NewCooldowns[bounded.Fingerprint](maxSightings), ranged: bounded.NewCooldowns[Digest](maxSightings),
+		lastTags: bounded.NewLRU[clientRepo, tagUse](maxClients), platforms: bounded.NewLRU[string, string](maxClients),
+		ended: bounded.NewLRU[Ref, time.Time](maxClients), pulls: map[clientRepo]*pull{},
+	}
+}
+
+type clientRepo struct {
+	client string
+	repo   Ref
+}
+
+// tagUse is what a client got for a tag.
+type tagUse struct {
+	tag Ref
+	store.Found
+}
+
+// isClientUse reports whether a request is a client's use of an image. A scanner gets images that no node may run.
+func isClientUse(req Request) bool {
+	if req.Exempt || req.Urgency() != content.Interactive {
+		return false
+	}
+	return (req.Client != "" || req.DryRun != 0) && policy.IsForClient(req)
+}
+
+func (o *observer) served(req Request, a store.Found) {
+	switch {
+	case !isClientUse(req):
+	case req.Ref.Tag != "" && (req.Runtime || req.Builder):
+		o.recordUse(req, a, "", false)
+		o.recordKind(req.Ref, req.Builder, req.Attests)
+	case req.Ref.Tag != "":
+		o.lastTags.Add(clientRepo{req.Client, req.Ref.Repository()}, tagUse{req.Ref, a})
+	case req.Runtime || req.Builder:
+		o.sight(sighting{client: req.Client, manifest: req.Ref, attests: req.Attests})
+	}
+}
+
+func (o *observer) fetched(req Request, image Digest, isBulk bool) {
+	switch {
+	case !isClientUse(req):
+	case req.Runtime || req.Builder: // it may have read the manifests of several platforms
+		o.sight(sighting{client: req.Client, manifest: req.Ref.Repository(), blob: req.Ref.Digest})
+	default:
+		o.sight(sighting{client: req.Client, manifest: req.Ref.Repository().At(image), blob: req.Ref.Digest, isBulk: isBulk})
+	}
+}
+
+// rangedHint begins the hints that a client has read a blob in ranges.
+const rangedHint = "ranged\x00"
+
+func (o *observer) readRange(req Request) {
+	if isClientUse(req) && !o.ranged.IsActive(req.Ref.Digest) {
+		o.ranged.Begin(req.Ref.Digest, time.Hour)
+		o.catalog.LeaveHint(rangedHint+req.Ref.Digest.Key(), "yes")
+	}
+}
+
+// recordUse records that a client has got a for a tag or a digest. guess is its platform, if that is known.
+func (o *observer) recordUse(req Request, a store.Found, guess string, isBulk bool) {
+	name := req.Ref
+	was, now := o.records.Find(name), o.now().UTC()
+	if isBulk && IgnoresBulkReads(was) {
+		return
+	}
+	newest, i := was.Newest(), was.IndexOf(a.Digest)
+	v := Version{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Used: now,
+		Chosen: isChosen(a.Reason), OnlyBuilt: req.Builder}
+	isFallback := a.Reason.Is(content.NewerUnavailable)
+	isOutdated := !v.Chosen && !newest.Chosen && v.Named.Before(newest.Named) // this member has not heard yet that the tag has moved
+	keepsOrder := i == 0 || i > 0 && (isFallback || isOutdated)
+	isRecorded := keepsOrder && (req.Builder || was.mayRun(a.Digest))
+	isRecorded = isRecorded && was.coversRead(isBulk)
+	switch {
+	case isRecorded && !was.IsDue(was.Versions[i].Used, now) && !was.isRetired(), i < 0 && isFallback:
+		return
+	case a.Reason.Is(content.TagSetHere) || !o.isCached(name, a.Digest):
+		return
+	case isFallback:
+		v = was.Versions[i]
+		v.Used = now
+		v.OnlyBuilt = v.OnlyBuilt && req.Builder
+	case v.Chosen || newest.Chosen || v.Named.IsZero(): // the registry's times do not order what a rule has chosen
+		v.Named = later(now, newest.Named.Add(1))
+	case i != 0 && v.Named.Equal(newest.Named):
+		v.Named = v.Named.Add(1)
+	}
+	next := Of(name)
+	next.First, next.Used, next.Versions = now, now, []Version{v}
+	if was != nil {
+		next.Used = later(now, was.Ended.Add(1))
+	}
+	if was.isRetired() {
+		next.Used = later(next.Used, was.Stored.At.Add(1))
+	}
+	if isBulk {
+		next.First = BulkFirst(now)
+	} else if was.IsLive(now) {
+		next.Uses = was.Uses + 1
+	}
+	if !was.IsLive(now) || was.Guess == "" {
+		seen, _ := o.platforms.Peek(req.Client)
+		next.Guess = cmp.Or(guess, seen)
+	}
+	o.records.put(next)
+}
+
+// recordKind records that an image has a client with further needs.
+func (o *observer) recordKind(name Ref, builds, attests bool) {
+	if !builds && !attests {
+		return
+	}
+	now := o.now().UTC()
+	switch was := o.records.Find(name); {
+	case was == nil:
+	case builds && now.Sub(was.Built) > 24*time.Hour:
+		o.records.amend(was, func(next *Record) { next.Built = now })
+	case attests && now.Sub(was.Attested) > 24*time.Hour:
+		o.records.amend(was, func(next *Record) { next.Attested = now })
+	}
+}
+
+func (o *observer) end(scope Ref, upTo time.Time) {
+	if last, _ := o.ended.Peek(scope.Repository()); upTo.After(last) {
+		o.ended.Add(scope.Repository(), upTo)
+	}
+	var covered []*Record
+	switch {
+	case scope == scope.Repository():
+		covered = o.records.In(scope)
+	case scope.Tag != "":
+		covered = append(covered, o.records.Find(scope))
+	default:
+		covered = slices.DeleteFunc(o.records.withVersion(scope), func(x *Record) bool { return x.Newest().Digest != scope.Digest })
+	}
+	o.endRecords(covered, upTo)
+}
+
+func (o *observer) endDigests(repo Ref, digests []Digest, upTo time.Time) {
+	var covered []*Record
+	for _, d := range digests {
+		covered = append(covered, o.records.Find(repo.Repository().At(d)))
+	}
+	o.endRecords(covered, upTo)
+}
+
+func (o *observer) endRecords(records []*Record, upTo time.Time) {
+	for _, was := range records {
+		if was != nil && len(was.Versions) > 0 && !was.Used.After(upTo) {
+			o.records.amend(was, func(next *Record) { next.Ended = upTo.UTC() })
+		}
+	}
+}
+
+// isChosen reports whether a reason says that a tag gives something other than what its registry names.
+func isChosen(r *content.Reason) bool { return r != nil && r.Cause != "" }

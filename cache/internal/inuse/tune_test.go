@@ -1,0 +1,3 @@
+package inuse
+
+import _ "github.com/tidepool-oci/tidepool/cache/tunetest"
