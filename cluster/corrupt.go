@@ -2,14 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
 // Lied is the earlier name of ReportCorrupt.
@@ -27,20 +25,13 @@ func (r *Router) ReportCorrupt(ref content.Ref, member string) {
 	}
 }
 
-// outage returns err as an OutageError, which says that no member can reach the registry. The caller need not retry,
-// because each member has already done so.
-func outage(registry string, err error) error {
-	if existing := (*content.OutageError)(nil); errors.As(err, &existing) || errors.Is(err, content.ErrRefusing) {
-		return err
+// skippedCorruptHolders reports whether members that may have a blob were not asked for it, because one of them has sent corrupt bytes.
+func (r *Router) skippedCorruptHolders(v *View, q peerRequest) bool {
+	if q.ref.Kind != content.KindBlob {
+		return false
 	}
-	return &content.OutageError{Registry: registry, Until: time.Now(), Why: err.Error()}
-}
-
-// hasCorruptHolder reports whether a member that may have the object sent corrupt bytes for it recently, so that it was
-// not asked.
-func (r *Router) hasCorruptHolder(v *View, ref content.Ref) bool {
-	return slices.ContainsFunc(v.Ring.Owners(KeyOf(ref), maxHolders), func(m Member) bool {
-		return r.Remotes.clientOf(m).Health.SentCorrupt(ref.Digest, time.Now())
+	return q.corruptRetries > 0 || slices.ContainsFunc(v.Ring.Owners(KeyOf(q.ref), maxHolders), func(m Member) bool {
+		return r.Remotes.clientOf(m).Health.SentCorrupt(q.ref.Digest, time.Now())
 	})
 }
 
@@ -61,11 +52,4 @@ func (r *Router) retryOtherHolders(ctx context.Context, v *View, q peerRequest, 
 		}
 	}
 	return content.Answer{}, err
-}
-
-// isUpstreamUnreachable reports whether err says that a member cannot reach the registry. Another member may be able
-// to. If the registry is down, each member finds out by itself, and then stops asking it for a while.
-func isUpstreamUnreachable(err error) bool {
-	return errors.Is(err, content.ErrUnavailable) && !errors.Is(err, transport.ErrMember) &&
-		!errors.Is(err, content.ErrOffline) && !errors.Is(err, content.ErrLooped)
 }

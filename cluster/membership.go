@@ -1,6 +1,3 @@
-// Package cluster makes one cache of several tidepool instances. Each object is downloaded and stored by the member that
-// owns it, and sent to the others. Join finds the members by gossip, and a Ring assigns objects to them. A Router is the cache's Source,
-// and requests objects from their owners; a Peer serves those requests. Copies keeps replicas, and Claims orders pushes.
 package cluster
 
 import (

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
@@ -44,20 +45,14 @@ func (r *Router) askOwner(ctx context.Context, v *View, q peerRequest) (content.
 	return content.Answer{}, transport.ErrMember
 }
 
-// fetchAsOwner gets an object as its owner does: from members that may still have it, else from the registry.
-// ownerFailed means that the owner has responded that it does not have the object and cannot reach the registry.
-func (r *Router) fetchAsOwner(ctx context.Context, v *View, q peerRequest, ownerFailed bool) (content.Answer, error) {
-	content.MayWait(ctx, "")
-	if q.corruptRetries == 0 && !q.resolve {
-		if a, err := r.askAllStored(ctx, r.previousOwners(v, q.ref, ownerFailed), q); err == nil {
-			return a, nil
-		}
+// askPreviousOwners gets an object from a member that stored it before the ring changed. ownerFailed means that the owner has responded
+// that it neither has the object nor reaches the registry.
+func (r *Router) askPreviousOwners(ctx context.Context, v *View, q peerRequest, ownerFailed bool) (a content.Answer, ok bool) {
+	if q.resolve || q.corruptRetries > 0 { // any of them may have sent the corrupt bytes
+		return a, false
 	}
-	isContent := !q.ref.Mutable() && q.corruptRetries == 0
-	if ownerFailed || !isContent || content.SpareOf(ctx) {
-		return r.askRegistry(ctx, q)
-	}
-	return r.askRegistryOrHolders(ctx, r.previousOwners(v, q.ref, false), q)
+	a, err := r.askAllStored(ctx, r.previousOwners(v, q.ref, ownerFailed), q)
+	return a, err == nil
 }
 
 // slowRegistry is how long an owner waits for the registry alone. A single server waits as long before it relies on an earlier permission.
@@ -65,10 +60,30 @@ const slowRegistry = 2 * time.Second
 
 // askRegistryOrHolders asks the registry, and falls back to other members if it is down. A silent registry fails only after minutes, so
 // they are also asked as soon as it is slow.
-func (r *Router) askRegistryOrHolders(ctx context.Context, holders []Member, q peerRequest) (content.Answer, error) {
+func (r *Router) askRegistryOrHolders(ctx context.Context, v *View, q peerRequest, ownerFailed bool) (content.Answer, error) {
+	holdersMayHelp := !ownerFailed && !q.ref.Mutable() && q.corruptRetries == 0
+	if !holdersMayHelp || content.SpareOf(ctx) {
+		return r.askRegistry(ctx, q)
+	}
+	holders := r.previousOwners(v, q.ref, false)
 	return waiting.Hedge(ctx, slowRegistry,
 		func(ctx context.Context) (content.Answer, error) { return r.askRegistry(ctx, q) },
 		func(ctx context.Context) (content.Answer, error) { return r.askDuringOutage(ctx, holders, q) })
+}
+
+func (r *Router) askRegistry(ctx context.Context, q peerRequest) (content.Answer, error) {
+	if content.CallerOf(ctx) == cache.Member {
+		return content.Answer{}, fmt.Errorf("%s: this needs the client's own credentials: %w", q.ref, content.ErrDenied)
+	}
+	ask := r.Next.Open
+	if q.resolve {
+		ask = r.Next.Resolve
+	}
+	a, err := ask(ctx, q.ref, q.want)
+	if !errors.Is(err, content.ErrOffline) { // otherwise, no registry was asked
+		r.count.fromRegistries.Add(1)
+	}
+	return a, err
 }
 
 // askDuringOutage asks members for what they would serve to their own clients while the registry is down. That is more than they hand
@@ -92,42 +107,6 @@ func askByOpening(q peerRequest, ask func(peerRequest) (content.Answer, error)) 
 		a.Body = nil
 	}
 	return a, err
-}
-
-// isForPin reports whether a request is for pinned content. Pins apply only to requests with tidepool's own credentials.
-func (r *Router) isForPin(ctx context.Context, q peerRequest) bool {
-	isPlain := !q.ref.Mutable() && !q.want.HeldOnly && content.CallerOf(ctx) == ""
-	return isPlain && r.IsPinned != nil && r.IsPinned(q.ref)
-}
-
-// routePinned routes a request for pinned content. Any member may have that, so all are asked as soon as the usual way is slow or fails.
-func (r *Router) routePinned(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
-	askEveryone := func(ctx context.Context) (content.Answer, error) { return r.askEveryone(ctx, v, q) }
-	a, err := waiting.Hedge(ctx, slowRegistry, func(ctx context.Context) (content.Answer, error) { return r.routeOrAskPushed(ctx, v, q) }, askEveryone)
-	if err != nil && !content.IsUnreachable(err) { // a pin also outlives a deletion or a denial
-		if pinned, e := askEveryone(ctx); e == nil {
-			return pinned, nil
-		}
-	}
-	return a, err
-}
-
-// askEveryone asks all other members for stored content, beginning with the owners of its repository, who hold most pins.
-func (r *Router) askEveryone(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
-	members := v.Ring.Owners(KeyOf(q.ref.Repository()), maxPushHolders)
-	likely := len(members)
-	members = slices.Clone(members)
-	for _, m := range v.Members {
-		if !isAmong(members[:likely], m.Name) {
-			members = append(members, m)
-		}
-	}
-	for some := range slices.Chunk(without(members, v.Self), askAtOnce) {
-		if a, err := r.askDuringOutage(ctx, some, q); err == nil || ctx.Err() != nil {
-			return a, err
-		}
-	}
-	return content.Answer{}, content.ErrNotHeld
 }
 
 // previousOwners returns the members that may still have the object: the next ones on the ring and, if this member

@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,7 +10,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -129,86 +126,6 @@ func (r *Router) view() *View {
 		return v
 	}
 	return nil
-}
-
-func (r *Router) route(ctx context.Context, q peerRequest) (content.Answer, error) {
-	if a, done, err := r.claims.openPushed(ctx, q); done {
-		return a, err
-	}
-	a, err := r.routeAmongMembers(ctx, q)
-	if err != nil {
-		return r.claims.openUnconfirmed(ctx, q, a, err)
-	}
-	return a, nil
-}
-
-func (r *Router) routeAmongMembers(ctx context.Context, q peerRequest) (content.Answer, error) {
-	v := r.view()
-	if v == nil {
-		return r.askRegistry(ctx, q)
-	}
-	if r.isForPin(ctx, q) {
-		return r.routePinned(ctx, v, q)
-	}
-	return r.routeOrAskPushed(ctx, v, q)
-}
-
-func (r *Router) routeOrAskPushed(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
-	a, err := r.routeIn(ctx, v, q)
-	if q.ref.Kind == content.KindBlob && !q.resolve && !q.want.HeldOnly && (errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrOffline)) {
-		if pushed, e := r.askPushed(ctx, v, q); e == nil {
-			return pushed, nil
-		}
-	}
-	return a, err
-}
-
-func (r *Router) routeIn(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
-	q.urgency, q.corruptRetries, q.revalidate = content.UrgencyOf(ctx), content.DoubtsOf(ctx), content.AskingOf(ctx)
-	if q.want.HeldOnly {
-		return content.Answer{}, content.ErrNotHeld
-	}
-	if a, done, err := r.fetchOffered(ctx, v, q); done {
-		return a, err
-	}
-	if r.alone(q.ref) || content.CallerOf(ctx) != "" {
-		return r.forCaller(ctx, v, q)
-	}
-	if a, ok := r.askZoneKeeper(ctx, v, q); ok {
-		return a, nil
-	}
-	a, err := r.askOwner(ctx, v, q)
-	ownerFailed := isUpstreamUnreachable(err) // the owner has responded that it cannot reach the registry
-	if !ownerFailed && !errors.Is(err, transport.ErrMember) {
-		return a, err
-	}
-	said := err
-	a, err = r.fetchAsOwner(ctx, v, q, ownerFailed)
-	if errors.Is(said, content.ErrRefusing) && content.IsAbsent(err) {
-		return content.Answer{}, said // the owner knows more of this repository, and has found the refusal to be an outage
-	}
-	if q.ref.Kind == content.KindBlob && isUpstreamUnreachable(err) && (q.corruptRetries > 0 || r.hasCorruptHolder(v, q.ref)) {
-		return r.retryOtherHolders(ctx, v, q, err)
-	}
-	if ownerFailed && isUpstreamUnreachable(err) {
-		err = outage(q.ref.Registry, err)
-	}
-	return a, err
-}
-
-func (r *Router) askRegistry(ctx context.Context, q peerRequest) (content.Answer, error) {
-	if content.CallerOf(ctx) == cache.Member {
-		return content.Answer{}, fmt.Errorf("%s: this needs the client's own credentials: %w", q.ref, content.ErrDenied)
-	}
-	ask := r.Next.Open
-	if q.resolve {
-		ask = r.Next.Resolve
-	}
-	a, err := ask(ctx, q.ref, q.want)
-	if !errors.Is(err, content.ErrOffline) { // otherwise, no registry was asked
-		r.count.fromRegistries.Add(1)
-	}
-	return a, err
 }
 
 // orNop returns log, or a logger that does nothing if there is none.
