@@ -44,6 +44,9 @@ func (n *Namespace) path() string { return fmt.Sprintf("/proc/%d/ns/net", n.hold
 // Enter returns the prefix of a command line that runs a program in the namespace.
 func (n *Namespace) Enter() []string { return []string{"nsenter", "--net=" + n.path()} }
 
+// Run runs commands in the namespace, as the function Run does outside it.
+func (n *Namespace) Run(commands ...string) error { return run(n.Enter(), commands...) }
+
 // Close releases the namespace. It disappears with its links once the programs in it have exited.
 func (n *Namespace) Close() { n.holder.Kill() }
 

@@ -39,6 +39,7 @@ type fleet struct {
 	registry *http.Server
 	hosts    []*rig.Namespace
 	members  rig.Cluster
+	direct   time.Duration // how long a lone pull from the registry takes
 }
 
 func hostAddr(i int) string { return fmt.Sprintf("10.77.1.%d", i+1) }
@@ -48,6 +49,9 @@ func (f *fleet) start(ctx context.Context) error {
 	f.origin = origintest.New()
 	f.registry = f.origin.Server()
 	if err := rig.Run("ip link add "+bridge+" type bridge", "ip addr add 10.77.0.1/16 dev "+bridge, "ip link set "+bridge+" up"); err != nil {
+		return err
+	}
+	if err := rig.Run(f.route(bridge)); err != nil {
 		return err
 	}
 	if err := serve(f.registry, registryAddr); err != nil {
@@ -98,7 +102,18 @@ func (f *fleet) addHost(ctx context.Context) (*rig.Namespace, error) {
 	if f.slow && i == 1 {
 		rate /= 10
 	}
-	return host, errors.Join(rig.Run("ip link set "+link.Device+" master "+bridge), link.Limit(rate, switchQueue, hostQueue))
+	inbound := switchQueue
+	outbound := hostQueue
+	if f.queue > 0 {
+		inbound = fmt.Sprintf("burst 16kb latency %dus", f.queue.Microseconds())
+		outbound = inbound
+	}
+	return host, errors.Join(rig.Run("ip link set "+link.Device+" master "+bridge), link.Limit(rate, inbound, outbound), host.Run(f.route(link.Device)))
+}
+
+// route returns the command that sets the congestion control for the bridge's network. A namespace would otherwise inherit the host's.
+func (f *fleet) route(device string) string {
+	return "ip route replace 10.77.0.0/16 dev " + device + " congctl " + f.congestion
 }
 
 func (f *fleet) stop() {
@@ -109,11 +124,11 @@ func (f *fleet) stop() {
 	_ = f.registry.Close() // its clients are gone
 }
 
-// rollout has all members pull a new blob. It then restarts those that it has killed.
+// rollout has all members pull new content. It then restarts those that it has killed.
 func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) {
-	blob := f.origin.PutBlob(repository, origintest.Synthetic(seed, f.size)).Digest()
-	victims := f.victims(blob)
-	sentBefore, err := f.sentToPeers(ctx)
+	work := f.publish(seed)
+	victims := f.victims(work.largest)
+	before, err := f.readCounters(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -121,25 +136,27 @@ func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 	var killer sync.WaitGroup
 	if len(victims) > 0 {
 		killer.Go(func() {
-			time.Sleep(f.linkTime() / 2)
+			time.Sleep(f.direct / 2)
 			victims.Kill()
 		})
 	}
 	r = f.timeAll(func(i int) (time.Duration, error) {
-		res, err := f.members[i].Registry.Verify(ctx, rig.BlobPath(repository, blob), blob)
+		time.Sleep(time.Duration(f.spread * float64(f.direct) * float64(i) / float64(f.nodes-1)))
+		took, err := work.timePull(ctx, &f.members[i].Registry)
 		if slices.Contains(victims, f.members[i]) {
 			return 0, errKilled
 		}
-		return res.Took, err
+		return took, err
 	}, f.slow)
 	killer.Wait()
 	r.registry = (registrySent() - registryBefore) / float64(f.size)
-	sentAfter, err := f.sentToPeers(ctx)
+	after, err := f.readCounters(ctx)
 	if err != nil {
 		return r, err
 	}
-	for m, sent := range sentAfter {
-		r.busiest = max(r.busiest, (sent-sentBefore[m])/float64(f.size))
+	for m, now := range after {
+		r.busiest = max(r.busiest, (now.sent-before[m].sent)/float64(f.size))
+		r.unanswered += now.unanswered - before[m].unanswered
 	}
 	return r, f.members.Start(ctx)
 }
@@ -158,7 +175,7 @@ func (f *fleet) timeAll(download func(i int) (time.Duration, error), ignoreSlowe
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				times = append(times, took.Seconds()/f.linkTime().Seconds())
+				times = append(times, took.Seconds()/f.direct.Seconds())
 			} else if !errors.Is(err, errKilled) {
 				r.failed++
 				fmt.Fprintf(os.Stderr, "%s: %v\n", rig.MemberName(i), err)
@@ -196,10 +213,12 @@ func (f *fleet) victims(blob content.Digest) (victims rig.Cluster) {
 	return victims
 }
 
-// sentToPeers returns how many bytes each running member has sent to the others.
-func (f *fleet) sentToPeers(ctx context.Context) (map[*rig.Server]float64, error) {
-	const metric = `tidepool_cluster_peer_bytes_total{direction="sent"}`
-	sent := map[*rig.Server]float64{}
+// counters are the bytes that a member has sent to the others, and its requests that they did not answer in time.
+type counters struct{ sent, unanswered float64 }
+
+// readCounters reads the metrics of each running member.
+func (f *fleet) readCounters(ctx context.Context) (map[*rig.Server]counters, error) {
+	all := map[*rig.Server]counters{}
 	for _, m := range f.members {
 		if m.Process == nil {
 			continue
@@ -208,13 +227,20 @@ func (f *fleet) sentToPeers(ctx context.Context) (map[*rig.Server]float64, error
 		if err != nil {
 			return nil, err
 		}
-		_, rest, _ := strings.Cut(string(metrics), "\n"+metric+" ")
-		value, _, _ := strings.Cut(rest, "\n")
-		if sent[m], err = strconv.ParseFloat(value, 64); err != nil {
-			return nil, fmt.Errorf("no metric %s: %w", metric, err)
+		var c counters
+		for metric, into := range map[string]*float64{
+			`tidepool_cluster_peer_bytes_total{direction="sent"}`: &c.sent,
+			`tidepool_cluster_questions_total{outcome="silent"}`:  &c.unanswered,
+		} {
+			_, rest, _ := strings.Cut(string(metrics), "\n"+metric+" ")
+			value, _, _ := strings.Cut(rest, "\n")
+			if *into, err = strconv.ParseFloat(value, 64); err != nil {
+				return nil, fmt.Errorf("no metric %s: %w", metric, err)
+			}
 		}
+		all[m] = c
 	}
-	return sent, nil
+	return all, nil
 }
 
 // registrySent returns how many bytes the registry has sent, including packet headers. It reads the bridge's counter, because the
