@@ -34,7 +34,8 @@ func hint(err error) string {
 	case errors.As(err, &unknown):
 		return "its certificate is self-signed or from an unknown authority: set ca_file to the CA certificate"
 	case errors.As(err, &name):
-		return fmt.Sprintf("its certificate is for other names (%s): use one of them in the endpoint", names(name.Certificate))
+		return fmt.Sprintf("its certificate is for other names (%s): a captive portal or proxy may be intercepting the connection; "+
+			"if not, correct the endpoint", names(name.Certificate))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Sprintf("its certificate is valid from %s to %s, and the clock here says %s", day(invalid.Cert.NotBefore),
 			day(invalid.Cert.NotAfter), day(time.Now()))

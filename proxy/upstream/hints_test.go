@@ -33,7 +33,8 @@ func TestHints(t *testing.T) {
 			t.Errorf("%s: %q, want %q", url, got, want)
 		}
 	}
-	if got := hint(trip(t, secure.URL, &tls.Config{RootCAs: trusted, ServerName: "other.corp"})); !strings.Contains(got, "example.com") {
+	if got := hint(trip(t, secure.URL, &tls.Config{RootCAs: trusted, ServerName: "other.corp"})); !strings.Contains(got, "example.com") ||
+		!strings.Contains(got, "intercepting") {
 		t.Errorf("a certificate for another name: %q", got)
 	}
 	if got := hint(io.ErrUnexpectedEOF); got != "" {

@@ -56,9 +56,8 @@ func explain(host string, err error, now time.Time) (why, remedy string) {
 		return fmt.Sprintf("the certificate of %s expired at %s", host, invalid.Cert.NotAfter.Format(time.RFC3339)),
 			"have it renewed, or correct this host's clock if that is wrong"
 	case errors.As(err, &wrongName):
-		return fmt.Sprintf("the certificate of %s is for other host names",
-				host), "use a host name that the certificate covers, or have the certificate " +
-				"corrected"
+		return fmt.Sprintf("the certificate of %s is for other host names", host),
+			"check whether a captive portal or proxy intercepts the connection; if not, correct the host name or the certificate"
 	case strings.Contains(err.Error(), "x509: negative serial number"): // crypto/tls keeps only the text
 		return "the certificate of " + host + " has a negative serial number", "have it reissued, or set GODEBUG=x509negativeserial=1 for the server"
 	case errors.As(err, &plain), strings.Contains(err.Error(), "server gave HTTP response to HTTPS client"): // net/http has no type for it
