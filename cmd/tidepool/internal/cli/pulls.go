@@ -85,7 +85,8 @@ func showPullsOf(out io.Writer, m server.MemberPulls) error {
 // shortHex is enough of a digest to find it in a list of images.
 const shortHex = 16
 
-// ShowNodeCommands prints the commands that find and remove images on nodes.
+// ShowNodeCommands prints the commands that find and remove images on nodes. Docker and Podman remove by image ID, because an image survives
+// under its other names. Podman's -f would also kill running containers.
 func ShowNodeCommands(out io.Writer, digests []string) {
 	var marks []string
 	for _, d := range digests {
@@ -98,7 +99,7 @@ Nodes keep their local copies. To find the pods that run it:
   kubectl get pods -A -o jsonpath='{range .items[*]}%[2]s{end}' | grep -E '%[1]s'
 To remove it from a node, once its containers are gone:
   crictl images --digests --no-trunc | awk '/%[1]s/ {print $1 "@" $3}' | xargs -r crictl rmi
-  docker images --digests --no-trunc --format '{{.Repository}}@{{.Digest}}' | grep -E '%[1]s' | xargs -r docker rmi
-  podman images --digests --no-trunc --format '{{.Repository}}@{{.Digest}}' | grep -E '%[1]s' | xargs -r podman rmi
+  docker images -a --digests --format '{{.ID}} {{.Digest}}' --no-trunc | awk '/%[1]s/ {print $1}' | sort -u | xargs -r docker rmi -f
+  podman images -a --format '{{.ID}} {{.Digest}}' | awk '/%[1]s/ {print $1}' | sort -u | xargs -rI ID sh -c 'podman untag ID; podman rmi ID'
 `, strings.Join(marks, "|"), pod)
 }
