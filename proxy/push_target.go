@@ -8,7 +8,7 @@ import (
 )
 
 var errNothingHosted = errors.New("this registry only serves pulls: to host images, start tidepool with --hosted apps.corp and push to " +
-	"HOST:PORT/apps.corp/NAME")
+	"HOST:PORT/apps.corp/NAME. Pushes are never forwarded; if a hosts.toml redirects them, see tidepool setup docker --no-fallback")
 
 // parseChange parses and authorizes a request that changes a repository.
 func (p *pushHandler) parseChange(resp *response, action access.Action) (err error) {

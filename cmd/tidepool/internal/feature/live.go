@@ -62,7 +62,8 @@ func TakesPushes(cfg config.Config, registry string, offline bool) error {
 	if isWritable(&cfg, registry, offline) {
 		return nil
 	}
-	return fmt.Errorf("this registry only serves pulls from %s: push to %[1]s itself, or set upstreams.%[1]s.push: true", registry)
+	return fmt.Errorf("this registry only serves pulls from %s: push to %[1]s itself, or store the image only here with "+
+		"upstreams.%[1]s.push: true. If a hosts.toml redirects the push, see tidepool setup docker --no-fallback", registry)
 }
 
 // Notify sends an event to the webhooks.
