@@ -88,6 +88,13 @@ func clientKindOf(userAgent string) *clientKind {
 
 func (c *clientKind) has(t trait) bool { return c.traits&t != 0 }
 
+// isDockerSignatureLookup reports whether Docker requests a referrers list by its tag, as it does if hosts.toml lacks the capability
+// "referrers". Docker only stores those signatures, but any error other than 404 aborts its pull of a cached image.
+func (a *response) isDockerSignatureLookup() bool {
+	_, isAttached := content.AttachedTo(a.parsed.ref.Tag)
+	return isAttached && !strings.Contains(a.parsed.ref.Tag, ".") && a.clientKind().has(attests)
+}
+
 const (
 	nodeHeader  = "Tidepool-Node"
 	maxNodeName = 253

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -17,6 +18,8 @@ func (h *Handler) afterFailure(ctx context.Context, resp *response, err error) e
 	switch {
 	case isMissing && resp.parsed.refusal != nil: // a candidate that the client may not access could have the object
 		return resp.parsed.refusal
+	case content.IsUnreachable(err) && resp.isDockerSignatureLookup():
+		return fmt.Errorf("%w: no referrers are cached, and the upstream is unavailable", content.ErrNotFound)
 	case isMissing || !errors.Is(err, content.ErrLimited):
 		return err
 	}
