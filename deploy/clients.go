@@ -52,6 +52,9 @@ func Client(name string, s Server) (hints, snippet string) {
 	}
 	for i, f := range files {
 		switch {
+		case i > 0 && !s.perRegistry(name): // the snippet must remain a valid daemon.json
+			hints += "# Docker 28 and later also need " + f.Path + ":\n#   " + strings.ReplaceAll(strings.TrimSpace(f.Text), "\n", "\n#   ") + "\n"
+			continue
 		case i > 0:
 			snippet += "\n# " + f.Path + ":\n"
 		case s.perRegistry(name):
@@ -98,6 +101,8 @@ func (s Server) authority(name string) string {
 		return ""
 	case s.CA != "":
 		return "# Copy " + s.CA + " to " + file + ", or use --write, which does that too.\n" + s.buildTrust(name)
+	case name == "docker":
+		return "# If this host does not trust the CA of tidepool's certificate, Docker needs more files: see `tidepool setup docker --ca FILE`.\n"
 	}
 	return "# If this host does not trust the CA of tidepool's certificate, install the CA certificate as\n#   " + file + " (--ca FILE)\n"
 }
@@ -139,7 +144,11 @@ func Files(name string, s Server) (all []File) {
 	case "crio", "podman":
 		return []File{{"/etc/containers/registries.conf.d/tidepool.conf", s.registriesConf()}}
 	case "docker":
-		return []File{{"/etc/docker/daemon.json", s.daemonJSON()}}
+		all = []File{{"/etc/docker/daemon.json", s.daemonJSON()}}
+		if s.CA != "" && !s.isDockerLoopback() {
+			all = append(all, File{"/etc/docker/certs.d/docker.io/hosts.toml", s.dockerHubTOML()})
+		}
+		return all
 	case "k3s":
 		return []File{{"/etc/rancher/k3s/registries.yaml", s.registriesYAML()}}
 	}

@@ -212,14 +212,32 @@ func (s Server) registriesYAML() string {
 	return b.String()
 }
 
-// daemonJSON leads docker to the server. That it speaks no TLS must be said, except of 127.0.0.0/8, of which docker
-// assumes it.
+// isDockerLoopback reports whether the server is in 127.0.0.0/8, where Docker needs no TLS and verifies no certificate.
+func (s Server) isDockerLoopback() bool {
+	host := (&url.URL{Host: s.HostPort()}).Hostname()
+	ip, _ := netip.ParseAddr(host)
+	return host == "localhost" || ip.Is4() && ip.IsLoopback()
+}
+
+// daemonJSON makes the server Docker's mirror.
 func (s Server) daemonJSON() string {
 	insecure := ""
-	if u, err := url.Parse(s.URL()); err == nil && s.Plain() && u.Hostname() != "localhost" {
-		if ip, err := netip.ParseAddr(u.Hostname()); err != nil || !ip.Is4() || !ip.IsLoopback() {
-			insecure = fmt.Sprintf(",\n  \"insecure-registries\": [%q]", s.URL()) // before Docker 25, builds need the scheme
-		}
+	if s.Plain() && !s.isDockerLoopback() {
+		insecure = fmt.Sprintf(",\n  \"insecure-registries\": [%q]", s.URL()) // before Docker 25, builds need the scheme
 	}
 	return fmt.Sprintf("{\n  \"registry-mirrors\": [%q]%s\n}\n", s.URL(), insecure)
+}
+
+// dockerHubTOML repeats the mirror with its CA. Since version 28, Docker verifies the mirrors in daemon.json with Docker Hub's
+// certificates, and a CA among those could impersonate Docker Hub.
+//
+// Docker 28 ignores a file with the capability "referrers". Docker Hub must then lack it too, or each pull of an image with attestations
+// would depend on Docker Hub.
+func (s Server) dockerHubTOML() string {
+	return fmt.Sprintf(`server = "https://registry-1.docker.io"
+capabilities = ["pull", "resolve", "push"]
+[host.%q]
+  capabilities = ["pull", "resolve"]
+  ca = "../%s/ca.crt"
+`, s.URL(), s.HostPort())
 }

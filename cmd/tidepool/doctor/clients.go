@@ -56,6 +56,7 @@ type asker struct {
 
 type answer struct {
 	tidepool, registry bool
+	hasLogins          bool
 	err                error // nobody answers
 }
 
@@ -69,6 +70,7 @@ func (a asker) ask(at string) answer {
 	if err == nil {
 		_ = res.Body.Close()
 		got.tidepool = res.Header.Get("X-Request-Id") != ""
+		got.hasLogins = res.StatusCode == http.StatusUnauthorized
 		got.registry = got.tidepool || res.StatusCode != http.StatusNotFound && res.StatusCode != http.StatusBadRequest
 	}
 	a.known[at] = got
@@ -108,7 +110,7 @@ func (a asker) mirror(m setup.Mirror) []Finding {
 	case got.tidepool && m.Fault != nil:
 		return []Finding{problem(part, again, "%s points to %s, but %v", m.File, m.URL, m.Fault)}
 	case got.tidepool:
-		return []Finding{a.registry(part, again, m)}
+		return append(a.anonymousPulls(part, m), a.registry(part, again, m))
 	case a.ask(other).tidepool:
 		return []Finding{problem(part, again, "%s points to %s, but the tidepool there is at %s", m.File, m.URL, other)}
 	case !got.registry:
@@ -116,6 +118,27 @@ func (a asker) mirror(m setup.Mirror) []Finding {
 			m.File, m.URL, cmp.Or(m.Registry, "all registries"))}
 	}
 	return nil
+}
+
+// anonymousPulls warns if Docker's mirror wants credentials from this host. It requests a tag list, which needs the same permission as a
+// pull but does not count against Docker Hub's limit.
+func (a asker) anonymousPulls(part string, m setup.Mirror) []Finding {
+	isHubMirror := m.Client == "docker" && m.Registry == "docker.io" && !m.Alone
+	if !isHubMirror || !a.ask(m.URL).hasLogins {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, patience/4) // an allowed request may wait for the upstream, and other checks follow
+	defer cancel()
+	res, err := a.e.get(ctx, m.URL+"/v2/library/alpine/tags/list?n=0", anyCertificate())
+	if err != nil {
+		return nil
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusUnauthorized {
+		return nil
+	}
+	return []Finding{mild(problem(part, "allow those pulls with an access rule for anyone or for this host's network, or use prefixed image names",
+		"%s requires credentials for images such as alpine, but docker does not log in to a mirror and pulls them from Docker Hub", m.URL))}
 }
 
 // registry asks a tidepool whether the names that the client sends stand for a registry that it has.

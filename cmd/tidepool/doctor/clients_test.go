@@ -26,7 +26,7 @@ func TestFilesWrittenByHand(t *testing.T) {
 		"a host for pushes":          {[]string{hosts, "[host.'http://LISTEN']\ncapabilities = ['push']"}, "pulls nothing there"},
 		"a path that gets /v2 again": {[]string{hosts, "[host.'http://LISTEN/v2/corp.test']"}, "set override_path = true"},
 		"a path without /v2":         {[]string{hosts, "[host.'http://LISTEN']\noverride_path = true"}, "no /v2"},
-		"files that are not read":    {[]string{hosts, "[host.'http://LISTEN']", "containerd/config.toml", "version = 2"}, "add config_path"},
+		"files that are not read":    {[]string{hosts, "[host.'http://LISTEN']", "containerd/config.toml", "version = 2"}, "set config_path ="},
 		"a registry that it lacks":   {[]string{"containerd/certs.d/other.test/hosts.toml", "[host.'http://LISTEN']"}, `"other.test" is not an upstream`},
 		"a table":                    {[]string{conf, table("corp.test", "LISTEN/corp.test")}, ""},
 		"a table for what it lacks":  {[]string{conf, table("other.test", "LISTEN/other.test")}, `"other.test" is not an upstream`},

@@ -31,7 +31,7 @@ type client struct {
 }
 
 var next = map[string]string{
-	"docker":     "docker reads it after: systemctl reload docker (before Docker 25, builds need a restart)",
+	"docker":     "docker reads it after: systemctl restart docker",
 	"buildx":     "new builders use it: docker buildx create --use. While the file exists, buildx cannot create builders with the remote driver",
 	"containerd": "containerd reads it on each pull, so no restart is needed",
 	"nerdctl":    "nerdctl reads it on each pull, so no restart is needed",
@@ -45,7 +45,9 @@ var next = map[string]string{
 
 // nextHosts is what docker's next is where it has a file for each registry.
 const nextHosts = "docker reads it on each pull if it uses the containerd image store, in which case `docker info` shows " +
-	"io.containerd.snapshotter.v1. With the classic store it does not: see the output of `tidepool setup docker --no-fallback`"
+	"io.containerd.snapshotter.v1. Builds need: systemctl restart docker\n" +
+	"Pushes to these registries are now blocked, and `push: true` would store the image only in tidepool.\n" +
+	"To push to a registry itself, or if you use the classic store, see the output of `tidepool setup docker --no-fallback`"
 
 // elsewhere says of the others what to do, as no file of this machine is theirs.
 var elsewhere = map[string]string{

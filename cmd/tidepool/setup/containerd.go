@@ -41,7 +41,7 @@ func (c client) unread() string {
 	case len(dirs) == 0 && r >= containerd22 && local:
 		return "" // by default it reads this directory and docker's
 	case len(dirs) == 0:
-		return fmt.Sprintf("containerd does not read this: add config_path = %q to %s under %s, and restart containerd",
+		return fmt.Sprintf("containerd does not read this: set config_path = %q in %s under %s, and restart containerd",
 			dir, config, c.placeOfPath(main))
 	case len(dirs) > 1 && !local:
 		return fmt.Sprintf("containerd 2.1 and later do not read this, because config_path has several directories: set it to %q in %s, and restart "+

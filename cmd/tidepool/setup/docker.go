@@ -1,14 +1,11 @@
 package setup
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/deploy"
 )
@@ -35,33 +32,96 @@ func (c client) ofBuildxUser() (client, error) {
 	return c, err
 }
 
-// hasOldBuilder reports whether this host's dockerd is older than version 25. Its builder then reads the mirrors only at startup.
-var hasOldBuilder = sync.OnceValue(func() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	out, _ := exec.CommandContext(ctx, "dockerd", "--version").Output()
-	var major int
-	_, err := fmt.Sscanf(string(out), "Docker version %d.", &major)
-	return err == nil && major < 25
-})
+const (
+	dockerConfig   = "/etc/docker/daemon.json"
+	dockerHubHosts = "/etc/docker/certs.d/docker.io/hosts.toml"
+)
+
+// filesFor returns the files to write for a server, adapted to what the host already has.
+func (c client) filesFor(to deploy.Server) []deploy.File {
+	files := deploy.Files(c.name, to)
+	i := slices.IndexFunc(files, func(f deploy.File) bool { return f.Path == dockerHubHosts })
+	if i < 0 || to.NoFallback {
+		return files
+	}
+	if slices.ContainsFunc(c.dockerHubFiles(), isForeign) { // ours would overwrite or disable it
+		return slices.Delete(files, i, i+1)
+	}
+	// With a hosts.toml, Docker ignores the mirrors in daemon.json, so the others are repeated after tidepool.
+	daemon, _ := c.open(dockerConfig) // writing it reports any error
+	text, _ := daemon.without(daemonJSON{})
+	_, _, mirrors, _ := readList(text, mirrorsKey)
+	for _, m := range mirrors.members {
+		if table := fmt.Sprintf("[host.%q]\n", strings.TrimSuffix(m.name, "/")); !strings.Contains(files[i].Text, table) {
+			files[i].Text += table + "  capabilities = [\"pull\", \"resolve\"]\n"
+		}
+	}
+	return files
+}
+
+// isForeign reports whether a file is somebody else's, or has replaced one that was.
+func isForeign(name string) bool {
+	f, _ := open(name)
+	return f.record == nil || f.record.Backup != ""
+}
+
+// dockerHubFiles returns what Docker 28 and later read for Docker Hub and its mirrors: a hosts.toml, or else certificates.
+func (c client) dockerHubFiles() (files []string) {
+	dir := c.find("/etc/docker/certs.d/docker.io", "/etc/docker/certs.d/_default")
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if name := filepath.Join(dir, e.Name()); e.Name() == "hosts.toml" {
+			return []string{name}
+		} else if ext := filepath.Ext(name); ext == ".crt" || ext == ".cert" {
+			files = append(files, name)
+		}
+	}
+	return files
+}
+
+// untrustedMirror returns what to do if the mirror's CA is installed only where current versions of Docker do not look for it.
+func (c client) untrustedMirror(to deploy.Server) string {
+	to.CA = c.find(deploy.CAFile(c.name, to))
+	needsHosts := !to.Plain() && !to.NoFallback && len(deploy.Files(c.name, to)) > 1
+	files := c.dockerHubFiles()
+	trusts := func(name string) bool {
+		return leadsTo(read(name), to.Address) || strings.Contains(read(name), read(to.CA))
+	}
+	if !needsHosts || !leadsTo(read(c.find(dockerConfig)), to.Address) || slices.ContainsFunc(files, trusts) {
+		return ""
+	}
+	const bypass = "Docker 28 and later do not verify a mirror with its own ca.crt, and pull from Docker Hub instead: "
+	switch {
+	case !slices.ContainsFunc(files, isForeign):
+		return bypass + "run tidepool setup docker --write --address " + to.URL()
+	case filepath.Ext(files[0]) == ".toml":
+		return bypass + fmt.Sprintf("add the [host] table from `tidepool setup docker --address %s --ca %s` to %s", to.URL(), to.CA, files[0])
+	}
+	return bypass + fmt.Sprintf("a hosts.toml would disable %s, so run `cp %s %s/tidepool.crt` if you accept that the CA's key can then "+
+		"impersonate Docker Hub", files[0], to.CA, filepath.Dir(files[0]))
+}
 
 // buildsBypass returns why docker build does not use the mirror although docker pull does.
 func (c client) buildsBypass(to deploy.Server) string {
-	f, err := c.open("/etc/docker/daemon.json")
-	isSystemWide := c.isHere() && !c.home
-	if err != nil || !isSystemWide || !leadsTo(f.text, to.Address) {
+	if !c.isHere() || c.home {
 		return ""
 	}
+	daemon := read(c.find(dockerConfig))
 	_, ours := deploy.Client("docker", deploy.Server{Address: to.Address})
-	_, _, insecure, _ := readList(f.text, insecureKey) // the caller reports a file that cannot be parsed
+	_, _, insecure, _ := readList(daemon, insecureKey) // the caller reports a file that cannot be parsed
+	_, _, mirrors, _ := readList(daemon, mirrorsKey)
+	if mirrors.index(to.URL()) >= 0 && strings.Contains(ours, insecureKey) && insecure.index(to.URL()) < 0 {
+		return fmt.Sprintf("docker build may bypass tidepool unless %s has %s, with the scheme: run tidepool setup docker --write", insecureKey, to.URL())
+	}
 	started, err := os.Stat("/var/run/docker.pid")
-	switch {
-	case !hasOldBuilder():
-	case strings.Contains(ours, insecureKey) && insecure.index(urlOf(to.Address)) < 0:
-		return fmt.Sprintf("docker build may bypass tidepool unless %s has %s, with the scheme: run tidepool setup docker --write", insecureKey,
-			urlOf(to.Address))
-	case err == nil && started.ModTime().Before(f.info.ModTime()):
-		return "docker build in this version of Docker sees changed mirrors only after: systemctl restart docker"
+	names, _ := c.files()
+	writtenSince := func(name string) bool { // unlike the file, its record is not touched by unrelated edits
+		f, _ := c.open(name)
+		record, err := os.Stat(f.recordPath())
+		return err == nil && started.ModTime().Before(record.ModTime())
+	}
+	if err == nil && slices.ContainsFunc(names, writtenSince) {
+		return "docker build keeps its previous mirrors until: systemctl restart docker"
 	}
 	return ""
 }

@@ -59,7 +59,7 @@ func Check(root, name string) (problems []string, err error) {
 
 // missing reports whether a file is not there by which the client pulls through a server.
 func (c client) missing(to deploy.Server) bool {
-	return slices.ContainsFunc(deploy.Files(c.name, to), func(f deploy.File) bool {
+	return slices.ContainsFunc(c.filesFor(to), func(f deploy.File) bool {
 		at, err := c.locate(f.Path)
 		return err == nil && !exists(at)
 	})

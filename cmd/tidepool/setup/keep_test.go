@@ -28,15 +28,15 @@ func TestUnread(t *testing.T) {
 		"no file":             {nil, `under version = 2 and [plugins."io.containerd.grpc.v1.cri".registry]`},
 		"nothing said":        {map[string]string{"config.toml": "version = 3\n"}, `under [plugins."io.containerd.cri.v1.images".registry]`},
 		"nothing said to 1":   {map[string]string{"config.toml": "version = 2\n"}, `under [plugins."io.containerd.grpc.v1.cri".registry]`},
-		"said in a comment":   {map[string]string{"config.toml": "# " + strings.ReplaceAll(readsOurs, "\n", "\n# ")}, "add config_path"},
-		"by the old name":     {map[string]string{"config.toml": strings.Replace(old, "2", "3", 1) + "config_path = '/etc/containerd/certs.d'\n"}, "add config_path"},
+		"said in a comment":   {map[string]string{"config.toml": "# " + strings.ReplaceAll(readsOurs, "\n", "\n# ")}, "set config_path ="},
+		"by the old name":     {map[string]string{"config.toml": strings.Replace(old, "2", "3", 1) + "config_path = '/etc/containerd/certs.d'\n"}, "set config_path ="},
 		"mirrors":             {map[string]string{"config.toml": old + "[plugins.'io.containerd.grpc.v1.cri'.registry.mirrors.'docker.io']\nendpoint = ['https://a']\n"}, "with its own mirrors"},
 		"the default of 2.2":  {map[string]string{"config.toml": strings.Replace(readsOurs, "certs.d'", "certs.d:/etc/docker/certs.d'", 1)}, "several directories"},
 		"several, of the old": {map[string]string{"config.toml": strings.Replace(readsOurs, "certs.d'", "certs.d:/etc/docker/certs.d'", 1) + "[plugins.'io.containerd.cri.v1.images']\nuse_local_image_pull = true\n"}, ""},
 		"several, on EKS":     {map[string]string{"config.toml": strings.Replace(readsOurs, "certs.d'", "certs.d:/etc/docker/certs.d'", 1) + "[plugins.'io.containerd.cri.v1.images']\ndiscard_unpacked_layers = true\n"}, ""},
 		"another directory":   {map[string]string{"config.toml": strings.Replace(readsOurs, "/etc/", "/opt/", 1)}, "but /opt/containerd/certs.d"},
 		"an import":           {map[string]string{"config.toml": "version = 3\nimports = ['conf.d/*.toml']\n", "conf.d/a.toml": readsOurs}, ""},
-		"an import round":     {map[string]string{"config.toml": "version = 3\nimports = ['/etc/containerd/config.toml', '/nowhere/*.toml']\n"}, "add config_path"},
+		"an import round":     {map[string]string{"config.toml": "version = 3\nimports = ['/etc/containerd/config.toml', '/nowhere/*.toml']\n"}, "set config_path ="},
 		"no TOML":             {map[string]string{"config.toml": "version: 3\n"}, "cannot read"},
 	} {
 		t.Run(what, func(t *testing.T) {

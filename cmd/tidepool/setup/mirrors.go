@@ -120,6 +120,9 @@ func (c client) dockerMirrors() (all []Mirror) {
 		if !strings.HasPrefix(at, "http://") && !strings.HasPrefix(at, "https://") {
 			m.Err = fmt.Errorf("docker does not start with the mirror %q: use http://%[1]s, or https:// if the server has TLS", at)
 		}
+		if why := c.untrustedMirror(deploy.Server{Address: m.URL}); why != "" {
+			m.Fault = errors.New(why)
+		}
 		if m.Prefix != "" && (m.Prefix != "docker.io" || c.isHere() && runningDocker() == nil) {
 			m.Fault = fmt.Errorf("the mirror has the path /%s: docker either does not start with it, or appends /v2 to it; use only %s", m.Prefix, m.URL)
 		}
@@ -178,7 +181,7 @@ func (c client) hostsMirrors() (all []Mirror) {
 				options = said.hostOptions
 			}
 			m := c.mirror(file, registry, at, "https").ofContainerd(options.OverridePath)
-			m.Alone = !itself
+			m.Alone = !itself || !said.pulls()
 			if !options.pulls() {
 				m.Fault = fmt.Errorf(`it pulls nothing there with the capabilities %q: use ["pull", "resolve"]`, options.Capabilities)
 			}

@@ -32,11 +32,11 @@ func (c client) obstacles(to deploy.Server) (all []obstacle) {
 			!to.NoFallback && !leadsTo(read(file), to.Address) {
 			all = []obstacle{{file + " takes precedence for docker.io if docker uses the containerd image store", true}}
 		}
-		all = append(all, obstacle{c.buildsBypass(to), true})
+		all = append(all, obstacle{c.untrustedMirror(to), true}, obstacle{c.buildsBypass(to), true})
 	case "k3s":
 		all = c.mirrorsOfOthers(to)
 	case "podman", "crio":
-		all = c.tablesOfOthers(to)
+		all = append(c.tablesOfOthers(to), c.lostSignatures(to)...)
 	}
 	return slices.DeleteFunc(append(all, obstacle{why: c.viaProxy(to)}), func(o obstacle) bool { return o.why == "" })
 }

@@ -18,14 +18,20 @@ const (
 	vendorMain     = "/usr/share/containers/registries.conf"
 )
 
-// registriesConfs returns the files that podman or CRI-O reads, in order. Later ones take precedence.
-func (c client) registriesConfs() []string {
-	machine := client{root: c.root}
-	user := client{root: filepath.Join(c.root, "root"), home: true}
+// machineAndUser returns the two places in which Podman and CRI-O look for their files.
+func (c client) machineAndUser() (machine, user client) {
+	machine = client{root: c.root}
+	user = client{root: filepath.Join(c.root, "root"), home: true}
 	if home, err := os.UserHomeDir(); c.isHere() && err == nil {
 		machine.root = "/"
 		user.root = home
 	}
+	return machine, user
+}
+
+// registriesConfs returns the files that podman or CRI-O reads, in order. Later ones take precedence.
+func (c client) registriesConfs() []string {
+	machine, user := c.machineAndUser()
 	switch {
 	case !c.sortsDropInsByName(machine):
 		return confsByDirectory(machine, user)

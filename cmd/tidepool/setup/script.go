@@ -31,6 +31,7 @@ next='%[6]s'
 const scriptLocate = `
 locate
 [ "$home" ] || [ "$(id -u)" = 0 ] || stop "only root can write the files of $client: end the line with | sudo sh"
+[ "$undo" ] || warn_of_logins
 `
 
 const scriptEnd = `
@@ -56,13 +57,9 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 	if err := (client{name: name}).canUse(to); err != nil {
 		return "", err
 	}
-	registries := to.Names()
-	if name == "docker" { // it asks mirrors for no other
-		registries = []string{"docker.io"}
-	}
 	host, port, _ := net.SplitHostPort(strings.ToLower(to.HostPort()))
 	var s strings.Builder
-	fmt.Fprintf(&s, scriptStart, name, strings.Join(registries, " "), to.URL(), host, port, next[name])
+	fmt.Fprintf(&s, scriptStart, name, strings.Join(to.Names(), " "), to.URL(), host, port, next[name])
 	for _, part := range []string{"head", strings.Replace(name, "crio", "podman", 1)} {
 		text, _ := scriptParts.ReadFile("script/" + part + ".sh") // not each client has one
 		s.Write(text)

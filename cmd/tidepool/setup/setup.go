@@ -99,7 +99,7 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 	if ca != nil { // first, as the others name it
 		targets = append(targets, *ca)
 	}
-	for _, f := range deploy.Files(name, to) {
+	for _, f := range c.filesFor(to) {
 		targets = append(targets, c.target(f, to))
 	}
 	var all []Done

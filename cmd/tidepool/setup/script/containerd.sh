@@ -15,7 +15,7 @@ check() {
   elif has "config_path *= *[\"']$dir/?[\"']"; then
     :
   elif ! has "config_path *= *[\"'](.*:)?$dir/?[:\"']"; then
-    problem "containerd does not read these files: add config_path = \"$dir\" to $config below $table, and restart containerd"
+    problem "containerd does not read these files: set config_path = \"$dir\" in $config below $table, and restart containerd"
   elif [ "${release%%.*}" != 1 ] && [ "$release" != 2.0 ] &&
     ! has '(discard_unpacked_layers|use_local_image_pull|image_pull_with_sync_fs) *= *true|disable_snapshot_annotations *= *false'; then
     problem "containerd 2.1 and later do not read these files if config_path has several directories:" \

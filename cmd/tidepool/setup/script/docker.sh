@@ -13,6 +13,29 @@ locate() {
   fi
 }
 
+warn_of_logins() {
+  case " $registries " in *" docker.io "*) return 0 ;; esac
+  warn "docker does not log in to a mirror, so it pulls from Docker Hub whatever the access rules do not allow this host to pull anonymously"
+}
+
+# A new hosts.toml would disable the files that docker reads for Docker Hub now.
+can_create() {
+  [ "${1##*/}" = hosts.toml ] || return 0
+  dir=${1%/*} ca=${home:-$etc}/certs.d/$host:$port/ca.crt
+  [ -e "$dir" ] || dir=${dir%/*}/_default
+  for other in "$dir/hosts.toml" "$dir"/*.crt "$dir"/*.cert; do
+    [ -e "$other" ] || continue
+    if [ "$other" = "$dir/hosts.toml" ]; then
+      table=$(printf %s "${text%.}" | sed -n '/^\[host/,$p')
+      grep -qF "//$host:$port" "$other" || problem "Docker 28 and later bypass tidepool: add this table to $other: $table"
+    elif ! cmp -s "$ca" "$dir/tidepool.crt"; then
+      problem "Docker 28 and later bypass tidepool, and a hosts.toml would disable $other." \
+        "If you accept that the CA's key can then impersonate Docker Hub, run: cp $ca $dir/tidepool.crt"
+    fi
+    return 1
+  done
+}
+
 # number prints an IPv4 address as a number; nothing for another text.
 number() { echo "$1" | awk -F. '/^[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+$/ { printf "%.0f", (($1 * 256 + $2) * 256 + $3) * 256 + $4 }'; }
 

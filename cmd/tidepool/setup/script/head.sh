@@ -9,6 +9,7 @@ esac
 # stop says why nothing is written, and problem why the client will not use what is.
 stop() { echo "$*" >&2; exit 1; }
 problem() { echo "$*" >&2; wrong=1; }
+warn() { echo "warning: $*" >&2; }
 
 # put FILE writes standard input to a file that is not there yet, or removes it again.
 put() {
@@ -16,6 +17,7 @@ put() {
   file=${home:-$etc}${1#"$etc"}
   if [ ! -e "$file" ]; then
     [ -z "$undo" ] || return 0
+    can_create "$file" || return 0
     mkdir -p "$(dirname "$file")"
     printf %s "${text%.}" >"$file"
     echo "$file: written"
@@ -29,6 +31,7 @@ put() {
     printf %s "${text%.}" | sed 's/^/    /'
   elif [ "$undo" ]; then
     rm "$file"
+    case $file in */hosts.toml) rmdir "${file%/*}" 2>/dev/null || : ;; esac # even an empty directory hides _default
     echo "$file: removed"
   else
     echo "$file: nothing to change"
@@ -38,3 +41,9 @@ put() {
 # A client may have functions of its own: locate finds out where its files are, and check whether it will use them.
 locate() { [ "$(uname)" != Darwin ] || stop "$client runs in a virtual machine here: run the line there"; }
 check() { :; }
+can_create() { :; }
+warn_of_logins() {
+  case $client in containerd | podman | crio)
+    warn "private images that $client pulls with its own credentials will get 403, unless their upstream has credentials or access: caller" ;;
+  esac
+}

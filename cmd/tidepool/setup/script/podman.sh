@@ -24,6 +24,19 @@ read_later() {
 check() {
   ours=${home:-$etc}/containers/registries.conf.d/tidepool.conf
   if sorts_by_name; then check_by_name; else check_by_directory; fi
+  check_signatures
+}
+
+# Signatures are looked up by the name that an image has at the mirror.
+check_signatures() {
+  dir=${HOME:-/root}/.config/containers/registries.d
+  [ -d "$dir" ] || dir=$etc/containers/registries.d
+  for registry in $registries; do
+    if grep -Eqs "^[[:space:]]+[\"']?${registry}[/:\"']" "$dir"/*.yaml && ! grep -Fqs "$host:$port/$registry" "$dir"/*.yaml; then
+      warn "the signatures of $registry may not be found: repeat its entries in $dir with the prefix $host:$port/." \
+        "GPG signatures need a name under the server's hosts: instead"
+    fi
+  done
 }
 
 check_by_directory() {

@@ -54,7 +54,7 @@ func TestClientsHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	if err := clientsHere(&text, setup.Installed(root), false); err != nil || !strings.Contains(text.String(), "containerd    10.0.0.1:5000  containerd does not read this: add config_path") {
+	if err := clientsHere(&text, setup.Installed(root), false); err != nil || !strings.Contains(text.String(), "containerd    10.0.0.1:5000  containerd does not read this: set config_path =") {
 		t.Errorf("%v:\n%s", err, &text)
 	}
 	text.Reset()

@@ -71,9 +71,21 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 		if err := a.misuse(t, f.Changed("root")); err != nil {
 			return cli.Misuse(err)
 		}
-		return a.run(cmd, t)
+		err := a.run(cmd, t)
+		if isInstalled := err == nil && (a.write || a.check); isInstalled && t.client == "docker" && a.root == "/" {
+			warnOfServer(cmd, t.client)
+		}
+		return err
 	}
 	return cmd
+}
+
+// warnOfServer prints the warnings about a client on this host that take a request to its server.
+func warnOfServer(cmd *cobra.Command, client string) {
+	_, found := doctor.Examination{Root: "/"}.Client(cmd.Context(), client)
+	if i := slices.IndexFunc(found, func(f doctor.Finding) bool { return f.Mild }); i >= 0 {
+		cli.Warn(cmd, []string{cli.Printable(found[i].Problem + ": " + found[i].Remedy)})
+	}
 }
 
 // setupAction says what to do with a client's configuration. It is printed if nothing else is chosen.
@@ -189,7 +201,9 @@ func checkOthers(cmd *cobra.Command, root, name string, nothing error) error {
 	leads, found := doctor.Examination{Root: root}.Client(cmd.Context(), name)
 	var problems []string
 	for _, f := range found {
-		problems = append(problems, cli.Printable(f.Problem))
+		if !f.Mild {
+			problems = append(problems, cli.Printable(f.Problem))
+		}
 	}
 	if len(problems) > 0 {
 		return errors.New(strings.Join(slices.Compact(problems), "\n"))

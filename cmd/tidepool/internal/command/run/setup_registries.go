@@ -133,6 +133,11 @@ func (t setupTarget) limits(to deploy.Server) (warnings []string) {
 				"for %s:\n  aliases: [{from: %q, to: %q}]", name, inside+"/**", name+"/**"))
 		}
 	}
+	onlyTidepool := t.noFallback || !t.fallback && slices.Contains([]string{"containerd", "nerdctl", "podman", "crio"}, t.client)
+	if onlyTidepool && len(to.Hosted) < len(to.Registries) {
+		warnings = append(warnings, fmt.Sprintf("private images that %s pulls with its own credentials will get 403, unless their upstream has "+
+			"credentials or access: caller. To keep pulling a registry directly, leave it out of --registry", t.client))
+	}
 	if t.client == "k3s" && len(to.Hosted) > 0 {
 		warnings = append(warnings, fmt.Sprintf("only tidepool has the images of %s. If it does not return an image, k3s contacts the host of that "+
 			"name and sends it the pod's credentials. To prevent that, add disable-default-registry-endpoint: true to /etc/rancher/k3s/config.yaml",

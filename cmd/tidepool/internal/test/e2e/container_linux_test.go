@@ -189,7 +189,7 @@ echo '{"insecure-registries": ["10.1.0.1:5000"]}' >/etc/docker/daemon.json
 start_docker
 fails build
 tidepool setup docker --write --address http://10.1.0.1:5000
-if dockerd --version | grep 'version 2[0-4]'; then fails tidepool setup docker --check; fi
+fails tidepool setup docker --check
 stop_docker
 start_docker
 tidepool setup docker --check

@@ -74,7 +74,7 @@ func TestLinesOnOtherMachines(t *testing.T) {
 		},
 		"containerd does not read the files": func(m *clientMachine) {
 			for text, says := range map[string]string{
-				strings.Replace(readsHosts, "/etc/containerd/certs.d", "", 1): "add config_path", `disabled_plugins = ["cri"]`: "disabled_plugins",
+				strings.Replace(readsHosts, "/etc/containerd/certs.d", "", 1): "set config_path =", `disabled_plugins = ["cri"]`: "disabled_plugins",
 				strings.Replace(readsHosts, "/etc/containerd/", "/opt/", 1): "config_path",
 			} {
 				m.write("etc/containerd/config.toml", text)
@@ -121,12 +121,14 @@ func TestLinesOnOtherMachines(t *testing.T) {
 			m.sh(pull, true, "schemaVersion")
 			m.sh(line("docker"), false, "only root")
 			m.write("home/.config/systemd/user/docker.service", "")
-			m.sh(line("docker"), true, "/home/.config/docker/daemon.json: written\nrootless docker reads it after: systemctl --user restart")
+			m.sh(line("docker"), true, "/home/.config/docker/daemon.json: written\n"+m.root+
+				"/home/.config/docker/certs.d/docker.io/hosts.toml: written\nrootless docker reads it after: systemctl --user restart")
 		},
 		"a Mac": func(m *clientMachine) {
 			m.pretend("uname", "Darwin")
 			m.pretend("sudo", "trusted")
-			m.sh(line("docker"), true, "/home/.docker/daemon.json: written\nDocker Desktop reads it")
+			m.sh(line("docker"), true, "/home/.docker/daemon.json: written\n"+m.root+
+				"/home/.docker/certs.d/docker.io/hosts.toml: written\nDocker Desktop reads it")
 			m.sh(line("podman"), false, "| podman machine ssh sudo sh")
 			m.sh(line("containerd"), false, "virtual machine")
 		},
