@@ -40,7 +40,7 @@ const allReferrers = 10_000
 // ContentsOf finds everything that belongs to an image. It reads manifests and lists, and no blobs.
 func ContentsOf(ctx context.Context, src content.Source, name content.Ref, platforms []Platform) (Contents, error) {
 	bodies := map[content.Digest][]byte{}
-	f := finder{name: name, platforms: platforms, most: allReferrers, everyTag: true, seen: map[content.Ref]bool{},
+	f := finder{name: name, platforms: platforms, most: allReferrers, seen: map[content.Ref]bool{},
 		needsList: func(content.Ref) bool { return true }}
 	f.open = func(ctx context.Context, ref content.Ref) (document, error) {
 		d, err := readDocument(ctx, src, ref)

@@ -18,7 +18,6 @@ type finder struct {
 	digest    content.Digest
 	platforms []Platform // to choose from an index; none: all
 	most      int        // referrers of one manifest
-	everyTag  bool       // ask for the signature tags of each manifest, not only of the image itself
 
 	open      func(ctx context.Context, ref content.Ref) (document, error)
 	stat      func(ctx context.Context, ref content.Ref) (cache.Found, error)

@@ -19,8 +19,8 @@ var cosignTags = []string{".sig", ".att", ".sbom"}
 // scan results that nobody deletes.
 const maxReferrers = 200
 
-// fetchReferrers fetches the referrers of all manifests of the image. It also fetches cosign's tags for the image
-// itself, or with everyTag for all of them.
+// fetchReferrers fetches the referrers and cosign's tags of every manifest that was fetched. Podman and skopeo verify a platform's
+// signature rather than that of the index.
 func (f *finder) fetchReferrers(ctx context.Context) error {
 	var manifests []content.Ref
 	for _, x := range f.parts {
@@ -29,11 +29,7 @@ func (f *finder) fetchReferrers(ctx context.Context) error {
 		}
 	}
 	if f.needsList(manifests[0].Referrers(manifests[0].Digest)) {
-		signed := manifests[:1]
-		if f.everyTag {
-			signed = manifests
-		}
-		for _, ref := range signed {
+		for _, ref := range manifests {
 			if err := f.cosign(ctx, ref.Digest); err != nil {
 				return err
 			}

@@ -335,6 +335,21 @@ func TestWarmReferrers(t *testing.T) {
 	})
 }
 
+func TestPinKeepsTheSignatureTagsOfItsPlatforms(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		img := o.PutImage(repo, "latest", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
+		tagOf := func(platform int) string { return "sha256-" + img.Variants[platform].Manifest.Digest.Hex() + ".sig" }
+		signature := o.PutImage(repo, tagOf(0), origintest.Spec{Seed: 9})
+		w := inBubble(t, o)
+		w.warms(admin.WarmOrder{Images: []string{"app"}, Platforms: []string{"linux/amd64"}, Pin: true})
+		reached(t, "the signature of another platform", o, 0, origintest.Ref(tagOf(1)))
+		o.When().Status(http.StatusServiceUnavailable)
+		time.Sleep(time.Hour)
+		w.pulls(tagOf(0), signature)
+	})
+}
+
 // TestPinned checks that a pinned image stays when other content is evicted. It must be served without its registry,
 // and after a restart without the metadata.
 func TestPinned(t *testing.T) {
