@@ -107,6 +107,11 @@ func (c *Cache) Route(ctx context.Context, places []Ref) content.Route {
 	return c.resolver.Route(ctx, places)
 }
 
+// SetImportRule sets the function that decides whether a route may skip offline places on its way to an imported image.
+func (w wiring) SetImportRule(rule func(ctx context.Context, skipped []Ref, place Ref) bool) {
+	w.resolver.ImportRule.Store(&rule)
+}
+
 // RouteList returns the hints of routes, for other members.
 func (c *Cache) RouteList() *KeyedList[*resolver.RouteHint] { return c.resolver.Routes() }
 

@@ -75,6 +75,9 @@ func (h *Handler) route(ctx context.Context, a *response, places []content.Ref) 
 	}
 	if h.Memory != nil {
 		route.Hints = h.Memory
+		if a.r.Header.Get(content.ImportHeader) != "" { // An import must see that a name is missing, so hide the method that finds stand-ins.
+			route.Hints = struct{ Memory }{h.Memory}
+		}
 		route.IsSure = func(place content.Ref) bool {
 			ctx, err := h.withTarget(ctx, a, place)
 			return err == nil && h.Memory.Sure(ctx, place)

@@ -56,7 +56,7 @@ func (p *pushHandler) copyPart(ctx context.Context, sources []content.Ref, part 
 	for _, source := range sources {
 		source.Kind, source.Digest = part.Kind, part.Digest
 		b, err := p.handler.Store.Open(ctx, source, content.Whole)
-		if content.IsAbsent(err) {
+		if content.IsAbsent(err) || errors.Is(err, content.ErrOffline) {
 			continue
 		}
 		if err != nil {

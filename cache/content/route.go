@@ -59,7 +59,7 @@ func (r Route) First(ctx context.Context, try func(Ref) error) (Ref, error) {
 		case r.IsMissing(place, err):
 			notFound = joinNotFound(notFound, place, err)
 		case IsUnreachable(err), req.DryRun != 0 && errors.Is(err, ErrNotHeld):
-			return r.bypass(i, err, try)
+			return r.bypass(ctx, i, err, try)
 		case place.Kind == KindBlob && errors.Is(err, ErrUnsigned): // a signature rule says so of any blob whose image it does not know
 			unsigned = cmp.Or(unsigned, err)
 		default:
@@ -90,11 +90,19 @@ func (r Route) DependsOnCaller(tag Ref) bool {
 	return r.Hints != nil && r.Hints.Hint(routeKey(tag)+personalSuffix) != ""
 }
 
-// bypass tries the places that have served the name instead of the unreachable one.
-func (r Route) bypass(down int, outage error, try func(Ref) error) (Ref, error) {
+// importFinder is an optional method of Hints. At an air-gapped site, no registry can ever say that it lacks a name, so imports decide.
+type importFinder interface {
+	ImportStandsIn(ctx context.Context, skipped []Ref, place Ref) bool
+}
+
+// bypass tries the places that have served the name instead of the unreachable one, and imports that stand in for it. It leaves no hint.
+func (r Route) bypass(ctx context.Context, down int, outage error, try func(Ref) error) (Ref, error) {
+	imports, knowsImports := r.Hints.(importFinder)
+	mayUseImports := knowsImports && (errors.Is(outage, ErrOffline) || inContext(ctx).DryRun != 0) // a dry run's errors are less specific
 	for i := down + 1; i < len(r.Places); i++ {
 		place := r.Places[i]
-		if !r.leadsTo(down, i) {
+		isAllowed := r.leadsTo(down, i) || mayUseImports && imports.ImportStandsIn(ctx, r.Places[down:i], place)
+		if !isAllowed {
 			continue
 		}
 		if err := try(place); !r.IsMissing(place, err) && !IsUnreachable(err) {

@@ -134,6 +134,12 @@ func (r *Resolver) Route(ctx context.Context, places []Ref) content.Route {
 	}
 }
 
+// ImportStandsIn tells a content.Route whether place may serve a name although the skipped places are offline.
+func (r *Resolver) ImportStandsIn(ctx context.Context, skipped []Ref, place Ref) bool {
+	rule := r.ImportRule.Load()
+	return rule != nil && (*rule)(ctx, skipped, place)
+}
+
 // IsKnownToExist implements cache.Cache.Sure.
 func (r *Resolver) IsKnownToExist(req Request) bool {
 	if req.Ref.Mutable() {

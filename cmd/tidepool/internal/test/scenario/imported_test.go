@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -94,5 +95,60 @@ func TestImportOfLists(t *testing.T) {
 				t.Errorf("%s", a.body)
 			}
 		})
+	}
+}
+
+const laterNames = `
+access: {open: true}
+aliases: [{from: "docker.io/bitnami/**", to: "docker.io/bitnamilegacy/**", when: missing}]
+upstreams:
+  private.test: {access: caller}
+  all: {type: virtual, of: [docker.io, ghcr.io, quay.io]}
+  personal: {type: virtual, of: [private.test, quay.io]}
+`
+
+func TestImportedLaterNameAnswersOnlyAtAnOfflineSite(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		cached := o.PutImage("bitnamilegacy/redis", "cached", origintest.Spec{})
+		w := inBubble(t, o, plan{file: laterNames})
+		w.by(t, "/v2/bitnamilegacy/redis", "cached", cached)
+		restart := func(file string) {
+			w.close()
+			w.plan.file = file
+			w.open()
+		}
+		restart(laterNames + "offline: true")
+		var image []byte
+		for name, later := range map[string]string{"docker.io/bitnami/redis": "docker.io/bitnamilegacy/redis", "all/team/app": "quay.io/team/app"} {
+			image = w.image(later, "1", "layer")
+			w.has(name+"/manifests/1", image)
+			w.has(name+"/manifests/"+content.Sum(image).String(), image)
+			w.has(name+"/blobs/"+content.Sum([]byte("layer")).String(), []byte("layer"))
+			w.admin("/api/v1/why?image="+name+":1").includes(t, later, content.Sum(image).String())
+			w.get("/v2/"+name+"/manifests/1", content.ImportHeader, "1").is(t, http.StatusNotFound)
+		}
+		w.get("/v2/bitnami/redis/manifests/cached").is(t, http.StatusNotFound)
+		if a := w.get("/v2/personal/team/app/manifests/1"); a.status == http.StatusOK {
+			t.Error("got the import, want no way past an upstream with access: caller")
+		}
+		w.manifest("all/team/app", "2", image).is(t, http.StatusCreated) // The client skips the layers that it has found.
+		w.has("all/team/app/manifests/1", w.image("docker.io/team/app", "1", "the earlier name wins"))
+
+		o.When().Status(http.StatusServiceUnavailable)
+		restart(laterNames)
+		w.get("/v2/bitnami/redis/manifests/1").is(t, http.StatusBadGateway)
+		w.registries().SetOffline("", true)
+		w.get("/v2/bitnami/redis/manifests/1").is(t, http.StatusNotFound)
+	})
+}
+
+func TestImportedLaterNameAnswersAtEveryMember(t *testing.T) {
+	testenv.Extended(t)
+	all := membersOf(t, origintest.New(), 3, laterNames+"offline: true")
+	image := all[0].image("docker.io/bitnamilegacy/redis", "1", "layer")
+	for _, member := range all {
+		member.has("bitnami/redis/manifests/1", image)
+		member.has("bitnami/redis/blobs/"+content.Sum([]byte("layer")).String(), []byte("layer"))
 	}
 }
