@@ -60,7 +60,9 @@ func (l *loader) checkVirtual(name string, u *Upstream) {
 func (l *loader) allowOnly(above string, allowed []string, why string) {
 	for _, key := range slices.Sorted(maps.Keys(l.origins)) {
 		part, ok := strings.CutPrefix(key, above+".")
-		if ok && !strings.ContainsAny(part, ".[") && !slices.Contains(allowed, part) {
+		isOtherUpstream := l.Upstreams[strings.TrimPrefix(key, "upstreams.")] != nil // such as quay.io beside quay
+		isOwnKey := ok && !strings.ContainsAny(part, ".[") && !isOtherUpstream
+		if isOwnKey && !slices.Contains(allowed, part) {
 			l.wrong(key, "%s", why)
 		}
 	}

@@ -2,6 +2,8 @@ package scenario
 
 import (
 	"net/http"
+	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -170,11 +172,24 @@ func TestAliasOfARegistry(t *testing.T) {
 
 // TestNameOfAProxyProject checks that clients can keep the names that they had at a proxy project of Harbor, as docs/moving.md says.
 func TestNameOfAProxyProject(t *testing.T) {
+	manual, err := os.ReadFile("../../../../../docs/moving.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recipe := regexp.MustCompile("upstreams:\n  hub:[^`]*").FindString(string(manual))
 	bubble(t, "hub", func(t *testing.T) {
 		registry := origintest.New()
 		img := registry.PutImage("library/nginx", "1", origintest.Spec{})
-		w := inBubble(t, registry, plan{file: `upstreams: {hub: {type: virtual, of: [docker.io]}}`})
+		w := inBubble(t, registry, plan{file: recipe, registries: map[string]string{"docker.io": "http://hub.test", "quay.io": "http://hub.test"}})
 		w.by(t, "/v2/hub/library/nginx", "1", img)
 		w.get("/v2/hub/nginx/manifests/1").brings(t, img.Top.Content)
+
+		// With override_path, containerd sends both the project and the registry. Namespaces with a project's name must keep working.
+		for project, ns := range map[string]string{"hub": "docker.io", "quay": "quay.io"} {
+			registry.Put(project+"/tool", "1", img)
+			for _, name := range []string{"library/nginx", project + "/tool", "tool"} {
+				w.get("/v2/"+project+"/"+name+"/manifests/1?ns="+ns).brings(t, img.Top.Content)
+			}
+		}
 	})
 }
