@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -37,7 +38,22 @@ func Convert(file string, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
+	if port := d.freePort(adminPort); port != adminPort {
+		d.Admin = fmt.Sprint("127.0.0.1:", port)
+		d.note("the admin listener and the web UI are at %s, because their usual port %d is taken", d.Admin, adminPort)
+	}
 	return d.write(file)
+}
+
+// adminPort is the admin listener's default port, which distribution's image uses for its debug listener.
+const adminPort = 5001
+
+// freePort returns the first port, starting at the given one, that no other listener has.
+func (d *document) freePort(port int) int {
+	for slices.ContainsFunc([]string{d.Listen, d.Metrics, oldAddress}, func(a string) bool { return strings.HasSuffix(a, fmt.Sprint(":", port)) }) {
+		port++
+	}
+	return port
 }
 
 // document is a configuration that is being written.
@@ -51,6 +67,7 @@ type document struct {
 // settings are those of tidepool's that others have too, in the order of the manual.
 type settings struct {
 	Listen  string `yaml:"listen,omitempty"`
+	Admin   string `yaml:"admin,omitempty"`
 	Metrics string `yaml:"metrics,omitempty"`
 	Access  struct {
 		TLSCert  string `yaml:"tls_cert,omitempty"`
@@ -114,10 +131,12 @@ func (d *document) write(file string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// upstream adds the registry at an address, and returns its name. Docker Hub has one name and many addresses.
+// upstream adds a registry and returns its name. The address is a location such as HOST/NAMESPACE, or the URL that precedes repository
+// names, such as https://HOST/PATH/v2/. Docker Hub has one name and many addresses.
 func (d *document) upstream(address string) (name string, err error) {
-	if !strings.Contains(address, "://") {
-		address = "https://" + address
+	isLocation := !strings.Contains(address, "://")
+	if isLocation {
+		address = "https://" + strings.Replace(address, "/", "/v2/", 1)
 	}
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || strings.ContainsAny(u.Host, "$ ") {
@@ -128,15 +147,18 @@ func (d *document) upstream(address string) (name string, err error) {
 	case "registry-1.docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com", "docker.io":
 		name, u.Scheme, u.Path = "docker.io", "https", ""
 	}
-	if d.Upstreams[name] == nil {
-		d.Upstreams[name] = new(registry)
+	var endpoints []string
+	if endpoint := u.Scheme + "://" + u.Host + strings.TrimSuffix(strings.TrimRight(u.Path, "/"), "/v2"); endpoint != "https://"+u.Host {
+		endpoints = []string{endpoint}
 	}
-	if path := strings.Trim(strings.TrimPrefix(u.Path, "/v2"), "/"); u.Scheme != "https" || path != "" {
-		base := u.Scheme + "://" + u.Host
-		if path != "" {
-			base += "/v2/" + path
-		}
-		d.Upstreams[name].Endpoints = []string{base}
+	for n := 2; !isLocation && d.Upstreams[name] != nil && !slices.Equal(d.Upstreams[name].Endpoints, endpoints); n++ {
+		name = fmt.Sprintf("path%d.%s", n, u.Host) // Nexus and Artifactory serve several registries on one host.
+	}
+	if len(endpoints) == 0 && name != u.Host && name != "docker.io" {
+		endpoints = []string{"https://" + u.Host}
+	}
+	if d.Upstreams[name] == nil {
+		d.Upstreams[name] = &registry{Endpoints: endpoints}
 	}
 	return name, nil
 }

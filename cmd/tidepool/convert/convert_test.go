@@ -129,6 +129,12 @@ func TestConvert(t *testing.T) {
 		}, nil},
 		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}, delete: {enabled: true}}",
 			map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, []string{"add hosts:"}},
+		{"debug.yml", "proxy: {remoteurl: https://r.corp}\nhttp: {debug: {addr: ':5001'}}",
+			map[string]string{"metrics": ":5001", "admin": "127.0.0.1:5003"}, []string{"the web UI are at 127.0.0.1:5003"}},
+		{"path.conf", "server { location /v2/ { proxy_pass https://r.corp/repository/docker/v2/; } }",
+			map[string]string{"upstreams.r.corp.endpoints[0]": "https://r.corp/repository/docker"}, nil},
+		{"paths.conf", "server { location /v2/a/ { proxy_pass https://r.corp/a/v2/; } location / { proxy_pass https://r.corp; } }", nil,
+			[]string{"locations have different registries"}},
 		{"realms.yml", "proxy: {remoteurl: https://r.corp, trustedrealms: ['https://auth.corp/']}",
 			map[string]string{"upstreams.r.corp.realm[0]": "https://auth.corp/"}, nil},
 		{"nginx.conf", nginx, map[string]string{

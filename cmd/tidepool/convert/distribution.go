@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -33,6 +34,9 @@ func (d *document) distribution(text []byte) error {
 		*to = cmp.Or(s.take(from), *to)
 	}
 	if remote != "" {
+		if u, err := url.Parse(remote); err == nil && u.Host != "" { // As in distribution, a last segment without a slash is dropped.
+			remote = u.ResolveReference(&url.URL{Path: "v2/"}).String()
+		}
 		name, err := d.upstream(remote)
 		if err != nil {
 			return fmt.Errorf("proxy.remoteurl: %w", err)

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -103,13 +104,14 @@ func (n *nginxConf) servers(all []config.IDirective) {
 			}
 		}
 		for _, y := range s.all {
-			if path := Arguments(y); y.GetName() != "location" || len(path) == 0 ||
+			path := Arguments(y)
+			if y.GetName() != "location" || len(path) == 0 ||
 				!strings.HasPrefix(strings.TrimLeft(path[len(path)-1], "^"), "/v2") && path[len(path)-1] != "/" {
 				continue
 			}
 			each([]config.IDirective{y}, func(z config.IDirective) bool {
 				if to := Arguments(z); s.upstream == "" && z.GetName() == "proxy_pass" && len(to) == 1 {
-					s.upstream, _ = n.d.upstream(n.resolve(to[0])) // others are not registries
+					s.upstream, _ = n.d.upstream(n.apiURL(path[len(path)-1], to[0])) // others are not registries
 				}
 				return true
 			})
@@ -131,14 +133,22 @@ func (n *nginxConf) expand(text string) string {
 	})
 }
 
-// resolve returns a URL with the names of variables and upstream blocks replaced.
-func (n *nginxConf) resolve(address string) string {
-	scheme, rest, _ := strings.Cut(n.expand(address), "://")
-	host, path, _ := strings.Cut(rest, "/")
-	if to := n.names[host]; to != "" {
-		host = to
+// apiURL returns the URL to which the proxy_pass of a location sends requests for /v2/, with variables and upstream blocks resolved.
+func (n *nginxConf) apiURL(location, target string) string {
+	target = strings.NewReplacer("$request_uri", "/v2/$", "$uri", "/v2/$").Replace(n.expand(target))
+	scheme, rest, _ := strings.Cut(target, "://")
+	host, path, hasPath := strings.Cut(rest, "/")
+	path, _, hasVariable := strings.Cut("/"+path, "$") // the variable holds the rest of the request
+	switch {                                           // nginx replaces the part of the request that the location matches with the path
+	case !hasPath:
+		path = "/v2/"
+	case hasVariable:
+	case strings.HasPrefix("/v2/", location):
+		path += "/v2/"[len(location):]
+	default:
+		path = strings.TrimSuffix(path, strings.TrimPrefix(location, "/v2/"))
 	}
-	return scheme + "://" + strings.TrimSuffix(host, ":443") + "/" + path
+	return scheme + "://" + strings.TrimSuffix(cmp.Or(n.names[host], host), ":443") + path
 }
 
 // value returns the first argument of a directive that is about the first server; "": there is none.
@@ -163,6 +173,8 @@ func (n *nginxConf) listen() {
 		address, tls = args[0], slices.Contains(args, "ssl")
 		if _, err := strconv.Atoi(address); err == nil {
 			address = ":" + address
+		} else if !strings.Contains(address, ":") || strings.HasSuffix(address, "]") {
+			address += ":80"
 		}
 	}
 	n.d.Listen = strings.Replace(address, "*:", ":", 1)

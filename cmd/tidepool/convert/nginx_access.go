@@ -138,7 +138,7 @@ func (a *nginxAccess) addressRule(x config.IDirective, address string) rule {
 }
 
 // nginxRoute is where a location of the API sends its requests, and with which credentials.
-type nginxRoute struct{ host, authorization string }
+type nginxRoute struct{ target, authorization string }
 
 func (a *nginxAccess) server(scope nginxScope, s nginxServer) {
 	if !s.listensAt(a.conf.d.Listen) {
@@ -161,14 +161,14 @@ func (a *nginxAccess) locations(outer nginxScope, block []config.IDirective, rou
 			continue
 		}
 		pattern, inner := args[len(args)-1], x.GetBlock().GetDirectives()
-		route := a.routeOf(inner)
+		route := a.routeOf(pattern, inner)
 		isExact := args[0] == "="
-		isInAPI := strings.HasPrefix(pattern, "/v2") || strings.HasPrefix(args[0], "~") || pattern == "/" && route.host != ""
+		isInAPI := strings.HasPrefix(pattern, "/v2") || strings.HasPrefix(args[0], "~") || pattern == "/" && route.target != ""
 		isNoImage := isExact && strings.Count(strings.TrimSuffix(pattern, "/"), "/") < 3 // such as /v2/ or /v2/_catalog
 		switch {
-		case strings.HasPrefix(pattern, "@"), route.host == "" && (!isInAPI || isNoImage):
+		case strings.HasPrefix(pattern, "@"), route.target == "" && (!isInAPI || isNoImage):
 			continue
-		case route.host == "":
+		case route.target == "":
 			a.reject(x)
 		case isInAPI && !isNoImage:
 			routes[route] = true
@@ -187,12 +187,12 @@ func (a *nginxAccess) locations(outer nginxScope, block []config.IDirective, rou
 	return hasWholeAPI
 }
 
-func (a *nginxAccess) routeOf(location []config.IDirective) (route nginxRoute) {
+func (a *nginxAccess) routeOf(pattern string, location []config.IDirective) (route nginxRoute) {
 	for _, x := range location {
 		switch args := Arguments(x); {
 		case x.GetName() == "proxy_pass" && len(args) == 1:
-			_, rest, _ := strings.Cut(a.conf.resolve(args[0]), "://")
-			route.host = cmp.Or(strings.Split(rest, "/")[0], args[0])
+			_, route.target, _ = strings.Cut(strings.TrimSuffix(a.conf.apiURL(pattern, args[0]), "v2/"), "://")
+			route.target = cmp.Or(strings.Trim(route.target, "/"), args[0])
 		case x.GetName() == "proxy_set_header" && len(args) == 2 && strings.EqualFold(args[0], "Authorization"):
 			route.authorization = args[1]
 		}

@@ -112,7 +112,7 @@ func (d *document) hosted(host string) {
 	d.Upstreams[old] = &registry{Endpoints: []string{"http://" + oldAddress}}
 	d.Upstreams[both] = &registry{Type: "virtual", Of: []string{name, old}}
 	d.note("distribution continues to serve the old images to tidepool: set its http.addr to %s and storage.redirect.disable to true, and remove "+
-		"its auth, http.tls and http.host", oldAddress)
+		"its auth, http.debug, http.tls and http.host", oldAddress)
 	d.note("new images are pushed under the same names, and stored by tidepool; copy the old ones at any time, as docs/moving.md describes; then "+
 		"replace %s by %s, and remove both it and %s from upstreams", both, name, old)
 	if name == unnamed {
