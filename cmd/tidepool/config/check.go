@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -101,21 +103,33 @@ func (l *loader) checkServers() {
 	if l.Listen == Off {
 		l.wrong("listen", "a server must listen somewhere")
 	}
-	if collide(l.Admin, l.Listen) {
+	if l.collide(l.Admin, l.Listen) {
 		l.wrong("admin", "%s is the clients' listener: choose another port", l.Admin)
 	}
-	if collide(l.Metrics, l.Listen) {
+	if l.collide(l.Metrics, l.Listen) {
 		l.wrong("metrics", "%s is the clients' listener: choose another port", l.Metrics)
 	}
-	if collide(l.Metrics, l.Admin) {
+	if l.collide(l.Metrics, l.Admin) {
 		l.wrong("metrics", "%s is the admin listener, which serves /metrics too: choose another port, or off", l.Metrics)
 	}
 }
 
 // collide reports whether two listeners cannot both be opened. With port 0 each gets a free port.
-func collide(a, b Address) bool {
-	return a == b && a != Off && !strings.HasSuffix(string(a), ":0")
+func (l *loader) collide(a, b Address) bool {
+	hostA, portA, err := net.SplitHostPort(strings.Replace(string(a), "localhost:", "127.0.0.1:", 1))
+	hostB, portB, _ := net.SplitHostPort(strings.Replace(string(b), "localhost:", "127.0.0.1:", 1))
+	switch {
+	case err != nil || portA != portB || portA == "0":
+		return false
+	case l.isClient: // It sees the defaults in place of the server's flags.
+		return a == b
+	case runtime.GOOS == "linux":
+		return hostA == hostB || isWildcard(hostA) || isWildcard(hostB)
+	}
+	return hostA == hostB || isWildcard(hostA) && isWildcard(hostB) // macOS and BSD let a specific address share a wildcard's port
 }
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func (l *loader) checkStore() {
 	if l.Data == "" {

@@ -142,12 +142,12 @@ func (l *loader) checkClusterAddresses() {
 		of      string
 	}{{l.Listen, "the clients' listener"}, {l.Admin, "the admin listener"}, {l.Metrics, "the listener for monitoring"}} {
 		for key, address := range map[string]Address{"bind": c.Bind, "peer_listen": c.PeerListen} {
-			if collide(address, other.address) {
+			if l.collide(address, other.address) {
 				l.wrong("cluster."+key, "%s is %s: choose another port", address, other.of)
 			}
 		}
 	}
-	if collide(c.PeerListen, c.Bind) {
+	if l.collide(c.PeerListen, c.Bind) {
 		l.wrong("cluster.peer_listen", "%s is the address for gossip (cluster.bind): choose another port", c.PeerListen)
 	}
 	elsewhere := func(join string) bool {

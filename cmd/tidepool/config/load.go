@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/configmode"
 )
 
 // Origin is where a value was set. The zero Origin is the default.
@@ -69,8 +70,6 @@ type Inputs struct {
 	Flags map[string][]string // the flags that were given, without dashes, and their values
 	Env   []string            // as os.Environ has it
 	Stdin io.Reader
-
-	ForClient bool // the command runs no server, so it does not need a data directory
 }
 
 // Loaded is a configuration with the origins of its values.
@@ -92,6 +91,7 @@ const (
 // Load reads and checks the configuration. The error is Faults; Loaded then has only Warnings, File and Missing.
 func Load(in Inputs) (Loaded, error) {
 	l := loader{env: environment(in.Env), Loaded: Loaded{Config: Default(), origins: map[string]Origin{}}}
+	_, l.isClient = in.Flags[configmode.Client]
 	whole := l.readFile(in)
 	l.readEnv()
 	l.readFlags(in.Flags)
@@ -102,7 +102,7 @@ func Load(in Inputs) (Loaded, error) {
 	if whole {
 		l.complete()
 		l.check()
-		if l.Data != "" || !in.ForClient {
+		if l.Data != "" || !l.isClient {
 			l.checkStore()
 		}
 		l.warnFiles()
@@ -131,6 +131,8 @@ type loader struct {
 	faults  Faults
 	bad     []string // the keys whose values could not be read
 	missing int      // how many faults are files that do not exist
+
+	isClient bool // see configmode.Client
 }
 
 func (l *loader) fault(at Origin, format string, args ...any) {
