@@ -163,7 +163,7 @@ func Exists(ctx context.Context, src content.Source, ref content.Ref) bool {
 }
 
 // CarryOut deletes what the plan has.
-func (p *Deletions) CarryOut(ctx context.Context, src *upstream.Registries) {
+func (p *Deletions) CarryOut(ctx context.Context, src *Client) {
 	var refused []*Deletion
 	for i := range p.Images {
 		x := &p.Images[i]
@@ -190,7 +190,7 @@ func (p *Deletions) CarryOut(ctx context.Context, src *upstream.Registries) {
 	}
 }
 
-func (x *Deletion) deleteTags(ctx context.Context, src *upstream.Registries) error {
+func (x *Deletion) deleteTags(ctx context.Context, src *Client) error {
 	for _, tag := range x.Tags {
 		if err := src.DeleteManifest(ctx, x.Ref.Tagged(tag)); err != nil {
 			return err

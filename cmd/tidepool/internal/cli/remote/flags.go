@@ -27,6 +27,7 @@ type Flags struct {
 	certFile     string // of this client
 	keyFile      string
 	dockerConfig string
+	cmd          *cobra.Command // for warnings
 	Load         func() (config.Loaded, error)
 	Inspects     bool // the command only looks at images
 
@@ -36,12 +37,12 @@ type Flags struct {
 	isFollowed   bool // address is the one that the admin listener has given
 }
 
-// FromUpstreams is the value of --from for the registries of the configuration.
+// FromUpstreams is the value of --from for contacting the registries directly.
 const FromUpstreams = "upstreams"
 
 // AddFlags adds the flags, and those of some settings.
 func AddFlags(cmd *cobra.Command, flag, usage string, more ...string) *Flags {
-	r := &Flags{Flag: flag, Load: cli.ConfigFlags(cmd, append(more, "listen")...)}
+	r := &Flags{Flag: flag, cmd: cmd, Load: cli.ConfigFlags(cmd, append(more, "listen")...)}
 	cmd.Flags().StringVar(&r.Address, flag, "", usage)
 	cmd.Flags().StringVar(&r.caFile, "ca-file", "", "PEM `FILE` of additional CA certificates to trust")
 	cmd.Flags().StringVar(&r.certFile, "cert-file", "", "PEM `FILE` of a client certificate, if the registry requires mutual TLS (mTLS)")
@@ -57,11 +58,10 @@ var clientTimeouts = upstream.Timeouts{Headers: 10 * time.Minute, Stall: 2 * tim
 
 // Open returns the client for images of these registries. All of them are asked for at one address, under their full
 // names. With push the client may write.
-func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*upstream.Registries, error) {
+func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*Client, error) {
 	o := upstream.Options{ID: "tidepool-" + r.Flag, Version: cli.Build().Version, NoProxy: true, Import: push, Timeouts: clientTimeouts, Hold: time.Hour}
 	if r.Address == FromUpstreams && !push {
-		o.AnyUpstream = cfg.AnyUpstream
-		return upstream.New(cfg.RegistryConfigs(), o)
+		return r.openUpstreams(cfg, registries, o)
 	}
 	o.Inspect = r.Inspects
 	base, err := r.base(cfg)
@@ -82,7 +82,11 @@ func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*upstre
 			all[len(all)-1].DockerConfig = ""
 		}
 	}
-	return upstream.New(all, o)
+	src, err := upstream.New(all, o)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{Registries: src}, nil
 }
 
 // base returns the URL before the registries' names.

@@ -11,7 +11,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // Choice is what one text stands for.
@@ -25,7 +24,7 @@ type Choice struct {
 
 // Find returns the client for the registry that has the images, and the images that the texts stand for. Of the tags that a range or a
 // pattern matches it returns the newest, or all if that is 0. With push the client may write.
-func (r *Flags) Find(ctx context.Context, cfg config.Loaded, texts []string, newest int, push bool) (src *upstream.Registries,
+func (r *Flags) Find(ctx context.Context, cfg config.Loaded, texts []string, newest int, push bool) (src *Client,
 	refs []content.Ref, err error) {
 	src, all, err := r.FindEach(ctx, cfg, texts, newest, push)
 	for _, c := range all {
@@ -40,7 +39,7 @@ func (r *Flags) Find(ctx context.Context, cfg config.Loaded, texts []string, new
 
 // FindEach is find with a result for each text.
 func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string, newest int,
-	push bool) (*upstream.Registries, []Choice, error) {
+	push bool) (*Client, []Choice, error) {
 	name := r.imageNames(ctx, cfg)
 	var all []Choice
 	var registries []string
@@ -72,7 +71,7 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 // imageNames returns the function that finds the registry and the repository of a name. A server that is named decides that itself.
 func (r *Flags) imageNames(ctx context.Context, cfg config.Loaded) func(name string) (registry, repo string, err error) {
 	names := cfg.Config
-	names.AnyUpstream = names.AnyUpstream || r.Address != FromUpstreams // the registry that is asked knows which it has
+	names.AnyUpstream = allowsAnyRegistry(cfg) || r.Address != FromUpstreams // the registry that is asked knows which it has
 	here, tells := server.ImageName(names), r.Address != ""
 	return func(name string) (registry, repo string, err error) {
 		if first, _, more := strings.Cut(name, "/"); !tells || more && cli.RegistryHost.MatchString(first) {

@@ -86,7 +86,7 @@ The exit code is 3 if an image was left out or a registry lacks part of one, and
 	x := &exporting{}
 	x.registry = remote.AddFlags(cmd, "from", "`URL` of the tidepool instance or registry that serves the "+
 		"images under their full names, or "+remote.FromUpstreams+
-		" to use the configured upstreams directly (default: the local server)", "admin")
+		" to contact the registries directly (default: the local server)", "admin")
 	x.registry.AddAdminFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&x.out.File, "out", "o", "", "`FILE` to write; - is standard output")

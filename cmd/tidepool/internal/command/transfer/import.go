@@ -19,7 +19,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/restore"
-	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // importing is a run of tidepool import.
@@ -46,7 +45,7 @@ type importing struct {
 	backups    []*restore.Backup // among the archives
 	lists      *airgap.Import
 	importer   *bundle.Importer
-	to         *upstream.Registries // has the images of the archives, and those of earlier lists
+	to         *remote.Client // has the images of the archives, and those of earlier lists
 }
 
 func importCmd() *cobra.Command {

@@ -31,6 +31,7 @@ var withoutSuite = map[string]string{
 	"buckets.unlessDenied":  "it passes each call on to one of the others",
 	"buckets.withFallbacks": "it passes each call on to one of the others",
 	"bundle.withoutFailed":  "it passes each call on to one of the others",
+	"remote.Client":         "it passes each call on to one of the others",
 	"restore.Admin":         "it reads only stored content by digest, for a backup",
 	"fetch.Fetcher":         "it passes each call on to one of the others",
 	"transfer.ownImage":     "it passes each call on to one of the others",

@@ -1,0 +1,101 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
+)
+
+// allowsAnyRegistry reports whether a command may contact registries that are not configured. Unlike a server, it may by default.
+func allowsAnyRegistry(cfg config.Loaded) bool {
+	return cfg.AnyUpstream || cfg.WellKnown && cfg.Origin("any_upstream") == config.Origin{}
+}
+
+// openUpstreams returns a client for the registries themselves. Those without configured credentials use Docker's, which are looked up by
+// each endpoint's own host, so that a mirror never gets those of its registry.
+func (r *Flags) openUpstreams(cfg config.Loaded, names []string, o upstream.Options) (_ *Client, err error) {
+	all := cfg.RegistryConfigs()
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		isAllowed := cfg.AnyUpstream || allowsAnyRegistry(cfg) && !slices.Contains(cfg.Aliased(), name)
+		if cfg.Upstreams[name] == nil && isAllowed {
+			all = append(all, upstream.Config{Name: name, CAFile: r.caFile})
+		}
+	}
+	c := &Client{usesDocker: map[string]bool{}}
+	if c.withoutDocker, err = upstream.New(all, o); err != nil {
+		return nil, err
+	}
+	file := r.logins()
+	for i, one := range all {
+		if file != "" && slices.Contains(names, one.Name) && mayUseDocker(cfg.Upstreams[one.Name]) {
+			all[i].DockerConfig = file
+			all[i].Guests = 0 // With access: caller, the caller is this user.
+			c.usesDocker[one.Name] = true
+		}
+	}
+	if c.Registries, err = upstream.New(all, o); err == nil {
+		return c, nil
+	}
+	if r.dockerConfig != "" {
+		return nil, errors.Join(err, c.withoutDocker.Close())
+	}
+	cli.Warn(r.cmd, []string{"continuing without Docker's credentials: " + err.Error()})
+	return &Client{Registries: c.withoutDocker}, nil
+}
+
+// mayUseDocker reports whether an upstream, if it is configured, has no credentials of its own and would not expose Docker's.
+func mayUseDocker(u *config.Upstream) bool {
+	if u == nil {
+		return true
+	}
+	isExposed := !u.CleartextLogin && slices.ContainsFunc(u.Endpoints, func(e config.Endpoint) bool {
+		return e.Scheme == "http" && config.Address(net.JoinHostPort((*url.URL)(&e).Hostname(), "80")).Public()
+	})
+	return len(u.Credentials) == 0 && u.DockerConfig == "" && !isExposed
+}
+
+// Client is a command's registry client. If Docker's credentials for an upstream are stale or unavailable, it still reads public images.
+type Client struct {
+	*upstream.Registries
+	withoutDocker *upstream.Registries
+	usesDocker    map[string]bool // by registry
+}
+
+// Resolve implements content.Source.
+func (c *Client) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	return c.read(ref, func(from content.Source) (content.Answer, error) { return from.Resolve(ctx, ref, want) })
+}
+
+// Open implements content.Source.
+func (c *Client) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	return c.read(ref, func(from content.Source) (content.Answer, error) { return from.Open(ctx, ref, want) })
+}
+
+func (c *Client) read(ref content.Ref, request func(content.Source) (content.Answer, error)) (content.Answer, error) {
+	a, err := request(c.Registries)
+	isRejected := errors.Is(err, content.ErrRefusing) || errors.Is(err, content.ErrDenied) && !errors.Is(err, content.ErrWithheld)
+	if !c.usesDocker[ref.Registry] || !isRejected {
+		return a, err
+	}
+	a, anonymousErr := request(c.withoutDocker)
+	if anonymousErr != nil && anonymousErr.Error() != err.Error() {
+		return a, fmt.Errorf("%w; if the image is private, run docker login again: %v", anonymousErr, err)
+	}
+	return a, anonymousErr
+}
+
+// Close closes all connections.
+func (c *Client) Close() error {
+	if c.withoutDocker != nil {
+		defer c.withoutDocker.Close()
+	}
+	return c.Registries.Close()
+}
