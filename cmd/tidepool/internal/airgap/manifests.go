@@ -1,7 +1,9 @@
 package airgap
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -141,4 +143,36 @@ func (x *Import) servedPlatforms(ctx context.Context, name string, d content.Dig
 	}
 	found, err := lookUp(ctx, x.At, entries)
 	return platformsOf(index, func(entry content.Descriptor) bool { return !found[digestName(name, entry.Digest)].IsZero() }), err
+}
+
+// droppedPlatforms returns the platforms that a tag loses when an offer replaces its current image. An image without an index, as docker
+// save writes it, names its platform in its config. The result is only a warning, so a config that cannot be read is ignored.
+func (x *Import) droppedPlatforms(ctx context.Context, o *offer, current content.Ref, served []string) []string {
+	offered := o.platforms
+	if m, _ := x.manifests.read(o.digest); !m.Config.Digest.IsZero() {
+		if config := o.sources[0].archive.Object(m.Config.Digest); config != nil {
+			offered = platformIn(config)
+		}
+	}
+	if len(offered) == 0 {
+		return nil
+	}
+	if len(served) == 0 {
+		if m, _ := x.manifestAt(ctx, current); !m.Config.Digest.IsZero() {
+			_, config, _ := content.ReadAll(ctx, x.At, current.Blob(m.Config.Digest), content.MaxManifest)
+			served = platformIn(bytes.NewReader(config))
+		}
+	}
+	return slices.DeleteFunc(without(served, offered), func(old string) bool { // Configs often omit the variant, as in linux/arm64/v8.
+		return slices.ContainsFunc(offered, func(p string) bool { return p == old+"/v8" || old == p+"/v8" })
+	})
+}
+
+// platformIn returns the platform in an image's config, if there is one.
+func platformIn(config io.Reader) []string {
+	var p content.Platform
+	if json.NewDecoder(io.LimitReader(config, content.MaxManifest)).Decode(&p) != nil || p.Architecture == "" {
+		return nil
+	}
+	return []string{content.OneLine(p.String())}
 }

@@ -160,8 +160,8 @@ func (x *Import) choose(ctx context.Context, c *contest) (tries []*try, err erro
 			t.as, t.isHeldBack = digestName(c.name, o.digest), true
 			tries = append(tries, t)
 		default:
-			if o.digest != c.current && len(o.platforms) > 0 {
-				t.dropped = without(served, o.platforms)
+			if o.digest != c.current && !c.current.IsZero() {
+				t.dropped = x.droppedPlatforms(ctx, o, refOf(c.name).At(c.current), served)
 			}
 			return append(tries, t), nil
 		}

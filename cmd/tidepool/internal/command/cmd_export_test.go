@@ -146,6 +146,24 @@ func TestImportOfLocalBuild(t *testing.T) {
 	}
 }
 
+func TestImportReportsThatDockerSaveReplacesAnotherPlatform(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	site := running(t, origintest.Serve(t, origintest.New()).URL, "offline: true\n")
+	for i, step := range []struct{ architecture, variant, dropped string }{
+		{"amd64", "", ""}, {"amd64", "", ""}, {"arm64", "v8", "linux/amd64"}, {"arm64", "", ""},
+	} {
+		archive := directoryWith(t, map[string]string{
+			"manifest.json": `[{"Config":"c","RepoTags":["app:1"],"Layers":[]}]`,
+			"c": fmt.Sprintf(`{"os":"linux","architecture":%q,"variant":%q,"author":"%d","rootfs":{"diff_ids":[]}}`,
+				step.architecture, step.variant, i),
+		})
+		code, out, errs := typed(t, "import", "--to", "http://"+site.Addr.String(), archive)
+		if warns := strings.Contains(out+errs, "it has no "+step.dropped); code != 0 || warns != (step.dropped != "") {
+			t.Errorf("import %d: got exit code %d and %s%s, want the dropped platform %q", i, code, out, errs, step.dropped)
+		}
+	}
+}
+
 func TestCarryMisasked(t *testing.T) {
 	for _, line := range [][]string{
 		{"export"}, {"export", "app:1"}, {"export", "-o", "x.tar"}, {"export", "-o", "x.tar", "app:1", "--part-size", "7"},

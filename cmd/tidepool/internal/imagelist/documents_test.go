@@ -41,9 +41,11 @@ func TestImagesOfOperatorsChartsAndCompose(t *testing.T) {
 		"a default of Compose":    {`services: {a: {image: "acme/app:${V:-release}"}}`, "acme/app:release", "is read as acme/app:release"},
 		"prose":                   {"a:\n  description: For example, quay.io/a/b:1.", "", "-:2: quay.io/a/b:1 is skipped: it looks like an image"},
 		"prose about a taken one": {`a: {description: "see quay.io/a/b:1", image: "quay.io/a/b:1"}`, "quay.io/a/b:1", ""},
-		"a label":                 {`{apiVersion: v1, metadata: {labels: {image: Web}}, spec: {image: "a:1"}}`, "docker.io/a:1", ""},
-		"a taint":                 {`a: {image: "a:1", args: ["--taint=nvidia.com/gpu:NoSchedule"]}`, "a:1", ""},
-		"a list with bullets":     {"- ghcr.io/a/b:1\n- redis:7", "ghcr.io/a/b:1 redis:7", ""},
+		"untagged in a ConfigMap": {"data:\n  pod.yaml: |\n    image: docker.io/library/busybox\n    image: a:1\n", "a:1",
+			"-:3: docker.io/library/busybox is skipped: it has no tag"},
+		"a label":             {`{apiVersion: v1, metadata: {labels: {image: Web}}, spec: {image: "a:1"}}`, "docker.io/a:1", ""},
+		"a taint":             {`a: {image: "a:1", args: ["--taint=nvidia.com/gpu:NoSchedule"]}`, "a:1", ""},
+		"a list with bullets": {"- ghcr.io/a/b:1\n- redis:7", "ghcr.io/a/b:1 redis:7", ""},
 	} {
 		l := listOf(t, c.text)
 		got := strings.Join(l.AsRunning(), " ")

@@ -184,12 +184,16 @@ func mayNameImage(n *yaml.Node, key string) bool {
 	return strings.HasSuffix(key, "image") || key == "images"
 }
 
-// inText takes the values behind image: in a text that begins at a line, as far as isImage accepts them.
+const needsTag = "it has no tag here; add it to the command line with the tag that is used"
+
+// inText takes the values behind image: in a text that begins at a line, as far as isImage accepts them. It reports untagged names.
 func (s *imageSearch) inText(line int, text string, isImage func(string) bool) {
 	for one := range strings.Lines(text) {
 		one, _, _ = strings.Cut(one, " #")
 		if m := imageKey.FindStringSubmatch(one); m != nil && isImage(unquoted(m[1])) {
 			s.take(line, unquoted(m[1]))
+		} else if m != nil && untaggedImage.MatchString(unquoted(m[1])) {
+			s.suspect(line, unquoted(m[1]), needsTag)
 		}
 		line++
 	}
@@ -236,7 +240,7 @@ func (s *imageSearch) setting(line int, name, value string) {
 	case isComplete(value), taggedImage.MatchString(value) && (isImage || versionedImage.MatchString(value)):
 		s.take(line, value)
 	case isImage && untaggedImage.MatchString(value) && s.inKubernetes: // operators often choose the tag themselves
-		s.suspect(line, value, "it has no tag here; add it to the command line with the tag that is used")
+		s.suspect(line, value, needsTag)
 	case isImage && untaggedImage.MatchString(value):
 		s.addDoubtful(line, value, "it has no tag here: specify the image with the tag that is used")
 	}
