@@ -2,18 +2,16 @@ package run
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
@@ -28,8 +26,8 @@ func demoCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Show what tidepool saves, with a registry and clients on this machine",
-		Long: `Start a registry with generated images and a tidepool in front of it, both on free ports of this machine, and pull: cold,
-warm, with 20 clients at once, and after the registry has stopped. Every byte is verified, and all files are removed.
+		Long: `Start a local registry behind a simulated network link, and compare pulls without and with the cache: a first pull, a repeat, 20 clients
+at once, and a registry outage. It takes about 20 seconds. Every figure is measured, every digest is verified, and all files are removed.
 
 With --serve, keep running with sample data instead, and print the address of the web UI. No real registry is contacted.`,
 		Example: "  tidepool demo\n  tidepool demo --serve",
@@ -41,8 +39,11 @@ With --serve, keep running with sample data instead, and print the address of th
 		if *keepServing {
 			return serveDemo(cmd.Context(), cmd.OutOrStdout(), *asJSON)
 		}
-		rows, err := demo(cmd.Context(), cmd.ErrOrStderr())
-		if err := errors.Join(err, printDemo(cmd.OutOrStdout(), rows, *asJSON)); err != nil {
+		result, err := demo(cmd.Context(), cmd.ErrOrStderr(), demoImageSize)
+		if err == nil || *asJSON {
+			err = errors.Join(err, result.print(cmd.OutOrStdout(), *asJSON))
+		}
+		if err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
 		return nil
@@ -51,137 +52,125 @@ With --serve, keep running with sample data instead, and print the address of th
 }
 
 const (
-	// demoPace is the bytes a second of each connection to the demo's registry.
-	demoPace = 50 << 20
+	// demoLinkMbits is the speed of the registry's link. The image crosses it 24 times, which takes 20 seconds.
+	demoLinkMbits = 100
+	demoImageSize = 10 << 20
 	// demoClients is the number of clients that pull at once.
 	demoClients = 20
 	// demoDisk is enough for both images twice, and less than a small /tmp in memory.
 	demoDisk = "256MiB"
 )
 
-// demoRow is the result of one part of the demo.
-type demoRow struct {
-	Act       string  `json:"act"`
-	Clients   int     `json:"clients"`
-	Upstream  int64   `json:"upstream_bytes"`    // that the registry sent
-	Requests  int     `json:"upstream_requests"` // that it was asked
-	Served    int64   `json:"served_bytes"`      // that the clients received and verified
-	FirstByte float64 `json:"first_byte_s"`      // of the first blob, the slowest client's
-	Took      float64 `json:"took_s"`            // until the last client had all
+// demoActs are the situations that the demo compares.
+var demoActs = []demoAct{
+	{name: "cold pull", title: "First pull", clients: 1, tag: "1.0"},
+	{name: "warm pull", title: "Repeat pull", clients: 1, tag: "1.0"},
+	{name: "20 clients at once, cold", title: "New image, 20 clients", clients: demoClients, tag: "1.1"},
+	{name: "20 clients, registry stopped", title: "Outage, 20 clients", clients: demoClients, tag: "1.1", isOutage: true},
 }
 
-// stage has the servers of the demo.
+type demoAct struct {
+	name     string // in JSON, so it must not change
+	title    string
+	clients  int
+	tag      string
+	isOutage bool
+}
+
+// stage has the demo's registry and its images.
 type stage struct {
 	registry *origintest.Origin
-	pool     *server.Server
+	images   map[string]*origintest.Image // by tag
 	bars     *cli.Bars
-	rows     []demoRow
 }
 
-// demo runs the four parts. It returns the finished ones if one fails.
-func demo(ctx context.Context, progress io.Writer) ([]demoRow, error) {
+// demo runs each act without and with the cache. If one fails, it returns the results so far.
+func demo(ctx context.Context, progress io.Writer, imageSize int64) (result demoResult, err error) {
+	result = demoResult{Schema: 1, LinkMbits: demoLinkMbits}
 	dir, err := os.MkdirTemp("", "tidepool-demo-")
 	if err != nil {
-		return nil, err
+		return result, err
 	}
 	defer os.RemoveAll(dir) // of our own making; what cannot be removed is small
-	s := &stage{registry: origintest.New(), bars: cli.NewBars(progress)}
-	s.bars.Say("making two images for two platforms each")
-	one := s.registry.PutImage("library/shop", "1.0", demoSpec(1))
-	two := s.registry.PutImage("library/shop", "1.1", demoSpec(2))
-	s.registry.Pace(demoPace)
+	s := &stage{registry: origintest.New(), images: map[string]*origintest.Image{}, bars: cli.NewBars(progress)}
+	defer s.bars.All.Wait()
+	fmt.Fprint(progress, "Comparing pulls without and with tidepool. This takes about 20 seconds.\n\n")
+	for i, tag := range []string{"1.0", "1.1"} {
+		s.images[tag] = s.registry.PutImage("library/shop", tag, demoSpec(uint64(i+1), imageSize))
+	}
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, err
+		return result, err
 	}
 	registry := s.registry.Server()
 	defer registry.Close()
-	go func() { _ = registry.Serve(l) }() // if it fails, so do the pulls
-	url := "http://" + l.Addr().String()
-	if s.pool, err = demoPool(ctx, dir, url); err != nil {
-		return nil, err
+	go func() { _ = registry.Serve(newSharedLink(l, demoLinkMbits)) }() // if it fails, so do the pulls
+	pool, err := demoPool(ctx, dir, "http://"+l.Addr().String())
+	if err != nil {
+		return result, err
 	}
-	s.bars.Say("a registry serves at %s, a tidepool before it at %s", url, s.pool.Addr)
+	defer func() { err = errors.Join(err, pool.Stop(context.WithoutCancel(ctx))) }()
 
-	err = s.play(ctx, one, two, registry.Close)
-	return s.rows, errors.Join(err, s.pool.Stop(context.WithoutCancel(ctx)))
-}
-
-func (s *stage) play(ctx context.Context, one, two *origintest.Image, stopRegistry func() error) error {
-	acts := []struct {
-		name    string
-		clients int
-		tag     string
-		image   *origintest.Image
-		before  func() error
-	}{
-		{"cold pull", 1, "1.0", one, nil},
-		{"warm pull", 1, "1.0", one, nil},
-		{"20 clients at once, cold", demoClients, "1.1", two, nil},
-		{"20 clients, registry stopped", demoClients, "1.1", two, stopRegistry},
-	}
-	for _, act := range acts {
-		if act.before != nil {
-			if err := act.before(); err != nil {
-				return err
-			}
+	for _, act := range demoActs {
+		if act.isOutage {
+			_ = registry.Close() // the control shows whether it is down
 		}
-		if err := s.act(ctx, act.name, act.clients, act.tag, act.image); err != nil {
-			return fmt.Errorf("%s: %w", act.name, err)
+		control, err := s.measure(ctx, act, "without tidepool", l.Addr())
+		result.Controls = append(result.Controls, control)
+		if err != nil && !act.isOutage {
+			return result, err
+		}
+		cached, err := s.measure(ctx, act, "with tidepool", pool.Addr)
+		result.Acts = append(result.Acts, cached)
+		if err != nil {
+			return result, err
 		}
 	}
-	return nil
+	return result, nil
 }
 
-// act has clients pull an image at the same time, and records the cost.
-func (s *stage) act(ctx context.Context, name string, clients int, tag string, img *origintest.Image) error {
+// measure has an act's clients pull from a server at the same time. The error is that of one of the clients that failed.
+func (s *stage) measure(ctx context.Context, act demoAct, how string, from net.Addr) (row demoRow, failure error) {
 	s.registry.Forget()
-	bar := s.bars.Add(name, int64(clients)*img.Size())
+	img := s.images[act.tag]
+	bar := s.bars.Add(act.title+", "+how, 0) // A bar that starts with a total stays on the screen when it is full.
+	bar.SetTotal(int64(act.clients)*img.Size(), false)
+	defer cli.RemoveBar(bar)
+	client := puller{base: "http://" + from.String() + "/v2/library/shop", received: bar.IncrBy,
+		header: http.Header{"Accept": {img.Top.MediaType, img.Variants[0].Manifest.MediaType}}}
 	began := time.Now()
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	var errs []error
-	row := demoRow{Act: name, Clients: clients}
-	for range clients {
+	row = demoRow{Act: act.name, Clients: act.clients}
+	for range act.clients {
 		all.Go(func() {
-			first, err := puller{base: "http://" + s.pool.Addr.String() + "/v2/shop", received: bar.IncrBy}.pull(ctx, tag, img)
+			first, err := client.pull(ctx, act.tag, img)
 			mu.Lock()
 			defer mu.Unlock()
-			errs = append(errs, err)
+			if err != nil {
+				row.Failures++
+				failure = fmt.Errorf("%s, %s: %w", act.name, how, err)
+				return
+			}
+			row.Served += img.Size()
 			row.FirstByte = max(row.FirstByte, first.Seconds())
 		})
 	}
 	all.Wait()
 	row.Took = time.Since(began).Seconds()
-	row.Upstream, row.Requests = s.registry.Bytes(), s.registry.Count()
-	err := errors.Join(errs...)
-	if err == nil {
-		row.Served = int64(clients) * img.Size()
-	}
-	if err == nil {
-		bar.SetTotal(-1, true) // a bar of nothing would never end
-		if !s.bars.Drawn {
-			s.bars.Say("%s: %s in %.2f s", name, humanize.IBytes(uint64(row.Served)), row.Took)
-		}
-	}
-	bar.Abort(false)
-	bar.Wait()
-	s.rows = append(s.rows, row)
-	return err
+	row.Upstream = s.registry.Bytes()
+	row.Requests = s.registry.Count()
+	row.Pulls = s.registry.Count(origintest.GET, origintest.Of(img.Variants[0].Manifest.Digest))
+	return row, failure
 }
 
-// demoSpec is an image of 44 MiB, with one layer that both platforms share.
-func demoSpec(seed uint64) origintest.Spec {
-	return origintest.Spec{
-		Seed:      seed,
-		Platforms: []string{"linux/amd64", "linux/arm64"},
-		Layers: []origintest.Layer{
-			{Size: 24 << 20, Form: origintest.Raw, Shared: true},
-			{Size: 8 << 20, Form: origintest.Raw},
-			{Size: 2 << 20, Form: origintest.TarGzip},
-		},
+// demoSpec is an image of three layers.
+func demoSpec(seed uint64, size int64) origintest.Spec {
+	layer := func(percent int64) origintest.Layer {
+		return origintest.Layer{Size: size * percent / 100, Form: origintest.Raw}
 	}
+	return origintest.Spec{Seed: seed, Platforms: []string{"linux/amd64"}, Layers: []origintest.Layer{layer(60), layer(30), layer(10)}}
 }
 
 // demoPool starts a tidepool as serve does, without this machine's configuration.
@@ -194,23 +183,4 @@ func demoPool(ctx context.Context, dir, registryURL string) (*server.Server, err
 		return nil, err
 	}
 	return server.Start(ctx, loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build()})
-}
-
-func printDemo(w io.Writer, rows []demoRow, inJSON bool) error {
-	if inJSON {
-		return json.NewEncoder(w).Encode(struct {
-			Schema int       `json:"schema"`
-			Acts   []demoRow `json:"acts"`
-		}{1, rows})
-	}
-	if len(rows) == 0 {
-		return nil // it failed before there was anything to show
-	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "\tfrom upstream\tupstream requests\tserved, verified\tfirst byte\tall done\t")
-	for _, r := range rows {
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%.1f ms\t%.2f s\t\n", r.Act, humanize.IBytes(uint64(r.Upstream)), r.Requests,
-			humanize.IBytes(uint64(r.Served)), 1000*r.FirstByte, r.Took)
-	}
-	return t.Flush()
 }
