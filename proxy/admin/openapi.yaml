@@ -947,6 +947,22 @@ components:
         upstreams: {type: array, items: {$ref: "#/components/schemas/Row"}}
         repositories: {type: array, items: {$ref: "#/components/schemas/Row"}}
         clients: {type: array, items: {$ref: "#/components/schemas/Row"}, description: "Client networks: /24 for IPv4, and /64 for IPv6."}
+    Problem:
+      type: object
+      description: One cause, with everything that it affects. Scripts should use `kind` and `level`, because the texts may change.
+      additionalProperties: false
+      required: [kind, level, title, parts, remedy]
+      properties:
+        kind: {type: string, description: "Such as `upstream-down`. Later versions may add kinds."}
+        level: {type: string, enum: [critical, warning, info]}
+        title: {type: string}
+        parts: {type: array, items: {type: string}, description: "The affected components, as `/healthz` and `doctor` name them."}
+        subjects: {type: array, items: {type: string}, description: "What it is about, such as upstreams, images or members."}
+        since: {type: string, format: date-time}
+        details: {type: array, items: {type: string}}
+        remedy: {type: string}
+        command: {type: string, description: A shell command that helps.}
+        alert: {type: string, description: The related Prometheus alert.}
     Status:
       type: object
       additionalProperties: false
@@ -959,6 +975,10 @@ components:
         sigstore: {type: boolean, description: Whether the binary verifies keyless signatures by issuer and subject.}
         now: {type: string, format: date-time}
         started: {type: string, format: date-time}
+        problems:
+          type: array
+          description: What `tidepool status`, `doctor` and the web UI report, the most urgent first. Absent in 1.3 and earlier.
+          items: {$ref: "#/components/schemas/Problem"}
         lost:
           type: array
           description: Pinned and pushed images that are incomplete, and that this server cannot fetch again.

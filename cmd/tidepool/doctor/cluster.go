@@ -2,15 +2,11 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
 	"net/netip"
 	"strings"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
 // joinsWithin is how long a member needs at most until it has called the others.
@@ -24,7 +20,7 @@ func (e Examination) cluster(ctx context.Context) []Finding {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	status := e.status(ctx)
+	status, _ := e.status()
 	if status.Cluster != nil && len(status.Cluster.Members) > 1 {
 		return []Finding{well(part)}
 	}
@@ -47,22 +43,6 @@ func (e Examination) cluster(ctx context.Context) []Finding {
 			"no other member responds: %s", strings.Join(failed, "; "))}
 	}
 	return []Finding{well(part)}
-}
-
-// status asks the running server for its status; it is empty if that is not allowed, or nobody answers.
-func (e Examination) status(ctx context.Context) (s server.Status) {
-	if e.Config.Admin == config.Off {
-		return s
-	}
-	res, err := e.get(ctx, "http://"+server.Reachable(string(e.Config.Admin))+"/api/v1/status", nil)
-	if err != nil {
-		return s
-	}
-	defer res.Body.Close()
-	if json.NewDecoder(res.Body).Decode(&s) != nil {
-		return server.Status{}
-	}
-	return s
 }
 
 // reach connects to the addresses that one under cluster.join leads to, but for this member's own.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 )
 
 // These checks leave the server healthy, and doctor may not have the server's credentials to find out for itself.
@@ -13,7 +14,8 @@ func TestDeniedPullsAndRejectedCredentialsAreProblems(t *testing.T) {
 		{"rate limit of docker.io", upstreams.PullsDenied + "none are left" + upstreams.RemedyFollows + "wait", "wait"},
 		{"upstream docker.io", upstreams.EndpointStatus{State: upstreams.StateLogin, Reason: "ci"}.Describe(), "renew"},
 	} {
-		if got := failedCheck(c.part, c.state, true); got.Mild || !strings.HasPrefix(got.Remedy, c.remedy) {
+		problems := health.Problems(health.Facts{Checks: []health.FailedCheck{{Name: c.part, State: c.state, IsMild: true}}})
+		if got := findingOf(problems[0]); got.Mild || !strings.HasPrefix(got.Remedy, c.remedy) {
 			t.Errorf("got %+v, want a problem with the remedy %q", got, c.remedy)
 		}
 	}

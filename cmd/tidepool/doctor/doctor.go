@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
 // Finding is what was found out about one part.
@@ -29,11 +31,13 @@ type Examination struct {
 	Listed func(upstream string) bool // whether the configuration names an upstream, and not only the defaults
 	Root   string                     // of the clients' files: /
 	Image  string                     // a pull to follow; "": none
+	Token  string                     // for the admin listener, if access rules protect it
 
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil: the network of this machine
 	Now  func() time.Time                                                  // nil: the clock of this machine
 
-	adminURL, clientURL string // of a server that Config does not describe
+	adminURL, clientURL string                        // of a server that Config does not describe
+	status              func() (server.Status, error) // asks the running server once
 
 	endpointTimeout time.Duration // replaces patience for an upstream's first response in tests
 }
@@ -41,32 +45,35 @@ type Examination struct {
 // patience is how long one request may take.
 const patience = 10 * time.Second
 
-// Run looks at everything. The findings are in the order in which a pull needs the parts.
+// Run looks at everything. The running server's problems come first, and the other findings in the order in which a pull needs the parts.
 func (e Examination) Run(ctx context.Context) []Finding {
 	if e.Now == nil {
 		e.Now = time.Now
 	}
+	e.status = sync.OnceValues(func() (server.Status, error) { return e.readStatus(ctx) })
+	var reported []Finding
 	// The pull waits for the server's health checks, which would otherwise sometimes report its effects.
 	checked := make(chan struct{})
-	checkServer := func(ctx context.Context) []Finding {
+	checkServer := func(ctx context.Context) (found []Finding) {
 		defer close(checked)
-		return e.server(ctx)
+		found, reported = e.server(ctx)
+		return found
 	}
 	pull := func(ctx context.Context) []Finding {
 		<-checked
 		return e.pull(ctx)
 	}
-	steps := []func(context.Context) []Finding{e.machine, checkServer, e.cluster, e.upstreams, e.clients, e.nodes, pull}
+	steps := []func(context.Context) []Finding{e.machine, checkServer, e.cluster, e.upstreams, e.clients, pull}
 	found := make([][]Finding, len(steps))
 	var all sync.WaitGroup
 	for i, step := range steps {
 		all.Go(func() { found[i] = step(ctx) })
 	}
 	all.Wait()
-	return withoutRepeats(slices.Concat(found...))
+	return withoutRepeats(reported, slices.Concat(found...))
 }
 
-// RunRemote examines a server on another host through its admin and client listeners. The server's own health checks stand in for those
+// RunRemote examines a server on another host through its admin and client listeners. The server's own problems stand in for the checks
 // of its disk and its upstreams.
 func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) []Finding {
 	if e.Now == nil {
@@ -74,30 +81,36 @@ func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) 
 	}
 	e.adminURL = adminURL
 	e.clientURL = clientURL
+	e.status = sync.OnceValues(func() (server.Status, error) { return e.readStatus(ctx) })
+	reported := e.problems(ctx)
 	quick, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	health := e.health(quick)
 	if ok, _ := e.tidepoolAt(quick, clientURL); !ok {
 		listener := problem("server", "set access.url on the server to the address that clients use, and check the firewall",
 			"its admin listener responds, but no tidepool does at %s", clientURL)
-		return withoutRepeats(slices.Concat([]Finding{listener}, health, e.pull(ctx)))
+		return withoutRepeats(reported, slices.Concat([]Finding{listener}, e.pull(ctx)))
 	}
-	return withoutRepeats(slices.Concat([]Finding{well("server"), e.clientAddress(quick)}, health, e.pull(ctx)))
+	return withoutRepeats(reported, slices.Concat([]Finding{well("server"), e.clientAddress(quick)}, e.pull(ctx)))
 }
 
-// withoutRepeats removes what the running server says of a part that has a finding already.
-func withoutRepeats(all []Finding) []Finding {
+// withoutRepeats returns all that the server has reported, and then the worst of doctor's own findings for each part, if it adds anything.
+func withoutRepeats(reported, own []Finding) []Finding {
 	var list []Finding
-	for _, f := range all {
+	for _, f := range own {
+		isRepeat := slices.ContainsFunc(reported, func(r Finding) bool {
+			saysTheSame := f.Remedy == r.Remedy && f.Mild == r.Mild
+			return slices.Contains(strings.Split(r.Part, ", "), f.Part) && (f.Problem == "" || saysTheSame)
+		})
 		i := slices.IndexFunc(list, func(o Finding) bool { return o.Part == f.Part })
 		switch {
+		case isRepeat:
 		case i < 0:
 			list = append(list, f)
 		case list[i].Problem == "" || list[i].Mild && f.Problem != "" && !f.Mild:
 			list[i] = f
 		}
 	}
-	return list
+	return append(reported, list...)
 }
 
 func problem(part, remedy, format string, args ...any) Finding {

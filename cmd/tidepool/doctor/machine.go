@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -70,7 +71,7 @@ func (e Examination) certificate(cert, key string) Finding {
 }
 
 func (e Examination) expiry(part string, leaf *x509.Certificate) Finding {
-	const renew = "renew it with tidepool cert --renew, or through its issuer; a running server reloads it automatically"
+	renew := health.KindOf("certificate-expired").Remedy
 	now := e.Now()
 	switch {
 	case now.After(leaf.NotAfter):

@@ -1,21 +1,16 @@
 package doctor
 
 import (
-	"context"
-	"encoding/json"
-	"io"
 	"net/http"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // outage returns the finding for a registry that answers with a server error. That is its own failure, or that of a gateway in front of it.
-func (e Examination) outage(ctx context.Context, part string, conf upstream.Config, res *http.Response) Finding {
+func (e Examination) outage(part string, conf upstream.Config, res *http.Response) Finding {
 	since := ""
-	if t := e.downSince(ctx, conf.Name); !t.IsZero() {
+	if t := e.downSince(conf.Name); !t.IsZero() {
 		since = " since " + t.UTC().Format(time.RFC3339)
 	}
 	served := "cached images are still served"
@@ -27,17 +22,8 @@ func (e Examination) outage(ctx context.Context, part string, conf upstream.Conf
 }
 
 // downSince asks the running server when the last of a registry's endpoints began to fail. Zero: it has not noticed, or does not say.
-func (e Examination) downSince(ctx context.Context, registry string) (since time.Time) {
-	if e.Config.Admin == config.Off {
-		return since
-	}
-	res, err := e.get(ctx, "http://"+server.Reachable(string(e.Config.Admin))+"/api/v1/status?here=true", nil)
-	if err != nil {
-		return since
-	}
-	defer res.Body.Close()
-	var status struct{ Upstreams []server.UpstreamStatus }
-	_ = json.NewDecoder(io.LimitReader(res.Body, 16<<20)).Decode(&status) // a refusal has no upstreams
+func (e Examination) downSince(registry string) (since time.Time) {
+	status, _ := e.status()
 	for _, u := range status.Upstreams {
 		for _, endpoint := range u.Endpoints {
 			if u.Name == registry && endpoint.Since.After(since) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -41,33 +41,74 @@ func otherScheme(url string) string {
 	return "https" + strings.TrimPrefix(url, "http")
 }
 
-// server asks the running server how it does.
-func (e Examination) server(ctx context.Context) []Finding {
+// server connects to the running server, and also returns the problems that it reports.
+func (e Examination) server(ctx context.Context) (found, reported []Finding) {
 	const part = "server"
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	quick, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	ok, err := e.tidepoolAt(ctx, e.address())
+	ok, err := e.tidepoolAt(quick, e.address())
 	if !ok {
 		other := otherScheme(e.address())
-		if running, _ := e.tidepoolAt(ctx, other); running {
-			return append([]Finding{problem(part, "set access.tls_cert and access.tls_key in the configuration to match the server's flags, or restart "+
+		if running, _ := e.tidepoolAt(quick, other); running {
+			return []Finding{problem(part, "set access.tls_cert and access.tls_key in the configuration to match the server's flags, or restart "+
 				"the server if the configuration has changed",
-				"it responds at %s, but according to the configuration it should be at %s", other, e.address())}, e.health(ctx)...)
+				"it responds at %s, but according to the configuration it should be at %s", other, e.address())}, e.problems(ctx)
 		}
 	}
 	switch {
 	case err != nil:
 		return []Finding{problem(part, "start it with systemctl start tidepool or tidepool serve; its log shows why it exited (journalctl -u tidepool)",
-			"no tidepool is responding at %s", e.address())}
+			"no tidepool is responding at %s", e.address())}, nil
 	case !ok:
-		return []Finding{problem(part, "stop that process, or choose another port with --listen", "another process is responding at %s", e.address())}
+		return []Finding{problem(part, "stop that process, or choose another port with --listen",
+			"another process is responding at %s", e.address())}, nil
 	}
-	checks := e.health(ctx)
-	return append([]Finding{well(part), e.clientAddress(ctx)}, checks...)
+	return []Finding{well(part), e.clientAddress(quick)}, e.problems(ctx)
 }
 
-// health reads the checks of the running server.
-func (e Examination) health(ctx context.Context) (found []Finding) {
+// readStatus asks the running server for its status, which is empty if there is no admin listener.
+func (e Examination) readStatus(ctx context.Context) (s server.Status, err error) {
+	if e.Config.Admin == config.Off && e.adminURL == "" {
+		return s, nil
+	}
+	admin := cli.AdminAt(cmp.Or(e.adminURL, "http://"+server.Reachable(string(e.Config.Admin))))
+	admin.Token = e.Token
+	admin.HTTP.Transport.(*http.Transport).DialContext = e.Dial
+	_, err = admin.Call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
+	return s, err
+}
+
+// problems renders the server's list. If the server is older or withholds its status, the list is made from what it does reveal.
+func (e Examination) problems(ctx context.Context) (found []Finding) {
+	s, err := e.status()
+	if err != nil {
+		found = append(found, mild(problem("admin listener", "pass --token-file if it needs a token, or else see the server's log",
+			"the status cannot be read, so some problems may be missing: %v", err)))
+	}
+	if s.Problems == nil {
+		s.Problems = health.Problems(health.Facts{Status: s, Checks: e.failedChecks(ctx)})
+	}
+	for _, p := range s.Problems {
+		if p.Kind != "offline" || !e.Config.Offline { // the operator has configured that
+			found = append(found, findingOf(p))
+		}
+	}
+	return found
+}
+
+func findingOf(p health.Problem) Finding {
+	f := problem(strings.Join(p.Parts, ", "), p.Remedy, "[%s] %s", p.Level, strings.Join(append([]string{p.Title}, p.Details...), "; "))
+	f.Mild = !health.KindOf(p.Kind).FailsDoctor
+	if p.Command != "" && p.Command != "tidepool doctor" {
+		f.Remedy += ": " + p.Command
+	}
+	return f
+}
+
+// failedChecks reads /healthz, which needs no permission.
+func (e Examination) failedChecks(ctx context.Context) []health.FailedCheck {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	at := e.Config.Admin
 	if at == config.Off {
 		at = e.Config.Metrics
@@ -77,32 +118,12 @@ func (e Examination) health(ctx context.Context) (found []Finding) {
 	}
 	res, err := e.get(ctx, cmp.Or(e.adminURL, "http://"+server.Reachable(string(at)))+"/healthz?verbose", nil)
 	if err != nil {
-		return []Finding{mild(problem("admin listener", "see the server's log", "it does not respond at %s", cmp.Or(e.adminURL, string(at))))}
+		return []health.FailedCheck{{Name: "admin listener", State: "it does not respond at " + cmp.Or(e.adminURL, string(at)), IsMild: true}}
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	if err != nil || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
 		return nil
 	}
-	for _, check := range healthz.Failures(string(text)) {
-		if e.Config.Offline && strings.HasPrefix(check.Name, "upstream ") {
-			continue // in offline mode registries are not asked, as the operator wants
-		}
-		found = append(found, failedCheck(check.Name, check.State, check.IsMild))
-	}
-	return found
-}
-
-// failedCheck returns the finding for a health check. Denied pulls and rejected credentials leave the server healthy, but need an operator.
-func failedCheck(part, state string, isMild bool) Finding {
-	if reason, remedy, ok := strings.Cut(state, upstreams.RemedyFollows); ok && strings.HasPrefix(state, upstreams.PullsDenied) {
-		return problem(part, remedy, "%s", reason)
-	}
-	if strings.Contains(state, upstreams.NoCredentials) {
-		return problem(part, "repair the password file, credential helper or cloud identity; the next request to the registry clears this", "%s", state)
-	}
-	if strings.HasPrefix(part, "upstream ") && strings.Contains(state, upstreams.StateLogin+": ") {
-		return problem(part, "renew the server's credentials; until then, it can fetch only public images, within the anonymous rate limit", "%s", state)
-	}
-	return Finding{Part: part, Problem: state, Remedy: "tidepool status shows more, and the server's log shows when it began", Mild: isMild}
+	return health.ParseChecks(string(text))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/doctor"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -106,5 +107,24 @@ func TestPullOfAnUnknownRegistryHasTheServersMessage(t *testing.T) {
 	checkVerdict(t, p.examine("nowhere.test/app:1"), "pull nowhere.test/app:1", `(403): "nowhere.test" is not an upstream`)
 	if n := p.registry.Count(origintest.Repo("app")); n > 0 {
 		t.Errorf("the default upstream was asked for it %d times, want none", n)
+	}
+}
+
+func TestProtectedStatusNeedsAToken(t *testing.T) {
+	t.Parallel()
+	for hasToken, want := range map[bool]string{false: "some problems may be missing", true: "[warning] Expiring soon: token ops"} {
+		p := newPatient(t)
+		file, secret, err := accounts.AddToken(nil, accounts.Token{Name: "ops", Created: time.Now(), Expires: time.Now().Add(24 * time.Hour)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.write("tokens", string(file))
+		p.config += "access: {tokens: DIR/tokens, rules: [{who: anyone, may: pull}, {who: 'token:ops', may: admin}]}\n"
+		if hasToken {
+			p.change = func(e *doctor.Examination) { e.Token = secret }
+		}
+		if found := p.examine(""); !found[0].Mild || !strings.Contains(found[0].Problem, want) {
+			t.Errorf("want the note %q first in %+v", want, found)
+		}
 	}
 }

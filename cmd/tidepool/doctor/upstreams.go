@@ -100,7 +100,7 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 			"%s is rate limiting this host (429)", endpoint))
 	}
 	if res.StatusCode >= http.StatusInternalServerError && res.StatusCode != http.StatusNotImplemented {
-		return e.outage(ctx, part, conf, res)
+		return e.outage(part, conf, res)
 	}
 	if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusUnauthorized {
 		said, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // for people

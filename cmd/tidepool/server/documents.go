@@ -14,10 +14,15 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/vanished"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 )
 
 // The documents of the admin API, for programs that read them. Their packages describe them.
 type (
+	Status     = health.Status
+	Hits       = health.Hits
+	TierStatus = health.TierStatus
+
 	Recalled      = recalls.Recalled
 	RecalledImage = recalls.RecalledImage
 	Recalls       = recalls.Document

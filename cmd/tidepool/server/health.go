@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -24,6 +25,15 @@ func (r *Server) health() []admin.Check {
 	}
 	checks = append(checks, r.listsHealth()...)
 	return append(checks, r.configHealth(), secretsHealth())
+}
+
+func (r *Server) failedChecks() (failed []health.FailedCheck) {
+	for _, c := range r.health() {
+		if c.Err != nil {
+			failed = append(failed, health.FailedCheck{Name: c.Name, State: strings.ReplaceAll(c.Err.Error(), "\n", "; "), IsMild: c.Mild})
+		}
+	}
+	return failed
 }
 
 // secretsHealth reports secret and certificate files that hang. Everything keeps working until one of them has to be rotated.

@@ -4,67 +4,18 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/metrics"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
-
-// Status is the document GET /api/v1/status. It has no secrets. It names clients only in Vanished, Pulls and Nodes.
-type Status struct {
-	Schema int `json:"schema"`
-	admin.Build
-	Now       time.Time                 `json:"now"`
-	Started   time.Time                 `json:"started"`
-	Hits      Hits                      `json:"hits"`
-	Saved     SavedStatus               `json:"saved"`
-	Downloads int                       `json:"downloads"` // running downloads
-	Disk      TierStatus                `json:"disk"`
-	Memory    TierStatus                `json:"memory"`
-	Bucket    *BucketStatus             `json:"bucket,omitempty"`
-	Deltas    *metrics.Deltas           `json:"deltas,omitempty"`
-	Upstreams []UpstreamStatus          `json:"upstreams"`
-	Pulls     *shares.Pulls             `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
-	Logins    *LoginStatus              `json:"logins,omitempty"` // what has to be done about them
-	Cluster   *ClusterStatus            `json:"cluster,omitempty"`
-	Waiting   []WaitingImage            `json:"waiting,omitempty"`  // tags that do not give what their registries name, see admit.rules
-	Rejected  []newimages.RejectedImage `json:"rejected,omitempty"` // by a scanner, but still served
-	Vanished  *VanishedImages           `json:"vanished,omitempty"` // images that their registries have deleted
-	Outage    *cache.InUseReport        `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
-	Nodes     *nodes.Report             `json:"nodes,omitempty"`    // whether a new Kubernetes node could start in one
-
-	Lost      []pins.LostImage `json:"lost,omitempty"`      // pinned and pushed images that this server cannot restore
-	Decisions string           `json:"decisions,omitempty"` // why it may lack some, now or after a restart
-}
-
-// Hits are the answers since the start, by where their content came from.
-type Hits struct {
-	Memory   uint64 `json:"memory"`
-	Disk     uint64 `json:"disk"`
-	Flight   uint64 `json:"flight"` // a download that was under way already
-	Peer     uint64 `json:"peer"`   // another member of the cluster
-	Upstream uint64 `json:"upstream"`
-}
-
-// TierStatus is the size of the disk or memory cache.
-type TierStatus struct {
-	Used    int64  `json:"used_bytes"`
-	Budget  int64  `json:"budget_bytes"`
-	Entries *int   `json:"entries,omitempty"`
-	Pinned  *int64 `json:"pinned_bytes,omitempty"` // part of used that is never evicted
-	// Of pinned: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
-	Replaced int64  `json:"replaced_bytes,omitempty"`
-	Deleted  int64  `json:"deleted_bytes,omitempty"`
-	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
-	Error    string `json:"error,omitempty"`   // what is wrong with it
-
-	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
-}
 
 // status collects the document from the cache and all features.
 func (r *Server) status(ctx context.Context) Status {
@@ -86,10 +37,18 @@ func (r *Server) status(ctx context.Context) Status {
 	if err := r.listsProblem(); err != nil {
 		s.Decisions = err.Error()
 	}
-	for _, f := range r.features {
-		switch part := f.Status(ctx).(type) {
-		case SavedStatus:
-			s.Saved = part
+	parts := make([]any, len(r.features))
+	var all sync.WaitGroup
+	for i, f := range r.features {
+		all.Go(func() { parts[i] = f.Status(ctx) }) // several wait for other members, and their timeouts must not add up
+	}
+	all.Wait()
+	var failures []Failure
+	for _, part := range parts {
+		switch part := part.(type) {
+		case reports.Status:
+			s.Saved = part.Saved
+			failures = part.Failures
 		case *BucketStatus:
 			s.Bucket = part
 		case *metrics.Deltas:
@@ -118,12 +77,6 @@ func (r *Server) status(ctx context.Context) Status {
 			panic(fmt.Sprintf("the status has no section for %T: add one here", part))
 		}
 	}
+	s.Problems = health.Problems(health.Facts{Status: s, Checks: r.failedChecks(), Failures: failures, Recalls: h.Store.Recalls()})
 	return s
-}
-
-// Complete adds to a status what older servers do not say.
-func (s *Status) Complete() {
-	for i := range s.Upstreams {
-		s.Upstreams[i].Complete()
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -61,6 +62,7 @@ func everything() Status {
 	}} {
 		s.Upstreams = append(s.Upstreams, upstreams.StatusOf(u, u.Registry == "docker.io"))
 	}
+	s.Problems = health.Problems(health.Facts{Status: s, Checks: []health.FailedCheck{{Name: "disk", State: s.Disk.Error}}})
 	return s
 }
 

@@ -4,13 +4,15 @@ import {use} from "./api.js";
 import {useFailures} from "./documents.js";
 import {h} from "./dom.js";
 import {count, duration, short, size} from "./format.js";
-import {isServerError} from "./problems.js";
 import {hrefWith} from "./route.js";
 import {badge, bar, card, empty, heading, imageLink, incomplete, loaded, pageNumber, pager, segments, table, time} from "./widgets.js";
 
 const pageSize = 20;
 /** @type {Record<string, string>} */
 const sources = {memory: "Memory", disk: "Disk", flight: "Running download", peer: "Another member", upstream: "Upstream"};
+
+/** @param {Api.Failure} failure Reports whether the cause is on the server's side. */
+const isServerError = failure => failure.status >= 500 || failure.status === 429;
 
 /** @param {{downloads: Api.Download[], silent?: string[]}} doc */
 function downloads({downloads: all, silent}) {

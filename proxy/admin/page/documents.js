@@ -13,8 +13,6 @@ export const useStatus = () => use("/api/v1/status", 3, async () => {
   return status;
 });
 
-export const useHealth = () => use("/healthz?verbose", 3, async () => (await request("/healthz?verbose", {}, [503])).text());
-
 /** @returns {import("./api.js").Resource<{images: Api.Recall[]}>} */
 export const useRecalls = () => use("/api/v1/recalls", 5);
 

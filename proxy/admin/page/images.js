@@ -5,12 +5,15 @@ import {use} from "./api.js";
 import {clientsUrl, useRecalls, useStatus} from "./documents.js";
 import {h} from "./dom.js";
 import {count, plural, relative, shellWord, size} from "./format.js";
-import {lastPullOf} from "./problems.js";
 import {href, withQuery} from "./route.js";
 import {badge, copyable, digest, empty, heading, imageLink, incomplete, loaded, pageNumber, pager, searchBox, segments, select, table,
   time} from "./widgets.js";
 
 /** @typedef {import("./route.js").Route} Route */
+
+/** @param {Api.Vanished} x */
+const lastPullOf = x => x.last_pull ? [relative(x.last_pull), [x.login, x.client].filter(Boolean).join(" at ")].filter(Boolean).join(" by ")
+  : "unknown";
 
 const pageSize = 50;
 const filters = {"": "All images", cached: "Cached", pushed: "Pushed", pinned: "Pinned"};

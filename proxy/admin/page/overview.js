@@ -4,12 +4,12 @@ import {use} from "./api.js";
 import {barChart, quantile, scales} from "./chart.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
-import {count, dateTime, duration, percent, plural, relative, size, sum} from "./format.js";
+import {count, duration, percent, plural, size, sum} from "./format.js";
 import {repositoryLink} from "./images.js";
-import {textOf, useProblems} from "./problems.js";
+import {problem} from "./problems.js";
 import {href, hrefWith} from "./route.js";
 import {rateLimits} from "./upstreams.js";
-import {bar, card, copyable, empty, facts, heading, imageLink, incomplete, loaded, segments, table, time} from "./widgets.js";
+import {bar, card, empty, facts, heading, imageLink, incomplete, loaded, segments, table, time} from "./widgets.js";
 
 const periods = {hour: "Last hour", day: "Last day", month: "30 days"};
 const dayFormat = new Intl.DateTimeFormat([], {month: "short", day: "numeric", timeZone: "UTC"});
@@ -17,16 +17,6 @@ const timeFormat = new Intl.DateTimeFormat([], {weekday: "short", hour: "numeric
 
 /** @returns {import("./api.js").Resource<{days: Api.Day[]}>} */
 const useDays = () => use("/api/v1/days?here=false", 30);
-
-/** @param {import("./problems.js").Problem} p */
-function problem(p) {
-  const level = {critical: "Problem", warning: "Warning", info: "Notice"}[p.level];
-  return h(`li.problem.${p.level}`, {"data-key": p.title},
-    h("div.problem-head", {}, h("h2", {}, h("span.hidden", {}, level + ": "), p.title),
-      p.since && h("span.muted", {title: dateTime(p.since)}, p.level !== "info" && "began ", relative(p.since)),
-        p.link && h("a", {href: p.link[1]}, p.link[0])),
-    h("p", {}, textOf(p)), p.command && copyable(p.command));
-}
 
 /** @param {Api.Status} status */
 export function readiness({outage, cluster}) {
@@ -160,7 +150,7 @@ function readerOverview() {
 export function overview({params}, isAdmin) {
   if (!isAdmin) return readerOverview();
   const period = Object.keys(periods).find(name => name === params.get("period")) ?? "day";
-  const status = useStatus(), days = useDays(), report = useReport().data, problems = useProblems() ?? [];
+  const status = useStatus(), days = useDays(), report = useReport().data, problems = status.data?.problems ?? [];
   /** @type {import("./api.js").Resource<Api.Traffic>} */
   const traffic = use("/api/v1/traffic?period=" + period, 15);
   return [

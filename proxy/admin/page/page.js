@@ -9,7 +9,6 @@ import {plural, sentence, short} from "./format.js";
 import {image} from "./image.js";
 import {deletedImages, quarantinedImages, recalledImages, repositories, tags} from "./images.js";
 import {overview} from "./overview.js";
-import {useProblems} from "./problems.js";
 import {currentRoute, href} from "./route.js";
 import {setup} from "./setup.js";
 import {upstreams} from "./upstreams.js";
@@ -40,7 +39,7 @@ const views = new Map([
 
 /** @returns {{text: string, tone: import("./widgets.js").Tone} | undefined} */
 function siteState() {
-  const problems = useProblems();
+  const problems = useStatus().data?.problems;
   if (useStatus().error) return {text: "Not responding", tone: "critical"};
   if (!problems) return undefined;
   const critical = problems.filter(p => p.level === "critical").length, warnings = problems.filter(p => p.level === "warning").length;

@@ -23,6 +23,11 @@ declare namespace Api {
     rejected?: { image: string; scan: Scan }[];
     vanished?: { count: number; images: Vanished[] };
     outage?: { in_use: number; safe: number; redundant?: number; at_risk?: Risk[]; silent?: string[] };
+    problems?: Problem[];
+  }
+  interface Problem {
+    kind: string; level: "critical" | "warning" | "info"; title: string; parts: string[]; subjects?: string[]; since?: string; details?: string[];
+    remedy: string; command?: string;
   }
   interface Tier { used_bytes: number; budget_bytes: number; pinned_bytes?: number; scanned?: boolean; error?: string; error_since?: string }
   interface Upstream { name: string; offline: boolean; requests: number; failures: number; received_bytes: number; endpoints: Endpoint[];

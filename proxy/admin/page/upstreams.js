@@ -4,14 +4,16 @@ import {reload, setOffline} from "./actions.js";
 import {use} from "./api.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
-import {count, relative, size} from "./format.js";
-import {isFuture} from "./problems.js";
+import {age, count, relative, size} from "./format.js";
 import {hrefWith} from "./route.js";
 import {badge, bar, card, empty, heading, imageLink, loaded, segments, table, time} from "./widgets.js";
 
 /** @type {Record<string, [string, import("./widgets.js").Tone]>} */
 const states = {"ok": ["Reachable", "good"], "down": ["Down", "critical"], "login refused": ["Credentials failing", "critical"],
   "slow": ["Slow", "warning"], "offline": ["Offline", "info"], "not asked yet": ["Not used yet", ""]};
+
+/** @param {string | undefined} time */
+const isFuture = time => time !== undefined && age(time) < 0;
 
 /**
  * @param {Api.Upstream} upstream

@@ -24,7 +24,7 @@ type Feature interface {
 	Serve(*Live, *Routes) error
 	// Status returns the feature's part of GET /api/v1/status; nil: it has none.
 	Status(context.Context) any
-	// Health returns its checks for /healthz.
+	// Health returns its checks for /healthz. Anyone may read them, and probes call it often, so it asks no other member.
 	Health() []admin.Check
 }
 

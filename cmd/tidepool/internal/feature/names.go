@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -43,4 +44,14 @@ func TagOf(image string) content.Ref {
 	registry, rest, _ := strings.Cut(image, "/")
 	colon := max(0, strings.LastIndexByte(rest, ':'))
 	return content.Ref{Registry: registry, Repo: rest[:colon], Kind: content.KindManifest, Tag: strings.TrimPrefix(rest[colon:], ":")}
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// ShellWord quotes an argument if a shell would change it.
+func ShellWord(arg string) string {
+	if plainWord.MatchString(arg) {
+		return arg
+	}
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 }

@@ -32,11 +32,12 @@ With IMAGE, it also follows a pull through the running server, and shows where t
 it: authentication, waiting for a limit, first byte, transfer, or another member. If no client has downloaded the image recently, the command
 samples up to 8 MiB of its largest layer.
 
-With --server, it examines a server on another host or in a container: its own health checks, and the pull of IMAGE.
+With --server, it examines a server on another host or in a container: the problems that it reports, and the pull of IMAGE.
 
 With --request, it only explains why one request failed. Every response has its ID in the X-Request-Id header, and so does the server's log.
 
-The exit code is 1 if there is a problem.`,
+The running server's problems are those of tidepool status and the web UI, with their level in brackets. The exit code is 1 if a finding is
+marked ERROR.`,
 		Example: "  tidepool doctor\n  tidepool doctor ghcr.io/org/app:1",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -102,9 +103,9 @@ func diagnose(cmd *cobra.Command, cfg config.Loaded, registry *remote.Flags, fin
 		}
 		cfg.AnyUpstream = true // this host's configuration says nothing about that server
 		cfg.Offline = false
-		found = examine(cfg, args).RunRemote(cmd.Context(), t.URL, registry.Address)
+		found = examine(cfg, find, args).RunRemote(cmd.Context(), t.URL, registry.Address)
 	} else {
-		found = append(warningsFound(cfg), examine(cfg, args).Run(cmd.Context())...)
+		found = append(warningsFound(cfg), examine(cfg, find, args).Run(cmd.Context())...)
 	}
 	if len(args) == 0 {
 		return found, nil, nil
@@ -141,13 +142,17 @@ func explainRequest(cmd *cobra.Command, find cli.AdminFinder, id string, asJSON 
 	})
 }
 
-func examine(cfg config.Loaded, args []string) doctor.Examination {
-	return doctor.Examination{
+func examine(cfg config.Loaded, find cli.AdminFinder, args []string) doctor.Examination {
+	e := doctor.Examination{
 		Config: cfg.Config, Root: "/", Image: strings.Join(args, ""),
 		Listed: func(upstream string) bool {
 			return cfg.Origin("upstreams."+upstream) != config.Origin{} || upstream == cfg.DefaultUpstream
 		},
 	}
+	if t, err := find(); err == nil { // a token that is needed but missing becomes a finding
+		e.Token = t.Token
+	}
+	return e
 }
 
 // faultsFound returns the faults of the configuration. Without it nothing else can be looked at.

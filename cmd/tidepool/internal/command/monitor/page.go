@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"io"
-	"slices"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
 )
@@ -61,14 +60,6 @@ func (p page) head(cells ...string) {
 	p.gap()
 	p.row(plainly, cells...)
 }
-
-// needsAttention reports whether a row is yellow or red.
-func (p page) needsAttention() bool {
-	return slices.ContainsFunc(*p.rows, func(r pageRow) bool { return r.severity == fair || r.severity == bad })
-}
-
-// add appends the rows of another page.
-func (p page) add(other page) { *p.rows = append(*p.rows, *other.rows...) }
 
 // optionalColumns are left out on a narrow terminal, in this order.
 var optionalColumns = []string{

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
@@ -74,9 +74,12 @@ func (v view) once(ctx context.Context) error {
 
 // screen writes a status as text to out, in the form for v.out. It includes what is wrong with clients of this machine.
 func (v view) screen(ctx context.Context, out io.Writer, s server.Status) error {
+	if s.Problems == nil {
+		s.Problems = health.Problems(health.Facts{Status: s, Checks: v.failedChecks(ctx)})
+	}
 	if terminal, ok := cli.TerminalOf(v.out); ok {
 		terminal.Writer = out
-		return overview{s, v.failedChecks(ctx), setup.Installed("/")}.write(terminal, v.colour)
+		return overview{s, setup.Installed("/")}.write(terminal, v.colour)
 	}
 	if err := screen(out, s, v.colour); err != nil {
 		return err
@@ -84,16 +87,16 @@ func (v view) screen(ctx context.Context, out io.Writer, s server.Status) error 
 	return clientsHere(out, setup.Installed("/"), v.colour)
 }
 
-// failedChecks asks for the server's health checks, so that the verdict is the one that monitoring and doctor get.
-func (v view) failedChecks(ctx context.Context) []healthz.Failure {
+// failedChecks asks for the health checks of an older server, which sends no list of problems.
+func (v view) failedChecks(ctx context.Context) []health.FailedCheck {
 	status, body, err := v.there.Ask(ctx, http.MethodGet, "/healthz", nil)
 	if err == nil && status != http.StatusOK && status != http.StatusServiceUnavailable {
 		err = errors.New(cli.StatusText(status))
 	}
 	if err != nil {
-		return []healthz.Failure{{Name: "health checks", State: "cannot be read: " + err.Error(), IsMild: true}}
+		return []health.FailedCheck{{Name: "health checks", State: "cannot be read: " + err.Error(), IsMild: true}}
 	}
-	return healthz.Failures(string(body))
+	return health.ParseChecks(string(body))
 }
 
 func (v view) read(ctx context.Context) (s server.Status, raw json.RawMessage, err error) {

@@ -27,6 +27,13 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.hits(s.Hits, s.Cluster != nil)
 	p.saved(s.Saved)
 	p.deltas(s.Deltas)
+	p.tables(s, p.outage)
+	p.problems(s.Problems)
+	return p.write(out, colour)
+}
+
+// tables writes what a terminal and a pipe have in common.
+func (p page) tables(s server.Status, outage func(server.Status)) {
 	p.tiers(s)
 	p.upstreams(s)
 	p.limits(s)
@@ -37,11 +44,10 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 	p.rejected(s)
 	p.losses(s)
 	p.vanished(s.Vanished)
-	p.outage(s)
+	outage(s)
 	p.nodes(s.Nodes)
 	p.members(s.Cluster, s.Now)
 	p.cluster(s.Cluster)
-	return p.write(out, colour)
 }
 
 func (p page) scope(c *server.ClusterStatus) {
@@ -240,7 +246,7 @@ func (p page) upstreams(s server.Status) {
 			counts[1] = e.URL
 			state := e.Describe()
 			if p.terminal != nil {
-				state = e.State // the reason is under the health checks
+				state = e.State // the reason is among the problems
 			}
 			p.row(severityOf(e.State), append(counts, state)...)
 			counts = make([]string, len(counts)) // they are the upstream's, not each endpoint's

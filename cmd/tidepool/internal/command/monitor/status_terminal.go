@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
@@ -16,91 +17,54 @@ import (
 // overview is the status for a person: three lines that answer the usual questions, what needs attention, and then the details.
 type overview struct {
 	server.Status
-	failures []healthz.Failure
-	clients  []setup.Installation
+	clients []setup.Installation
 }
 
 func (o overview) write(out cli.Terminal, colour bool) error {
 	o.Complete()
 	out.Now = o.Now // the server's clock made the times
-	o.failures = slices.DeleteFunc(slices.Clone(o.failures), isOffline)
 	p, attention, details := newPage(out), newPage(out), newPage(out)
 	o.health(p)
 	o.hitRate(p)
 	o.readiness(p)
 
-	attention.failedChecks(o.failures)
+	attention.problems(o.Problems)
+	attention.localClients(o.clients)
 	details.totals(o.Status)
-	for _, section := range o.sections() {
-		part := newPage(out)
-		section.show(part)
-		if part.needsAttention() && !section.hasHealthCheck {
-			attention.add(part)
-		} else {
-			details.add(part)
-		}
-	}
+	details.tables(o.Status, details.atRisk)
+	details.deltas(o.Deltas)
 	p.addUnder("Needs attention", attention)
 	p.addUnder("Details", details)
 	return p.write(out, colour)
 }
 
-// section is a part of the status. It moves up if it has a warning, unless a failed health check reports that there already.
-type section struct {
-	show           func(page)
-	hasHealthCheck bool
-}
-
-func (o overview) sections() []section {
-	s := o.Status
-	return []section{
-		{func(p page) { p.tiers(s) }, true},
-		{func(p page) { p.upstreams(s) }, true},
-		{func(p page) { p.losses(s) }, false}, // its table has the remedies
-		{func(p page) { p.limits(s) }, false},
-		{func(p page) { p.spenders(s) }, true},
-		{func(p page) { p.heldBack(s) }, true},
-		{func(p page) { p.logins(s.Logins, s.Now) }, false},
-		{func(p page) { p.waiting(s.Waiting) }, false},
-		{func(p page) { p.rejected(s) }, false},
-		{func(p page) { p.vanished(s.Vanished) }, false},
-		{func(p page) { p.atRisk(s) }, false},
-		{func(p page) { p.nodes(s.Nodes) }, false},
-		{func(p page) { p.localClients(o.clients) }, false},
-		{func(p page) { p.members(s.Cluster, s.Now) }, false},
-		{func(p page) { p.cluster(s.Cluster) }, true},
-		{func(p page) { p.deltas(s.Deltas) }, true}, // a failed delta is fetched in full, and needs nobody
-	}
-}
-
-// isOffline reports whether a check fails only because the operator has switched its upstream offline.
-func isOffline(f healthz.Failure) bool {
-	return strings.HasPrefix(f.Name, "upstream ") && strings.HasPrefix(f.State, server.StateOffline+":")
-}
-
 func (o overview) health(p page) {
-	m, text := good, "ok"
-	var names []string
-	for _, f := range o.failures {
-		names = append(names, f.Name)
+	var parts []string
+	for _, x := range o.Problems {
+		for _, part := range x.Parts {
+			if x.Level != health.Info && !slices.Contains(parts, part) {
+				parts = append(parts, part)
+			}
+		}
 	}
 	switch {
-	case slices.ContainsFunc(o.failures, func(f healthz.Failure) bool { return !f.IsMild }):
-		m, text = bad, "failing: "+fitting(names, p.terminal.Width)
-	case len(names) > 0:
-		m, text = fair, "degraded: "+fitting(names, p.terminal.Width)
+	case len(parts) > 0 && o.Problems[0].Level == health.Critical:
+		p.row(bad, "Health", "failing: "+fitting(parts, p.terminal.Width))
+	case len(parts) > 0:
+		p.row(fair, "Health", "degraded: "+fitting(parts, p.terminal.Width))
 	case slices.ContainsFunc(o.Upstreams, func(u server.UpstreamStatus) bool { return u.Offline }):
-		text = "ok, in offline mode"
+		p.row(good, "Health", "ok, in offline mode")
+	default:
+		p.row(good, "Health", "ok")
 	}
-	p.row(m, "Health", text)
 }
 
-// fitting returns the names, or their number if they would not fit on the health line.
+// fitting returns the names, or only the most urgent if they would not fit on the health line.
 func fitting(names []string, width int) string {
-	if list := strings.Join(names, ", "); len("Hit rate  degraded: ")+len(list) <= width {
+	if list := strings.Join(names, ", "); len("Hit rate  degraded: ")+len(list) <= width || len(names) == 1 {
 		return list
 	}
-	return cli.Count(len(names), "check")
+	return fmt.Sprintf("%s and %d more", names[0], len(names)-1)
 }
 
 func (o overview) hitRate(p page) {
@@ -130,13 +94,22 @@ func (o overview) readiness(p page) {
 	p.row(m, "Outage", text)
 }
 
-func (p page) failedChecks(all []healthz.Failure) {
-	for _, f := range all {
-		m := bad
-		if f.IsMild {
-			m = fair
+func (p page) problems(all []health.Problem) {
+	for _, x := range all {
+		p.gap()
+		if !x.Since.IsZero() {
+			x.Title += " (since " + x.Since.UTC().Format(time.RFC3339) + ")"
 		}
-		p.row(m, f.Name, f.State)
+		p.row(map[string]severity{health.Critical: bad, health.Warning: fair}[x.Level], fmt.Sprintf("%-8s", x.Level), x.Title)
+		for _, detail := range x.Details {
+			p.row(plainly, "", detail)
+		}
+		p.row(plainly, "", x.Remedy)
+		if strings.Contains(x.Command, "@") {
+			p.values(plainly, "$ "+x.Command) // outside the columns, which would shorten or split its digest
+		} else if x.Command != "" {
+			p.row(plainly, "", "$ "+x.Command)
+		}
 	}
 }
 

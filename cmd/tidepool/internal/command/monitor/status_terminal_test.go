@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
@@ -34,10 +34,11 @@ func troubled(t *testing.T) overview {
 		t.Fatal(err)
 	}
 	s.Cluster = cluster
-	return overview{Status: s, failures: []healthz.Failure{
+	s.Problems = health.Problems(health.Facts{Status: s, Checks: []health.FailedCheck{
 		{Name: "disk", State: "read-only file system"},
 		{Name: "upstream docker.io", State: "https://b.test is down: connection \x1b[2Jrefused; next retry at 2026-03-01T12:00:12Z", IsMild: true},
-	}}
+	}})
+	return overview{Status: s}
 }
 
 func TestStatusOnATerminal(t *testing.T) {

@@ -1,8 +1,10 @@
 package reports
 
 import (
+	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,6 +36,8 @@ type Failure struct {
 	Seconds   float64   `json:"duration_s"`
 	Member    string    `json:"member,omitempty"` // which has answered, if it is another one
 }
+
+const recentErrorsPath = "/recent-errors"
 
 // maxFailures is a few hours of a busy server's failures, or half a megabyte.
 const maxFailures = 1000
@@ -70,15 +74,39 @@ func (f *failures) add(named config.Networks, x *feature.Use) {
 // report returns the failures, or only that of one request.
 func (f *failures) report(req *http.Request) (Failures, error) {
 	id := req.URL.Query().Get("request")
+	return f.matching(func(one Failure) bool { return id == "" || one.RequestID == id }), nil
+}
+
+func (f *failures) matching(matches func(Failure) bool) Failures {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	doc := Failures{Schema: feature.Schema, Failures: []Failure{}}
 	for _, one := range slices.Backward(f.last) {
-		if id == "" || one.RequestID == id {
+		if matches(one) {
 			doc.Failures = append(doc.Failures, one)
 		}
 	}
-	return doc, nil
+	return doc
+}
+
+// isRecentError leaves out a client's own mistakes, such as a typo.
+func isRecentError(f Failure) bool {
+	return (f.Status >= http.StatusInternalServerError || f.Status == http.StatusTooManyRequests) && time.Since(f.Time) < 15*time.Minute
+}
+
+// recentErrors returns those of all members. Like the rest of the status, it hides the names of callers' private images.
+func (s *service) recentErrors(ctx context.Context) []Failure {
+	doc := s.failures.matching(isRecentError)
+	if s.IsAboutAll(ctx, feature.AllMembers) {
+		feature.AddOthers(ctx, s.Host, http.MethodGet, recentErrorsPath, nil, &doc, mergeFailures)
+	}
+	for i, f := range doc.Failures {
+		if registry, _, _ := strings.Cut(f.Image, "/"); !feature.MayShowClients(ctx) && s.Live().Config.AsksCallers(registry) {
+			doc.Failures[i].Image = registry + "/(hidden)"
+			doc.Failures[i].Reason = http.StatusText(f.Status)
+		}
+	}
+	return doc.Failures
 }
 
 func mergeFailures(doc *Failures, others map[string]Failures, silent []string) {

@@ -58,7 +58,13 @@ type SavedStatus struct {
 	Since time.Time   `json:"since"` // start of the total
 }
 
-func (s *service) Status(context.Context) any { return s.sums() }
+// Status is the feature's part of the status.
+type Status struct {
+	Saved    SavedStatus
+	Failures []Failure
+}
+
+func (s *service) Status(ctx context.Context) any { return Status{s.sums(), s.recentErrors(ctx)} }
 
 // sums adds up what was saved at all upstreams.
 func (s *service) sums() SavedStatus {

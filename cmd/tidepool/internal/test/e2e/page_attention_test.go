@@ -28,6 +28,7 @@ func problemsAreGroupedByCause(t *testing.T, ctx context.Context) {
 			"#/activity?show=errors", []string{"quay.io/org/d:1"}},
 		{"vanished", false, imageVanished, []string{"last copy of docker.io/library/app:1", "by 127.0.0.1", "tidepool pin docker.io/library/app:1"},
 			"#/deleted", []string{"an error", "may be evicted"}},
+		{"expired", false, certificateExpired, []string{"The TLS certificate has expired", "tidepool.test", "tidepool cert --renew"}, "#/", nil},
 		{"full", true, diskFull, []string{"The disk is full", "Free some space"}, "#/cluster", []string{"Disk"}},
 		{"lost", true, memberLost, []string{"does not respond", "Restart it", "tidepool ring --lost "}, "#/cluster",
 			[]string{"This member", "not responding"}},

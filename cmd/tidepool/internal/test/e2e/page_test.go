@@ -34,6 +34,7 @@ func TestWebUI(t *testing.T) {
 		{"with rules", func(t *testing.T, ctx context.Context) { usesEverything(t, ctx, true) }},
 		{"readers", readersSeeTheirImages},
 		{"problems", problemsAreGroupedByCause},
+		{"views agree", viewsAgree},
 		{"demo", demoServes},
 	} {
 		t.Run(part.name, func(t *testing.T) {

@@ -53,17 +53,18 @@ var layers = []string{
 	"proxy proxy/upstream/cloud",
 
 	// The server.
-	"cmd/tidepool/{inspect,localca,logwriter,setup,webhook} cmd/tidepool/internal/{configmode,healthz,ownimage,scratch,shared,workloads}",
+	"cmd/tidepool/{inspect,localca,logwriter,setup,webhook} cmd/tidepool/internal/{configmode,ownimage,scratch,shared,workloads}",
 	"cmd/tidepool/{bundle,config}",
 	"cmd/tidepool/convert cmd/tidepool/internal/{airgap,node}",
 	"cmd/tidepool/site cmd/tidepool/internal/feature",
 	"cmd/tidepool/internal/guard",
 	"cmd/tidepool/internal/feature/*",
+	"cmd/tidepool/internal/health",
 	"cmd/tidepool/server cmd/tidepool/internal/restore",
 
 	// The commands. tidepool demo runs the test registry.
-	"cmd/tidepool/{doctor,networktest} cmd/tidepool/internal/cli",
-	"proxy/origintest cmd/tidepool/internal/{cli/remote,imagelist}",
+	"cmd/tidepool/networktest cmd/tidepool/internal/cli",
+	"proxy/origintest cmd/tidepool/doctor cmd/tidepool/internal/{cli/remote,imagelist}",
 	"cmd/tidepool/internal/command/*",
 	"cmd/tidepool/internal/command",
 	"cmd/tidepool cmd/tidepool/internal/ownimage/write",

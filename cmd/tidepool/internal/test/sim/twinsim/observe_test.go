@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/healthz"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -55,7 +55,7 @@ func (l *load) raiseTo(other load) {
 // healthReports returns the complaints of some servers about the faulty component.
 func (w *world) healthReports(servers []*instance) (reports []string) {
 	for _, s := range servers {
-		for _, check := range healthz.Failures(string(w.monitor(s, "/healthz?verbose"))) {
+		for _, check := range health.ParseChecks(string(w.monitor(s, "/healthz?verbose"))) {
 			isOfAnotherRun := w.fault.component == secretFiles && !strings.Contains(check.State, w.secrets) // They share the process.
 			if check.Name == w.fault.healthCheck(w.fault) && !isOfAnotherRun {
 				reports = append(reports, s.host+": "+check.State)
