@@ -40,7 +40,7 @@ var Kinds = []Kind{
 	{"credentials-rejected", Critical, "upstream %s", "TidepoolLoginRefused", true, "The credentials for %s are rejected",
 		"renew the server's credentials; until then, it can fetch only public images, within the anonymous rate limit", "tidepool doctor"},
 	{"credentials-unavailable", Critical, "upstream %s", "", true, "The credentials for %s are unavailable",
-		"repair the password file, credential helper or cloud identity; the next request to the registry clears this", "tidepool doctor"},
+		"repair the secret file, credential helper or cloud identity; the next request to the registry clears this", "tidepool doctor"},
 	{"pulls-denied", Critical, "rate limit of %s", "TidepoolPullsRefused", true, "Pulls from %s are being denied", "raise the limit, or wait", ""},
 	{"last-copy-needed", Critical, "deleted images", "TidepoolImagesVanished", false, "You may have the last copy of %s",
 		"pulls fail until you set on_delete: keep under tags; pin a copy to keep it permanently", "tidepool pin %s"},

@@ -107,6 +107,8 @@ func TestOneProblemForEachCause(t *testing.T) {
 			[]string{"member-lost"}, "rejected"},
 		"other members": {`{"cluster": {"self": "a", "members": [{"name": "b", "state": "ready", "offline": "all", "clock_ahead_seconds": -20}],
 			"pushes": {"upgrading": true}}}`, []string{"cluster-degraded", "pushes-degraded", "member-state"}, "-20 s"},
+		"an offline cluster": {`{"upstreams": [{"offline": true, "endpoints": [{}]}], "cluster": {"self": "a", "members": [
+			{"name": "a", "state": "ready", "offline": "all"}, {"name": "b", "state": "ready", "offline": "all"}]}}`, []string{"offline"}, "seen by a"},
 		"a check with details": {`{"lost": [{"image": "a/x"}], "checks": [{"name": "lost images", "isMild": true}]}`, []string{"images-lost"}, "a/x"},
 		"checks without a status": {`{"checks": [{"name": "lost images", "isMild": true}, {"name": "users and tokens", "isMild": true},
 			{"name": "moved tags", "isMild": true}, {"name": "upstream a", "state": "login refused: cannot get credentials: x"},

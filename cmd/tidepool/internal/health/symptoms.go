@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
@@ -162,7 +163,8 @@ func (f *finder) members() {
 		if m.Name == f.Cluster.Self {
 			continue // its disk and its upstreams have their own kinds
 		}
-		if m.Offline != "" {
+		isSelfAlike := func(x members.MemberStatus) bool { return x.Name == f.Cluster.Self && x.Offline == m.Offline }
+		if m.Offline != "" && !slices.ContainsFunc(f.Cluster.Members, isSelfAlike) {
 			f.add("member-state", m.Name, "offline upstreams of %s: %s", m.Name, m.Offline)
 		}
 		if m.DiskError != "" {

@@ -94,14 +94,14 @@ func isRecentError(f Failure) bool {
 	return (f.Status >= http.StatusInternalServerError || f.Status == http.StatusTooManyRequests) && time.Since(f.Time) < 15*time.Minute
 }
 
-// recentErrors returns those of all members. Like the rest of the status, it hides the names of callers' private images.
+// recentErrors returns those of all members. The status reveals what clients have requested only to readers who may see clients.
 func (s *service) recentErrors(ctx context.Context) []Failure {
 	doc := s.failures.matching(isRecentError)
 	if s.IsAboutAll(ctx, feature.AllMembers) {
 		feature.AddOthers(ctx, s.Host, http.MethodGet, recentErrorsPath, nil, &doc, mergeFailures)
 	}
 	for i, f := range doc.Failures {
-		if registry, _, _ := strings.Cut(f.Image, "/"); !feature.MayShowClients(ctx) && s.Live().Config.AsksCallers(registry) {
+		if registry, _, _ := strings.Cut(f.Image, "/"); !feature.MayShowClients(ctx) {
 			doc.Failures[i].Image = registry + "/(hidden)"
 			doc.Failures[i].Reason = http.StatusText(f.Status)
 		}

@@ -86,7 +86,7 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 func wantView(t *testing.T, view string, code, wantCode int, text string, wants ...string) {
 	t.Helper()
 	for _, want := range wants {
-		if code != wantCode || !strings.Contains(text, want) {
+		if code != wantCode || !strings.Contains(strings.ToLower(text), strings.ToLower(want)) {
 			t.Errorf("%s: want the exit code %d and %q, got %d and: %s", view, wantCode, want, code, text)
 		}
 	}
@@ -129,7 +129,7 @@ func TestUpgradeKeepsStatusAndDoctor(t *testing.T) {
 		title               string
 	}{
 		{name: "healthy", earlierText: "ok", health: "ok", title: "ok"},
-		{name: "offline", flags: []string{"--offline"}, earlierText: "served", health: "ok, in offline mode", title: "Offline mode is on"},
+		{name: "offline", flags: []string{"--offline"}, earlierText: "offline", health: "ok, in offline mode", title: "Offline mode is on"},
 		{name: "down", breaks: func(o *origintest.Origin) { o.When().Status(http.StatusServiceUnavailable) },
 			earlierText: "is down", health: "failing: upstream docker.io", title: "docker.io is down"},
 		{name: "denied", breaks: func(o *origintest.Origin) { o.RateLimit(1, time.Hour, "192.0.2.7") }, doctorCode: 1,

@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -21,7 +20,8 @@ func TestEveryMemberReportsAFailedRequest(t *testing.T) {
 		for _, isRecent := range []bool{true, false} {
 			time.Sleep(8 * time.Minute)
 			for _, m := range f.members {
-				if got := fmt.Sprint(m.status(t).Problems); strings.Contains(got, "1 request failed") != isRecent {
+				got := string(m.admin("/api/v1/status").body)
+				if strings.Contains(got, "1 request failed") != isRecent {
 					t.Errorf("%s reports %s; want the failed request for 15 minutes (recent: %t)", m.cluster.Name, got, isRecent)
 				}
 			}
@@ -29,12 +29,12 @@ func TestEveryMemberReportsAFailedRequest(t *testing.T) {
 	})
 }
 
-func TestProblemsHideTheImagesOfCallers(t *testing.T) {
+func TestProblemsHideWhatClientsRequested(t *testing.T) {
 	for isLocal, want := range map[bool]string{false: "for docker.io/(hidden)", true: "for docker.io/" + repo} {
 		bubble(t, "", func(t *testing.T) {
 			o := origintest.New()
 			o.When().Status(http.StatusServiceUnavailable)
-			w := inBubble(t, o, plan{file: "upstreams: {docker.io: {access: caller, cleartext_login: true}}", fromLoopback: isLocal})
+			w := inBubble(t, o, plan{fromLoopback: isLocal})
 			w.get("/v2/" + repo + "/manifests/1")
 			time.Sleep(time.Second)
 			if got := string(w.admin("/api/v1/status").body); !strings.Contains(got, want) || strings.Contains(got, repo) != isLocal {
