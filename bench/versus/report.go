@@ -142,7 +142,7 @@ func (s *result) ratio(a, b string) (float64, bool) {
 	return netns.Median(s.Samples[a]) / netns.Median(s.Samples[b]), true
 }
 
-// ratioCell adds the range over the repetitions, in each of which the two ran one after the other.
+// ratioCell adds the range over the repetitions, in each of which the two ran one after the other. A range that includes 1 is a tie.
 func (s *result) ratioCell(a, b string) string {
 	r, ok := s.ratio(a, b)
 	if !ok {
@@ -152,5 +152,9 @@ func (s *result) ratioCell(a, b string) string {
 	for i := range min(len(s.Samples[a]), len(s.Samples[b])) {
 		pairs = append(pairs, s.Samples[a][i]/s.Samples[b][i])
 	}
-	return fmt.Sprintf("%.2f (%.2f–%.2f)", r, slices.Min(pairs), slices.Max(pairs))
+	spread := fmt.Sprintf("(%.2f–%.2f)", slices.Min(pairs), slices.Max(pairs))
+	if slices.Min(pairs) <= 1 && slices.Max(pairs) >= 1 {
+		return "tie " + spread
+	}
+	return fmt.Sprintf("%.2f %s", r, spread)
 }

@@ -198,7 +198,7 @@ func TestReport(t *testing.T) {
 	r.table(&page)
 	for _, want := range []string{
 		"| hot | throughput, GB/s | 3.0 ± 1.0 | 2.0 ± 0.5 | 6.0 ± 0.0 |",
-		"| hot | throughput, GB/s | 1.50 (1.00–4.00) | 0.50 (0.50–0.50) |\n",
+		"| hot | throughput, GB/s | tie (1.00–4.00) | 0.50 (0.50–0.50) |\n",
 		"| stop | memory | 40 ± 0 | failed | – |",
 		"| stop | memory | – | – |\n",
 		"- skipped: docker-registry: not installed\n",
