@@ -15,8 +15,15 @@ func TestDeniedPullsAndRejectedCredentialsAreProblems(t *testing.T) {
 		{"upstream docker.io", upstreams.EndpointStatus{State: upstreams.StateLogin, Reason: "ci"}.Describe(), "renew"},
 	} {
 		problems := health.Problems(health.Facts{Checks: []health.FailedCheck{{Name: c.part, State: c.state, IsMild: true}}})
-		if got := findingOf(problems[0]); got.Mild || !strings.HasPrefix(got.Remedy, c.remedy) {
+		if got := findingsOf(problems[0])[0]; got.Mild || !strings.HasPrefix(got.Remedy, c.remedy) {
 			t.Errorf("got %+v, want a problem with the remedy %q", got, c.remedy)
 		}
+	}
+}
+
+func TestEachAffectedPartHasItsOwnFinding(t *testing.T) {
+	found := findingsOf(health.Problem{Kind: "upstream-down", Parts: []string{"upstream ghcr.io", "upstream quay.io"}})
+	if len(found) != 2 || found[0].Part != "upstream ghcr.io" || found[1].Part != "upstream quay.io" {
+		t.Errorf("got %+v, want one finding for each upstream", found)
 	}
 }

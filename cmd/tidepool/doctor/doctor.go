@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -99,7 +98,7 @@ func withoutRepeats(reported, own []Finding) []Finding {
 	for _, f := range own {
 		isRepeat := slices.ContainsFunc(reported, func(r Finding) bool {
 			saysTheSame := f.Remedy == r.Remedy && f.Mild == r.Mild
-			return slices.Contains(strings.Split(r.Part, ", "), f.Part) && (f.Problem == "" || saysTheSame)
+			return r.Part == f.Part && (f.Problem == "" || saysTheSame)
 		})
 		i := slices.IndexFunc(list, func(o Finding) bool { return o.Part == f.Part })
 		switch {

@@ -90,19 +90,24 @@ func (e Examination) problems(ctx context.Context) (found []Finding) {
 	}
 	for _, p := range s.Problems {
 		if p.Kind != "offline" || !e.Config.Offline { // the operator has configured that
-			found = append(found, findingOf(p))
+			found = append(found, findingsOf(p)...)
 		}
 	}
 	return found
 }
 
-func findingOf(p health.Problem) Finding {
-	f := problem(strings.Join(p.Parts, ", "), p.Remedy, "[%s] %s", p.Level, strings.Join(append([]string{p.Title}, p.Details...), "; "))
+// findingsOf repeats a problem for each part that it affects, because scripts select findings by their part.
+func findingsOf(p health.Problem) (found []Finding) {
+	f := problem("", p.Remedy, "[%s] %s", p.Level, strings.Join(append([]string{p.Title}, p.Details...), "; "))
 	f.Mild = !health.KindOf(p.Kind).FailsDoctor
 	if p.Command != "" && p.Command != "tidepool doctor" {
 		f.Remedy += ": " + p.Command
 	}
-	return f
+	for _, part := range p.Parts {
+		f.Part = part
+		found = append(found, f)
+	}
+	return found
 }
 
 // failedChecks reads /healthz, which needs no permission.

@@ -77,7 +77,7 @@ marked ERROR.`,
 			}
 		}
 		problems := 0
-		for _, f := range found {
+		for _, f := range byCause(found) {
 			if f.Problem != "" && !f.Mild {
 				problems++
 			}
@@ -179,10 +179,23 @@ func warningsFound(cfg config.Loaded) (found []doctor.Finding) {
 	return found
 }
 
+// byCause merges consecutive findings that differ only in their part.
+func byCause(found []doctor.Finding) (merged []doctor.Finding) {
+	for i, f := range found {
+		isSameCause := i > 0 && f.Problem == found[i-1].Problem && f.Remedy == found[i-1].Remedy
+		if isSameCause && f.Problem != "" {
+			merged[len(merged)-1].Part += ", " + f.Part
+		} else {
+			merged = append(merged, f)
+		}
+	}
+	return merged
+}
+
 // showFindings prints problems first.
 func showFindings(out io.Writer, found []doctor.Finding) error {
 	var wrong, less, good []string
-	for _, f := range found {
+	for _, f := range byCause(found) {
 		text := fmt.Sprintf("%s: %s\n      %s", cli.Printable(f.Part), cli.Printable(f.Problem), cli.Printable(f.Remedy))
 		switch {
 		case f.Problem == "":
