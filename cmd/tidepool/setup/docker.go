@@ -47,16 +47,31 @@ func (c client) filesFor(to deploy.Server) []deploy.File {
 	if slices.ContainsFunc(c.dockerHubFiles(), isForeign) { // ours would overwrite or disable it
 		return slices.Delete(files, i, i+1)
 	}
-	// With a hosts.toml, Docker ignores the mirrors in daemon.json, so the others are repeated after tidepool.
 	daemon, _ := c.open(dockerConfig) // writing it reports any error
 	text, _ := daemon.without(daemonJSON{})
-	_, _, mirrors, _ := readList(text, mirrorsKey)
+	files[i].Text = withDaemonSettings(files[i].Text, text)
+	return files
+}
+
+// withDaemonSettings adds the other mirrors of daemon.json to Docker Hub's hosts.toml, and marks the hosts that it names as insecure.
+// Docker ignores both settings once that file exists.
+func withDaemonSettings(hosts, daemon string) string {
+	_, _, mirrors, _ := readList(daemon, mirrorsKey)
+	_, _, insecure, _ := readList(daemon, insecureKey)
+	isInsecure := func(url string) bool { return insecure.index(url) >= 0 || insecure.index(strings.TrimPrefix(url, "https://")) >= 0 }
+	if isInsecure("https://registry-1.docker.io") {
+		hosts = "skip_verify = true\n" + hosts
+	}
 	for _, m := range mirrors.members {
-		if table := fmt.Sprintf("[host.%q]\n", strings.TrimSuffix(m.name, "/")); !strings.Contains(files[i].Text, table) {
-			files[i].Text += table + "  capabilities = [\"pull\", \"resolve\"]\n"
+		url := strings.TrimSuffix(m.name, "/")
+		if table := fmt.Sprintf("[host.%q]\n", url); !strings.Contains(hosts, table) {
+			hosts += table + "  capabilities = [\"pull\", \"resolve\"]\n"
+			if isInsecure(url) {
+				hosts += "  skip_verify = true\n"
+			}
 		}
 	}
-	return files
+	return hosts
 }
 
 // isForeign reports whether a file is somebody else's, or has replaced one that was.

@@ -34,6 +34,13 @@ can_create() {
     fi
     return 1
   done
+  settings=$(tr -d ' \t\r\n' <"${home:-$etc}/daemon.json")
+  if printf %s "$settings" | grep -Eo '"registry-mirrors":[^]]*|"registry-1.docker.io"' | tr , '\n' | grep -E '//|docker.io' |
+    grep -qvF "/$host:$port"; then
+    problem "Docker 28 and later bypass tidepool, and a hosts.toml would override the settings for Docker Hub in daemon.json." \
+      "To keep them, run: tidepool setup docker --write --address https://$host:$port"
+    return 1
+  fi
 }
 
 # number prints an IPv4 address as a number; nothing for another text.

@@ -147,6 +147,18 @@ func TestAdviceForDockerWithOtherCertificates(t *testing.T) {
 	}
 }
 
+func TestAdviceKeepsOtherMirrorsOfDocker(t *testing.T) {
+	if !inAdviceNetwork(t, "dockerd", "docker") {
+		return
+	}
+	h := newAdviceHost(t, "https", "")
+	h.write("etc/docker/daemon.json", `{"registry-mirrors": ["https://mirror.test"]}`)
+	command := h.advice(h.installer("docker"), `To keep them, run: (.*)`)
+	h.sh("test -e /etc/docker/certs.d/docker.io", false, "")
+	h.sh(command+" && cat /etc/docker/certs.d/docker.io/hosts.toml", true, "https://mirror.test")
+	h.sh("tidepool setup docker --check", true, "")
+}
+
 // Docker reads these files with containerd's code, so ctr stands in for a Docker without the containerd image store.
 func TestAdviceForDockerWithoutFallback(t *testing.T) {
 	if !inAdviceNetwork(t, "dockerd", "docker", "containerd", "ctr", "docker-registry") {
