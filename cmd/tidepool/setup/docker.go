@@ -58,7 +58,9 @@ func (c client) filesFor(to deploy.Server) []deploy.File {
 func withDaemonSettings(hosts, daemon string) string {
 	_, _, mirrors, _ := readList(daemon, mirrorsKey)
 	_, _, insecure, _ := readList(daemon, insecureKey)
-	isInsecure := func(url string) bool { return insecure.index(url) >= 0 || insecure.index(strings.TrimPrefix(url, "https://")) >= 0 }
+	isInsecure := func(url string) bool {
+		return insecure.index(url) >= 0 || insecure.index(strings.TrimPrefix(url, "https://")) >= 0
+	}
 	if isInsecure("https://registry-1.docker.io") {
 		hosts = "skip_verify = true\n" + hosts
 	}

@@ -44,8 +44,11 @@ func TestExportInAnOutageWarnsOfUnknownSignatures(t *testing.T) {
 	o := origintest.New()
 	s := running(t, origintest.Serve(t, o).URL, "")
 	o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
-	succeeds(t, "pin", "app:1")
+	o.PutImage(repo, "2", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}, Seed: 2})
+	succeeds(t, "pin", "app:1", "--referrers=never")
+	succeeds(t, "pin", "app:2")
 	o.When().Status(http.StatusServiceUnavailable)
+	succeeds(t, "export", "--server", s.AdminAddr.String(), "-o", filepath.Join(t.TempDir(), "x.tar"), "app:2") // its pin has looked them up
 	code, out, said := typed(t, "export", "--server", s.AdminAddr.String(), "-o", filepath.Join(t.TempDir(), "x.tar"), "app:1")
 	if code != 3 || !strings.Contains(out, "1 image") || !strings.Contains(said, "signatures") {
 		t.Errorf("exit code %d, want 3, the image and a warning: %s%s", code, out, said)

@@ -267,7 +267,7 @@ func TestRunningNodeIsNotDowngraded(t *testing.T) {
 
 // TestImagesInUseInCluster checks what the simulation's checker leaves out: that real members share their lists and do each other's work.
 func TestImagesInUseInCluster(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Extended(t) // it waits for completion on the real clock
 	t.Parallel()
 	o := origintest.New()
 	spec := origintest.Spec{Platforms: twoPlatforms, Layers: slices.Repeat([]origintest.Layer{{Size: 1000, Form: origintest.Raw}}, 9)}
