@@ -18,6 +18,7 @@ type finder struct {
 	digest    content.Digest
 	platforms []Platform // to choose from an index; none: all
 	most      int        // referrers of one manifest
+	isLenient bool       // an outage costs only the platforms' signatures, if those of the index are known
 
 	open      func(ctx context.Context, ref content.Ref) (document, error)
 	stat      func(ctx context.Context, ref content.Ref) (cache.Found, error)

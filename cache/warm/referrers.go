@@ -29,8 +29,13 @@ func (f *finder) fetchReferrers(ctx context.Context) error {
 		}
 	}
 	if f.needsList(manifests[0].Referrers(manifests[0].Digest)) {
-		for _, ref := range manifests {
-			if err := f.cosign(ctx, ref.Digest); err != nil {
+		for n, ref := range manifests {
+			err := f.cosign(ctx, ref.Digest)
+			if n > 0 && f.isLenient && content.IsUnreachable(err) {
+				f.missing = append(f.missing, "signatures of the platforms (the lookup failed: repeat this with --referrers always)")
+				break
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -335,6 +335,20 @@ func TestWarmReferrers(t *testing.T) {
 	})
 }
 
+// Earlier releases looked up only the signatures of the index, and what they have warmed must remain pinnable in an outage.
+func TestPinSurvivesAFailedLookupOfAPlatformsSignature(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		img := o.PutImage(repo, "latest", origintest.Spec{Platforms: []string{"linux/amd64"}})
+		o.When(origintest.Ref("sha256-" + img.Variants[0].Manifest.Digest.Hex() + ".sig")).Status(http.StatusServiceUnavailable)
+		w := inBubble(t, o)
+		ends, _ := w.warms(admin.WarmOrder{Images: []string{"app"}, Pin: true})
+		if got := ends["docker.io/"+repo+":latest"]; !got.Pinned || len(got.Missing) != 1 {
+			t.Errorf("got %+v, want a pin that reports the missing signatures", ends)
+		}
+	})
+}
+
 func TestPinKeepsTheSignatureTagsOfItsPlatforms(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
