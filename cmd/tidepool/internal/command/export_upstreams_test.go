@@ -92,6 +92,24 @@ func TestExportFromUpstreamsUsesDockerLogin(t *testing.T) {
 	}
 }
 
+func TestFailingDockerLoginDoesNotBlockPublicImages(t *testing.T) {
+	testenv.Slow(t)
+	for _, status := range []int{400, 403, 500} {
+		o := registryWithPrivateImage()
+		o.When(withPassword).Status(status)
+		url := origintest.Serve(t, o).URL
+		dir := directoryWith(t, map[string]string{"config.json": dockerLoginFor(url, "secret"),
+			"config.yaml": fmt.Sprintf("upstreams: {r.test: {endpoints: [%q]}}", url)})
+		t.Chdir(dir)
+		t.Setenv("HOME", dir)
+		t.Setenv("DOCKER_CONFIG", dir)
+		code, _, errs := typed(t, "export", "--from", "upstreams", "--config", "config.yaml", "-o", "site.tar", "r.test/team/public:1")
+		if n := o.Count(withPassword); code != 0 || n < 1 || n > 2 {
+			t.Errorf("logins get %d: exit code %d after %d logins, want 0 after one or two; %s", status, code, n, errs)
+		}
+	}
+}
+
 func TestDockerLoginIsNotSentUnencrypted(t *testing.T) {
 	o := registryWithPrivateImage()
 	o.RequireBasic()

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"sync"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -67,6 +68,7 @@ type Client struct {
 	*upstream.Registries
 	withoutDocker *upstream.Registries
 	usesDocker    map[string]bool // by registry
+	anonymous     sync.Map        // repositories that work only without Docker's credentials; further logins could lock the account
 }
 
 // Resolve implements content.Source.
@@ -80,16 +82,24 @@ func (c *Client) Open(ctx context.Context, ref content.Ref, want content.Want) (
 }
 
 func (c *Client) read(ref content.Ref, request func(content.Source) (content.Answer, error)) (content.Answer, error) {
+	if _, ok := c.anonymous.Load(ref.Repository()); ok {
+		return request(c.withoutDocker)
+	}
 	a, err := request(c.Registries)
 	isRejected := errors.Is(err, content.ErrRefusing) || errors.Is(err, content.ErrDenied) && !errors.Is(err, content.ErrWithheld)
-	if !c.usesDocker[ref.Registry] || !isRejected {
+	mayBeLogin := isRejected || errors.Is(err, content.ErrUnavailable) // A credential helper or the token server may have failed.
+	if !c.usesDocker[ref.Registry] || !mayBeLogin {
 		return a, err
 	}
 	a, anonymousErr := request(c.withoutDocker)
-	if anonymousErr != nil && anonymousErr.Error() != err.Error() {
+	switch {
+	case anonymousErr == nil:
+		c.anonymous.Store(ref.Repository(), true)
+		return a, nil
+	case isRejected && anonymousErr.Error() != err.Error():
 		return a, fmt.Errorf("%w; if the image is private, run docker login again: %v", anonymousErr, err)
 	}
-	return a, anonymousErr
+	return a, err
 }
 
 // Close closes all connections.
