@@ -76,6 +76,23 @@ func withDaemonSettings(hosts, daemon string) string {
 	return hosts
 }
 
+// removeInstallersHosts removes Docker Hub's hosts.toml if it is exactly what the installer writes. That has no record, and would outlive
+// its CA certificate, without which Docker fails every pull from Docker Hub.
+func (c client) removeInstallersHosts() ([]Done, error) {
+	f, err := c.open(dockerHubHosts)
+	if c.name != "docker" || err != nil || f.record != nil {
+		return nil, nil
+	}
+	_, rest, _ := strings.Cut(f.text, `[host."`)
+	address, _, _ := strings.Cut(rest, `"`)
+	if !slices.Contains(deploy.Files(c.name, deploy.Server{Address: address, CA: "ca.crt"}), deploy.File{Path: dockerHubHosts, Text: f.text}) {
+		return nil, nil
+	}
+	err = os.Remove(f.path)
+	_ = os.Remove(filepath.Dir(f.path)) // only if it is empty, in which case it would still hide _default
+	return []Done{{File: f.path, Change: Removed}}, f.failed(err)
+}
+
 // isForeign reports whether a file is somebody else's, or has replaced one that was.
 func isForeign(name string) bool {
 	f, _ := open(name)

@@ -95,6 +95,9 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 			return Done{}, err
 		}
 	}
+	if _, err := c.removeInstallersHosts(); err != nil {
+		return Done{}, err
+	}
 	var targets []target
 	if ca != nil { // first, as the others name it
 		targets = append(targets, *ca)
@@ -162,7 +165,10 @@ func Undo(root, name string) (Done, error) {
 			names = slices.Insert(names, 0, f.Path)
 		}
 	}
-	var all []Done
+	all, err := c.removeInstallersHosts()
+	if err != nil {
+		return Done{}, err
+	}
 	for _, name := range names {
 		d, err := c.undo(name, "")
 		if err != nil {

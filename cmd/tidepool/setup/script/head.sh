@@ -21,7 +21,7 @@ put() {
     mkdir -p "$(dirname "$file")"
     printf %s "${text%.}" >"$file"
     echo "$file: written"
-  elif [ "$(cat "$file"; echo .)" != "$text" ]; then
+  elif [ "$(sed '1{/^# Written by .tidepool setup/d;}' "$file"; echo .)" != "$text" ]; then
     left=1
     if [ "$undo" ]; then
       echo "$file has more than this script wrote, and stays: take these lines out"

@@ -1,10 +1,12 @@
 package run
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -82,7 +84,9 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 
 // warnOfServer prints the warnings about a client on this host that take a request to its server.
 func warnOfServer(cmd *cobra.Command, client string) {
-	_, found := doctor.Examination{Root: "/"}.Client(cmd.Context(), client)
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second) // the server may not run yet
+	defer cancel()
+	_, found := doctor.Examination{Root: "/"}.Client(ctx, client)
 	if i := slices.IndexFunc(found, func(f doctor.Finding) bool { return f.Mild }); i >= 0 {
 		cli.Warn(cmd, []string{cli.Printable(found[i].Problem + ": " + found[i].Remedy)})
 	}
