@@ -109,6 +109,9 @@ func (n *nginxConf) servers(all []config.IDirective) {
 				!strings.HasPrefix(strings.TrimLeft(path[len(path)-1], "^"), "/v2") && path[len(path)-1] != "/" {
 				continue
 			}
+			if isShadowed(path[len(path)-1], s.all) {
+				continue
+			}
 			each([]config.IDirective{y}, func(z config.IDirective) bool {
 				if to := Arguments(z); s.upstream == "" && z.GetName() == "proxy_pass" && len(to) == 1 {
 					s.upstream, _ = n.d.upstream(n.apiURL(path[len(path)-1], to[0])) // others are not registries
@@ -130,6 +133,14 @@ func (n *nginxConf) expand(text string) string {
 			return v
 		}
 		return "$" + name
+	})
+}
+
+// isShadowed reports whether a location is / and gets no API requests, because nginx prefers a longer prefix beside it.
+func isShadowed(location string, block []config.IDirective) bool {
+	return location == "/" && slices.ContainsFunc(block, func(x config.IDirective) bool {
+		prefix := strings.TrimPrefix(strings.Join(Arguments(x), " "), "^~ ")
+		return x.GetName() == "location" && strings.TrimSuffix(prefix, "/") == "/v2"
 	})
 }
 

@@ -170,7 +170,7 @@ func (a *nginxAccess) locations(outer nginxScope, block []config.IDirective, rou
 			continue
 		case route.target == "":
 			a.reject(x)
-		case isInAPI && !isNoImage:
+		case isInAPI && !isNoImage && !isShadowed(pattern, block):
 			routes[route] = true
 			hasWholeAPI = hasWholeAPI || wholeAPI.MatchString(pattern)
 		}
@@ -193,6 +193,7 @@ func (a *nginxAccess) routeOf(pattern string, location []config.IDirective) (rou
 		case x.GetName() == "proxy_pass" && len(args) == 1:
 			_, route.target, _ = strings.Cut(strings.TrimSuffix(a.conf.apiURL(pattern, args[0]), "v2/"), "://")
 			route.target = cmp.Or(strings.Trim(route.target, "/"), args[0])
+			route.target = strings.Replace(route.target, "docker.io/v2/library", "docker.io", 1) // tidepool adds that namespace itself
 		case x.GetName() == "proxy_set_header" && len(args) == 2 && strings.EqualFold(args[0], "Authorization"):
 			route.authorization = args[1]
 		}

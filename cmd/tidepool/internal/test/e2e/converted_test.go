@@ -39,6 +39,7 @@ func TestConvertedConfigurationsRequestTheSameURLs(t *testing.T) {
 		"a path after v2":     nginx("location /v2 { proxy_pass UPSTREAM/v2/hub; }"),
 		"a path for the root": nginx("location / { proxy_pass UPSTREAM/v2-mirror/docker/; }"),
 		"two locations":       nginx("location /v2/team/ { proxy_pass UPSTREAM/v2/hub/team/; } location /v2/ { proxy_pass UPSTREAM/v2/hub/; }"),
+		"a shadowed root":     nginx("location / { proxy_pass UPSTREAM; } location /v2/ { proxy_pass UPSTREAM/v2/hub/; }"),
 		"variables":           nginx("set $to UPSTREAM; location /v2/ { proxy_pass $to/docker$request_uri; }"),
 		"a capture":           nginx("location ~ ^/v2/(.*)$ { proxy_pass UPSTREAM/docker/v2/$1; }"),
 		"two paths on one host": nginx("location / { proxy_pass UPSTREAM/first/; } } " +
