@@ -190,10 +190,19 @@ func TestScanBeforeUse(t *testing.T) {
 	// A rescan that finds something withdraws nothing, and says so.
 	mustWrite(t, filepath.Join(dir, good.Variants[1].Manifest.Digest.String()), harmfulReport)
 	name := "docker.io/library/app@" + good.Top.Digest.String()
-	out := run(t, env, "sh", "-c", "export TIDEPOOL_TOKEN_FILE="+dir+"/scanner; python3 ../../../../../deploy/scan/scan.py "+name+
-		"; tidepool status; tidepool ls; tidepool why app:1; tidepool history app:1; tidepool admit app:1 --dry-run")
-	if !strings.Contains(out, "is rejected but still served: Trivy found CVE-2026-1") || strings.Count(out, "tidepool recall "+name) != 6 {
-		t.Errorf("want the script and each of five commands to say that the image is still served, with the recall command:\n%s", out)
+	mentionsRecall := func(command string) string {
+		out := run(t, env, "sh", "-c", "export TIDEPOOL_TOKEN_FILE="+dir+"/scanner; "+command)
+		if !strings.Contains(out, "tidepool recall "+name) {
+			t.Errorf("%s: want the recall command for the image that is still served, got:\n%s", command, out)
+		}
+		return out
+	}
+	const verdict = "is rejected but still served: Trivy found CVE-2026-1"
+	if out := mentionsRecall("python3 ../../../../../deploy/scan/scan.py " + name + " || :"); !strings.Contains(out, verdict) {
+		t.Errorf("want the script to say %q, got:\n%s", verdict, out)
+	}
+	for _, command := range []string{"status", "ls", "why app:1", "history app:1", "admit app:1 --dry-run"} {
+		mentionsRecall("tidepool " + command)
 	}
 	get("manifests/1", http.StatusOK)
 
