@@ -32,7 +32,7 @@ func runPushes(t *testing.T, o sim.PushOptions) (r sim.PushResult) {
 }
 
 // TestPushesByEvent checks the answers while one thing happens to the cluster, and how many requests that costs. With -v it prints a
-// row of the table in docs/benchmarks.md for each.
+// row of the table in bench/DETAILS.md for each.
 func TestPushesByEvent(t *testing.T) {
 	for _, event := range slices.DeleteFunc(sim.PushEvents(), func(name string) bool { return name == "random" }) {
 		for _, copies := range copiesFor(event) {
