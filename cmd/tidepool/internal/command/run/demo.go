@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -124,7 +126,7 @@ func demo(ctx context.Context, progress io.Writer, imageSize int64) (result demo
 		cached, err := s.measure(ctx, act, "with tidepool", pool.Addr)
 		result.Acts = append(result.Acts, cached)
 		if err != nil {
-			return result, err
+			return result, cmp.Or(demoDiskError(pool, dir), err)
 		}
 	}
 	return result, nil
@@ -183,4 +185,20 @@ func demoPool(ctx context.Context, dir, registryURL string) (*server.Server, err
 		return nil, err
 	}
 	return server.Start(ctx, loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build()})
+}
+
+// demoDiskError explains a failure if the cache could not store the images, as on a nearly full disk.
+func demoDiskError(pool *server.Server, dir string) error {
+	resp, err := http.Get("http://" + pool.AdminAddr.String() + "/healthz")
+	if err != nil {
+		return nil
+	}
+	defer resp.Body.Close()
+	checks, _ := io.ReadAll(resp.Body) // without them, the caller reports the pull's error
+	for _, check := range health.ParseChecks(string(checks)) {
+		if check.Name == "disk" {
+			return fmt.Errorf("nothing can be cached in %s, so set TMPDIR to a directory on another disk (%s)", dir, check.State)
+		}
+	}
+	return nil
 }
