@@ -88,7 +88,7 @@ func (r report) notes(w io.Writer) {
 	fmt.Fprintf(w, "\n## Environment\n\n")
 	m := r.Machine
 	fmt.Fprintf(w, "- %s, %d cores, %s, %s, %s, commit %s\n", m.CPU, m.Cores, m.Kernel, m.Go, m.Date, m.Commit)
-	fmt.Fprintf(w, "- SHA-256 on one core: %.0f MB/s. Nothing that verifies is faster.\n", m.SHA256)
+	fmt.Fprintf(w, "- SHA-256 on one core: %.0f MB/s, in one sample after the run\n", m.SHA256)
 	fmt.Fprintf(w, "- network: %s\n", m.Network)
 	fmt.Fprintf(w, "- `%s`\n", m.Command)
 	for _, name := range slices.Sorted(maps.Keys(m.Versions)) {
