@@ -117,17 +117,17 @@ func (t *Tracker) LastNamed(req Request) (a store.Found) {
 	return a
 }
 
-// releasedHint begins the hints that a tag's record was dropped on purpose. They are lost together with the other metadata.
-const releasedHint = "released\x00"
+// discardedHint begins the hints that a tag's record was dropped on purpose. They are lost together with the other metadata.
+const discardedHint = "discarded\x00"
 
-// Released records the end of a tag's rollback. The digest that nodes last got from the registry is the one that was rolled back, so it must
-// not stand in for the tag's record.
-func (t *Tracker) Released(tag Ref) {
+// RecordDiscarded notes that a tag's record is dropped on purpose, because a rollback has ended or its manifest is gone. The digest that
+// nodes last got from the registry is the unwanted one, so it must not stand in for the record.
+func (t *Tracker) RecordDiscarded(tag Ref) {
 	if t != nil {
-		t.catalog.LeaveHint(releasedHint+tag.String(), "yes")
+		t.catalog.LeaveHint(discardedHint+tag.String(), "yes")
 	}
 }
 
 func (t *Tracker) mayHaveLostRecord(req Request) bool {
-	return !t.permissions.Tags.Known(req).Exists() && t.catalog.Hint(releasedHint+req.Ref.String()) == ""
+	return !t.permissions.Tags.Known(req).Exists() && t.catalog.Hint(discardedHint+req.Ref.String()) == ""
 }

@@ -44,6 +44,7 @@ func (r *Resolver) findManifest(ctx context.Context, req Request) (store.Result,
 	}
 	result, err := r.resolveAndFetch(ctx, req)
 	if errors.Is(err, fetch.ErrTagOutdated) {
+		r.inUse.RecordDiscarded(req.Ref)
 		r.records.Forget(req)
 		return r.resolveAndFetch(ctx, req)
 	}

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"net/http"
+	"os"
 	"testing"
 	"time"
 
@@ -33,5 +34,22 @@ func TestReleasedTagDoesNotReturnToTheImageThatWasRolledBack(t *testing.T) {
 		a := w.head(manifestPath("1"), asRuntime...)
 		a.is(t, http.StatusOK)
 		a.has(t, "Docker-Content-Digest", fixed.Top.Digest.String())
+	})
+}
+
+func TestMovedTagDoesNotReturnToAManifestThatIsGone(t *testing.T) {
+	bubble(t, "slow registry", func(t *testing.T) {
+		o := origintest.New()
+		w := inBubble(t, o)
+		old := o.PutImage(repo, "1", origintest.Spec{})
+		w.pullsFrom("/v2/"+repo, old)
+		time.Sleep(time.Minute)
+		w.close()
+		orFatal(t, os.Remove(w.file(old.Top.Digest)))
+		o.Delete(repo, old.Top.Digest)
+		current := o.PutImage(repo, "1", origintest.Spec{Seed: 2})
+		o.When(origintest.Ref("1")).Delay(4 * time.Second)
+		w.open()
+		w.get(manifestPath("1"), asRuntime...).brings(t, current.Top.Content)
 	})
 }
