@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -60,6 +61,7 @@ func TestAliasOfMovedRepository(t *testing.T) {
 		w.by(t, new, "7", img)
 		reached(t, "by the old name again, and by the new one", o, 0)
 
+		synctest.Wait() // the memory tier adds entries in the background
 		a := w.get(old + "/manifests/7")
 		a.has(t, "Docker-Content-Digest", img.Top.Digest.String(), "Cache-Status", `tidepool; hit; detail=memory; key="docker.io/bitnamilegacy/redis"`)
 		last := lines.FilterMessage("request").All()
@@ -81,6 +83,7 @@ func TestAliasOfMovedRepository(t *testing.T) {
 		time.Sleep(6 * time.Minute)
 		back := o.PutImage("bitnami/redis", "7", origintest.Spec{Seed: 5})
 		w.by(t, old, "7", back)
+		synctest.Wait()
 		if s := w.get(old + "/manifests/7").header.Get("Cache-Status"); s != "tidepool; hit; detail=memory" {
 			t.Errorf("what came back: %s", s)
 		}
