@@ -31,5 +31,5 @@ shoot() {
   ls -l "web-ui-$1.png"
 }
 
-shoot overview '' 1300
+shoot overview '' 1380
 shoot image image/docker.io/library/nginx:1.27 1200
