@@ -140,7 +140,8 @@ func (r *release) reportsPullSecrets() {
 func (r *release) reportsNodeThatIgnoresItsFiles() {
 	r.Setenv("STOCK", "1")
 	r.rig("boot", "4")
-	r.awaitOutput("kubectl -n tidepool get events --field-selector reason=Unhealthy", " to /etc/containerd/config.toml")
+	r.awaitOutput("kubectl -n tidepool get events --field-selector reason=Unhealthy",
+		`set config_path = "/etc/containerd/certs.d" in /etc/containerd/config.toml`)
 	r.must(os.WriteFile(filepath.Join(r.dir, "node-4/containerd/config.toml"), []byte(r.read("node-1/containerd/config.toml")), 0o600))
 	r.awaitRollout()
 	r.workloads = r.workloads[:1]
