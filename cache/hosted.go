@@ -245,7 +245,6 @@ func (c *Cache) Release(tag Ref) error { return c.ReleaseContext(context.Backgro
 // ReleaseContext is Release with a limit for the time that other members of the cluster take.
 func (c *Cache) ReleaseContext(ctx context.Context, tag Ref) error {
 	if _, overridden := c.hosted.Override(tag); overridden {
-		c.inUse.RecordDiscarded(tag)
 		c.permissions.Tags.Forget(Request{Ref: tag}) // the next pull asks the registry
 	}
 	return c.hosted.Release(ctx, tag)

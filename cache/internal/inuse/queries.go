@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
@@ -120,14 +121,19 @@ func (t *Tracker) LastNamed(req Request) (a store.Found) {
 // discardedHint begins the hints that a tag's record was dropped on purpose. They are lost together with the other metadata.
 const discardedHint = "discarded\x00"
 
-// RecordDiscarded notes that a tag's record is dropped on purpose, because a rollback has ended or its manifest is gone. The digest that
-// nodes last got from the registry is the unwanted one, so it must not stand in for the record.
+// RecordDiscarded notes that a tag's record is dropped because its manifest is gone, so that the same digest does not stand in for it.
 func (t *Tracker) RecordDiscarded(tag Ref) {
 	if t != nil {
 		t.catalog.LeaveHint(discardedHint+tag.String(), "yes")
 	}
 }
 
+// mayHaveLostRecord reports whether a tag has no record for an unknown reason. The end of a rollback drops the record too, and what nodes
+// got from the registry before then is the unwanted image.
 func (t *Tracker) mayHaveLostRecord(req Request) bool {
-	return !t.permissions.Tags.Known(req).Exists() && t.catalog.Hint(discardedHint+req.Ref.String()) == ""
+	if t.permissions.Tags.Known(req).Exists() || t.catalog.Hint(discardedHint+req.Ref.String()) != "" {
+		return false
+	}
+	releasedAt := t.pins.Removed(hosted.OverrideOwner, req.Ref)
+	return t.records.Find(req.Ref).Newest().Named.After(releasedAt)
 }

@@ -10,30 +10,66 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
+// rollBackAndRelease has a node run a good and then a bad image of the tag 1. It rolls the tag back, and releases it once the registry has
+// a fixed image, which it returns.
+func (w *pool) rollBackAndRelease(o *origintest.Origin) (fixed *origintest.Image) {
+	deploy := func(seed uint64) *origintest.Image {
+		img := o.PutImage(repo, "1", origintest.Spec{Seed: seed})
+		w.pullsFrom("/v2/"+repo, img)
+		time.Sleep(10 * time.Minute)
+		return img
+	}
+	good := deploy(1)
+	deploy(2)
+	tag := content.Ref{Registry: "docker.io", Repo: repo}.Tagged("1")
+	_, err := w.store.Retag(w.t.Context(), tag, good.Top.Digest)
+	orFatal(w.t, err)
+	fixed = o.PutImage(repo, "1", origintest.Spec{Seed: 3})
+	orFatal(w.t, w.store.Release(tag))
+	return fixed
+}
+
+func (w *pool) restartWithoutMetadata() {
+	w.close()
+	orFatal(w.t, os.Remove(w.metadataFile()))
+	w.open()
+}
+
 func TestReleasedTagDoesNotReturnToTheImageThatWasRolledBack(t *testing.T) {
-	bubble(t, "slow registry", func(t *testing.T) {
+	for name, mishap := range map[string]func(*pool){"intact metadata": func(*pool) {}, "lost metadata": (*pool).restartWithoutMetadata} {
+		bubble(t, name+", slow registry", func(t *testing.T) {
+			o := origintest.New()
+			w := inBubble(t, o)
+			fixed := w.rollBackAndRelease(o)
+			o.When(origintest.Ref("1")).Delay(4 * time.Second)
+			mishap(w)
+			a := w.head(manifestPath("1"), asRuntime...)
+			a.is(t, http.StatusOK)
+			a.has(t, "Docker-Content-Digest", fixed.Top.Digest.String())
+		})
+		bubble(t, name+", outage", func(t *testing.T) {
+			o := origintest.New()
+			w := inBubble(t, o)
+			w.rollBackAndRelease(o)
+			o.When(origintest.Ref("1")).Status(http.StatusServiceUnavailable)
+			mishap(w)
+			w.head(manifestPath("1"), asRuntime...).is(t, http.StatusBadGateway)
+		})
+	}
+}
+
+func TestImageThatFollowsAReleaseOutlastsLostMetadata(t *testing.T) {
+	bubble(t, "outage", func(t *testing.T) {
 		o := origintest.New()
 		w := inBubble(t, o)
-		deploy := func(seed uint64) *origintest.Image {
-			img := o.PutImage(repo, "1", origintest.Spec{Seed: seed})
-			w.pullsFrom("/v2/"+repo, img)
-			time.Sleep(10 * time.Minute)
-			return img
-		}
-		good := deploy(1)
-		deploy(2)
-		tag := content.Ref{Registry: "docker.io", Repo: repo}.Tagged("1")
-		if _, err := w.store.Retag(t.Context(), tag, good.Top.Digest); err != nil {
-			t.Fatal(err)
-		}
-		fixed := o.PutImage(repo, "1", origintest.Spec{Seed: 3})
-		if err := w.store.Release(tag); err != nil {
-			t.Fatal(err)
-		}
-		o.When(origintest.Ref("1")).Delay(4 * time.Second)
-		a := w.head(manifestPath("1"), asRuntime...)
-		a.is(t, http.StatusOK)
-		a.has(t, "Docker-Content-Digest", fixed.Top.Digest.String())
+		fixed := w.rollBackAndRelease(o)
+		time.Sleep(time.Minute)
+		w.runs("1", fixed)
+		time.Sleep(time.Minute)
+		w.restartWithoutMetadata()
+		time.Sleep(5 * time.Minute)
+		w.setOffline(true)
+		w.runs("1", fixed)
 	})
 }
 
