@@ -26,6 +26,8 @@ type fleetSetup struct {
 	isFull       bool
 	disk         string          // if it is not full from the start
 	clockOffsets []time.Duration // by member
+	access       string          // the section's keys, if access is not open
+	tagRule      string          // the keys of the rule for Docker Hub's tags, in place of fleetTTL
 }
 
 // fleet is a cluster in virtual time whose members can be added, restarted and replaced. With one member it is a single server.
@@ -75,7 +77,9 @@ func (f *fleet) add() *pool {
 	n := len(f.members)
 	host := fmt.Sprint("127.0.1.", n+1)
 	p := plan{net: f.network, fromLoopback: true, flags: map[string][]string{"listen": {host + ":5000"}, "admin": {host + ":5001"}}}
-	p.file = fmt.Sprintf("access: {open: true}\ntags: [{match: '%s/**', fresh: 5m}, {match: '**', fresh: %v, grace: 0s}]\n", offlineRegistry, fleetTTL)
+	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true"))
+	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
+	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)
 	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t}, %s: {push: true, offline: true}}\n",
 		apps, f.takesPushes, offlineRegistry)
 	p.file += fmt.Sprintf("push: {rules: [{on: '*/%s*', wins: true}]}\n", winningRepo)

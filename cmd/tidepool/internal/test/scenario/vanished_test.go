@@ -237,18 +237,18 @@ func TestWhatHasNotVanished(t *testing.T) {
 
 // TestVanishedInCluster checks that all members name an image and keep their layers of it, and that all learn of its return.
 func TestVanishedInCluster(t *testing.T) {
-	testenv.Slow(t)
-	t.Parallel()
-	o := origintest.New()
+	fleetTest(t, 3, fleetSetup{access: "htpasswd: " + usersFile(t), tagRule: "fresh: 0s, on_delete: keep"}, vanishesInCluster)
+}
+
+func vanishesInCluster(t *testing.T, f *fleet) {
+	o := f.hub
+	all := f.members
 	image := o.PutImage(repo, "1", origintest.Spec{Layers: slices.Repeat([]origintest.Layer{{Size: 10_000, Form: origintest.Raw}}, 12)})
-	all := membersOf(t, o, 3, "access: {htpasswd: "+usersFile(t)+"}\ntags: [{match: '**', fresh: 0s, on_delete: keep}]")
 	owner := all[0].cluster.Owner(content.Ref{Registry: "docker.io", Repo: repo, Kind: content.KindManifest, Tag: "1"})
 	other := all[slices.IndexFunc(all, func(w *pool) bool { return w.cluster.Name != owner })]
 	await := func(w *pool, what string, is func() bool) {
 		t.Helper()
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for end := time.Now().Add(time.Minute); !is(); <-tick.C {
+		for end := time.Now().Add(time.Minute); !is(); time.Sleep(time.Second) {
 			if time.Now().After(end) {
 				t.Fatalf("%s: %s: %+v", w.cluster.Name, what, w.store.VanishedList().All())
 			}
