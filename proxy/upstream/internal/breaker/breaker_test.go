@@ -215,8 +215,8 @@ func TestSilentProbeProvesNothingWhileContentArrives(t *testing.T) {
 			time.Sleep(9 * time.Second)
 			e.Receiving()
 		}
-		if s := e.State(); ctx.Err() != nil || !s.IsHealthy || s.IsSlow {
-			t.Errorf("got %v and %+v, want the call to continue at a healthy endpoint", ctx.Err(), s)
+		if s := e.State(); ctx.Err() != nil || !s.IsHealthy || !s.IsSlow {
+			t.Errorf("got %v and %+v, want the call to continue at an endpoint that is slow rather than down", ctx.Err(), s)
 		}
 	})
 }

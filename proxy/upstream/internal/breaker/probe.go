@@ -30,10 +30,9 @@ type probing struct {
 
 // stall describes an overdue call.
 type stall struct {
-	err      error
-	since    time.Time
-	received uint64 // Breaker.received at that time
-	cancel   context.CancelCauseFunc
+	err    error
+	since  time.Time
+	cancel context.CancelCauseFunc
 }
 
 // Overdue records that a call has waited for the network for too long, as err describes. Unless Resumed or Done follows first, cancel is called
@@ -53,7 +52,7 @@ func (c *Call) Overdue(err error, cancel context.CancelCauseFunc) (mayContinue b
 		if b.overdue == nil {
 			b.overdue = map[*Call]stall{}
 		}
-		b.overdue[c] = stall{err, now, b.received.Load(), cancel}
+		b.overdue[c] = stall{err, now, cancel}
 		b.endTrial(c.trial) // A slow trial must not keep everybody else out.
 		b.startProbing()
 	})

@@ -57,10 +57,11 @@ func (b *Breaker) State() State {
 	return s
 }
 
-// reportStall marks an endpoint as slow if it answers probes, but has kept a call waiting for long and has sent no content meanwhile.
+// reportStall marks an endpoint as slow if it answers probes, but has kept a call waiting for long. Content for other calls does not
+// change that, because manifests keep arriving while a CDN hangs.
 func (b *Breaker) reportStall(s *State, now time.Time) {
 	for _, stall := range b.overdue {
-		isStuck := now.Sub(stall.since) >= b.config.ProbeTimeout && stall.received == b.received.Load()
+		isStuck := now.Sub(stall.since) >= b.config.ProbeTimeout
 		if isStuck && (!s.IsSlow || stall.since.Before(s.Since)) {
 			s.IsSlow = true
 			s.Error = stall.err.Error()

@@ -33,7 +33,7 @@ var (
 	// quickSeeds have each deployment, each component and each kind of hang. A plain go test runs only the first.
 	quickSeeds = []uint64{0, 5, 10, 12, 19, 36}
 
-	seedsThatFoundBugs = []uint64{27, 42, 48, 73, 105, 122, 234}
+	seedsThatFoundBugs = []uint64{27, 42, 48, 73, 82, 105, 122, 234}
 
 	quickLocalSeeds = []uint64{0, 5, 11, 20}
 
