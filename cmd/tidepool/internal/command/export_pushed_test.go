@@ -19,7 +19,7 @@ import (
 // fetched returns the body of a successful GET.
 func fetched(t *testing.T, url string) []byte {
 	t.Helper()
-	status, body, err := cli.AdminAt(url).Ask(t.Context(), http.MethodGet, "", nil)
+	status, body, err := cli.AdminAt(url).AskFor(t.Context(), http.MethodGet, "", nil, cli.MaxInventory)
 	if err != nil || status != http.StatusOK {
 		t.Errorf("GET %s: %d %.200s, %v; want 200", url, status, body, err)
 	}
