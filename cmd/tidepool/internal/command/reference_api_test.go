@@ -31,6 +31,7 @@ func apiReference(t *testing.T) string {
 	a.heading(1, "Admin API reference")
 	a.prose(a.at("info/description").Value)
 	a.text("A running server has the OpenAPI description at `/api/openapi.yaml`. Requests other than GET need `Content-Type: application/json`.")
+	a.prose("Many responses have the list `silent`: " + a.at(silentSchema+"/description").Value)
 	operations := map[string]*yaml.Node{} // by path, then method
 	for route, methods := range imagelist.Children(a.at("paths")) {
 		for method, op := range imagelist.Children(methods) {
@@ -50,6 +51,12 @@ func apiReference(t *testing.T) string {
 	a.table([]string{"Route", "Purpose"}, index)
 	a.heading(2, "Routes")
 	a.WriteString(details.String())
+	a.heading(2, "Shared parameters")
+	var shared [][]string
+	for _, parameter := range imagelist.Children(a.at("components/parameters")) {
+		shared = append(shared, a.parameterRow(parameter))
+	}
+	a.table(parametersHead, shared)
 	a.heading(2, "Schemas")
 	for name, schema := range imagelist.Children(a.at("components/schemas")) {
 		if rows := a.fields("", schema); len(rows) > 0 {
@@ -61,7 +68,12 @@ func apiReference(t *testing.T) string {
 	return a.String()
 }
 
-var fieldsHead = []string{"Field", "Type", "Description"}
+const silentSchema = "components/schemas/Silent"
+
+var (
+	fieldsHead     = []string{"Field", "Type", "Description"}
+	parametersHead = []string{"Parameter", "Type", "Description"}
+)
 
 func (a *openAPI) at(pointer string) *yaml.Node {
 	n := a.root
@@ -87,15 +99,18 @@ func (a *openAPI) operation(title string, op, commonParameters *yaml.Node) {
 	a.heading(3, title)
 	a.prose(imagelist.Child(op, "summary").Value + ". " + imagelist.Child(op, "description").Value)
 	var inputs [][]string
+	var shared []string
 	for _, p := range slices.Concat(commonParameters.Content, imagelist.Child(op, "parameters").Content) {
-		p = a.resolved(p)
-		kind := a.typeOf(imagelist.Child(p, "schema")) + ", in the " + imagelist.Child(p, "in").Value
-		if imagelist.Child(p, "required").Value == "true" {
-			kind += ", required"
+		if row := a.parameterRow(a.resolved(p)); a.resolved(p) == p {
+			inputs = append(inputs, row)
+		} else {
+			shared = append(shared, row[0])
 		}
-		inputs = append(inputs, []string{code(imagelist.Child(p, "name").Value), kind, escaped(imagelist.Child(p, "description").Value)})
 	}
-	a.table([]string{"Parameter", "Type", "Description"}, inputs)
+	a.table(parametersHead, inputs)
+	if len(shared) > 0 {
+		a.text(linkTo("Shared parameters", "Shared parameters") + ": " + strings.Join(shared, ", ") + ".")
+	}
 	a.table([]string{"Request field", "Type", "Description"}, a.fields("", a.resolved(a.bodyOf(imagelist.Child(op, "requestBody")))))
 	var failures, outcomes []string
 	var fields [][]string
@@ -111,10 +126,24 @@ func (a *openAPI) operation(title string, op, commonParameters *yaml.Node) {
 		outcomes, fields = append(outcomes, text), append(fields, a.fields("", body)...)
 	}
 	if len(failures) > 0 {
-		outcomes = append(outcomes, "**"+strings.Join(failures, ", ")+"**: See "+linkTo("Error", "Error")+".")
+		outcomes = append(outcomes, "**"+strings.Join(failures, ", ")+"**: "+linkTo("Error", "Error")+".")
 	}
 	a.text(strings.Join(outcomes, "\n\n"))
 	a.table([]string{"Response field", "Type", "Description"}, fields)
+}
+
+// parameterRow puts the default beside the name, because two shared parameters differ only in that.
+func (a *openAPI) parameterRow(p *yaml.Node) []string {
+	schema := imagelist.Child(p, "schema")
+	name := code(imagelist.Child(p, "name").Value)
+	if value := imagelist.Child(schema, "default").Value; value != "" {
+		name += " (default: " + value + ")"
+	}
+	kind := a.typeOf(schema) + ", in the " + imagelist.Child(p, "in").Value
+	if imagelist.Child(p, "required").Value == "true" {
+		kind += ", required"
+	}
+	return []string{name, kind, escaped(imagelist.Child(p, "description").Value)}
 }
 
 // fields returns a row for each property of an object, and for those of the objects that are written inside it.
@@ -128,6 +157,9 @@ func (a *openAPI) fields(prefix string, schema *yaml.Node) (rows [][]string) {
 			kind += ", optional"
 		}
 		description := cmp.Or(imagelist.Child(property, "description").Value, imagelist.Child(a.resolved(property), "description").Value)
+		if a.resolved(property) == a.at(silentSchema) {
+			description = "" // the introduction has it
+		}
 		rows = append(rows, []string{code(prefix + name.Value), kind, escaped(description)})
 		rows = slices.Concat(rows, a.fields(prefix+name.Value+".", property), a.fields(prefix+name.Value+"[].", imagelist.Child(property, "items")))
 	}

@@ -119,7 +119,8 @@ func cliReference() string {
 	m.heading(2, "Shared flags")
 	m.text("The other configuration flags are listed with their keys in the [configuration reference](reference-config.md).")
 	var rows [][]string
-	for _, name := range []string{"server", "token-file", "ca-file", "cert-file", "key-file", "docker-config", "config"} {
+	groupedFlags := []string{"server", "token-file", "ca-file", "cert-file", "key-file", "docker-config", "config"}
+	for _, name := range slices.Concat(commonFlags, groupedFlags) {
 		rows = append(rows, shared[name])
 	}
 	m.table([]string{"Flag", "Description"}, rows)
@@ -130,6 +131,9 @@ func cliReference() string {
 	}
 	return m.String()
 }
+
+// commonFlags are among the own flags of many commands. The page describes them once, except where a command differs from the first.
+var commonFlags = []string{"file", "json", "output", "yes"}
 
 // command adds a command and its subcommands. The rows of shared flags are collected instead of being repeated.
 func (m *markdown) command(cmd *cobra.Command, level int, shared map[string][]string) {
@@ -143,15 +147,21 @@ func (m *markdown) command(cmd *cobra.Command, level int, shared map[string][]st
 		m.block(cmd.Example)
 	}
 	var own [][]string
-	var others []string
+	var common, others []string
 	for _, group := range cli.FlagGroups(cmd) {
 		group.Flags.VisitAll(func(f *pflag.Flag) {
+			row := flagRow(f)
+			isAsElsewhere := shared[f.Name] == nil || slices.Equal(shared[f.Name], row)
 			switch {
 			case f.Hidden:
-			case f.Annotations[cli.GroupAnnotation] == nil:
-				own = append(own, flagRow(f))
+			case f.Annotations[cli.GroupAnnotation] != nil:
+				shared[f.Name] = row
+				others = append(others, code("--"+f.Name))
+			case slices.Contains(commonFlags, f.Name) && isAsElsewhere:
+				shared[f.Name] = row
+				common = append(common, code("--"+f.Name))
 			default:
-				shared[f.Name], others = flagRow(f), append(others, code("--"+f.Name))
+				own = append(own, row)
 			}
 		})
 	}
@@ -159,6 +169,7 @@ func (m *markdown) command(cmd *cobra.Command, level int, shared map[string][]st
 	if len(others) > len(config.Settings) {
 		others = []string{"`--config` and all configuration flags"}
 	}
+	others = append(common, others...)
 	if len(others) > 0 {
 		m.text(linkTo("Shared flags", "Shared flags") + ": " + strings.Join(others, ", ") + ".")
 	}
