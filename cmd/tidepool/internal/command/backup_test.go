@@ -250,9 +250,18 @@ func TestManualPrintsTheKindsOfState(t *testing.T) {
 	yes := map[bool]string{true: "yes", false: "no"}
 	scopes := map[shared.Scope]string{shared.NotInBucket: "no", shared.OwnInstance: "per instance", shared.AllInstances: "yes",
 		shared.IfCached: "with `cached`"}
-	table := "| State | Other members | Bucket | Backup | Connected sites |\n|---|---|---|---|---|\n"
+	var reaches []string // kinds that travel equally far share a row
+	kinds := map[string][]string{}
 	for _, k := range shared.Kinds {
-		table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", k.What, yes[k.Members], scopes[k.Bucket], yes[k.Backup], yes[k.Sites])
+		reach := fmt.Sprintf("%s | %s | %s | %s", yes[k.Members], scopes[k.Bucket], yes[k.Backup], yes[k.Sites])
+		if kinds[reach] == nil {
+			reaches = append(reaches, reach)
+		}
+		kinds[reach] = append(kinds[reach], k.What)
+	}
+	table := "| State | Other members | Bucket | Backup | Connected sites |\n|---|---|---|---|---|\n"
+	for _, reach := range reaches {
+		table += fmt.Sprintf("| %s | %s |\n", strings.Join(kinds[reach], "; "), reach)
 	}
 	if page, err := os.ReadFile(repoRoot + "docs/reference-behavior.md"); err != nil || !strings.Contains(string(page), table+"\n") {
 		t.Errorf("docs/reference-behavior.md (%v) should have this table:\n%s", err, table)
