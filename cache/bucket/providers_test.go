@@ -138,7 +138,8 @@ func (p *provider) write(r *http.Request, key string, body []byte, document stri
 
 func (p *provider) multipart(r *http.Request, key string, body []byte) *http.Response {
 	result := func(name, fields string) string {
-		return "<?xml version='1.0' encoding='UTF-8'?><" + name + "Result xmlns='http://s3.amazonaws.com/doc/2006-03-01/'>" + fields + "</" + name + "Result>"
+		return "<?xml version='1.0' encoding='UTF-8'?><" + name + "Result xmlns='http://s3.amazonaws.com/doc/2006-03-01/'>" +
+			fields + "</" + name + "Result>"
 	}
 	q, parts, fields := r.URL.Query(), p.uploads[key], ""
 	switch {

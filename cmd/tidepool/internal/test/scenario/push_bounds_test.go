@@ -64,7 +64,8 @@ func TestPushIsRefusedIfABackupCouldNotFollowItsIndexes(t *testing.T) {
 		w.manifest(name, "too-deep", tooDeep).refuses(t, http.StatusBadRequest, "MANIFEST_INVALID")
 		w.has(name+"/manifests/too-deep", nil)
 
-		source, err := upstream.New([]upstream.Config{{Name: apps, Endpoints: []string{w.url + "/v2/" + apps}}}, upstream.Options{Dial: w.plan.net.DialContext})
+		central := upstream.Config{Name: apps, Endpoints: []string{w.url + "/v2/" + apps}}
+		source, err := upstream.New([]upstream.Config{central}, upstream.Options{Dial: w.plan.net.DialContext})
 		if err != nil {
 			t.Fatal(err)
 		}
