@@ -52,9 +52,23 @@ type permission struct {
 	forAll  bool // it is about every client and every repository
 
 	forLogins bool // it is about clients that log in to tidepool itself
-	on        []*regexp.Regexp
+	on        []repositoryPattern
 
 	examples []string // a repository for each pattern of on
+}
+
+// repositoryPattern is a compiled pattern of Permission.On.
+type repositoryPattern struct {
+	*regexp.Regexp
+	isForOneHost bool // its registry has no wildcard
+}
+
+// matches takes the result of spellings. Only a pattern for one host sees the added port, or else *:443/** would match every registry.
+func (p repositoryPattern) matches(names []string) bool {
+	if !p.isForOneHost {
+		names = names[:min(len(names), 2)]
+	}
+	return slices.ContainsFunc(names, p.MatchString)
 }
 
 func (p Permission) compile(name string) (*permission, error) {
@@ -86,7 +100,8 @@ func (p Permission) compile(name string) (*permission, error) {
 		one.who = append(one.who, fits)
 	}
 	for _, pattern := range p.On {
-		one.on = append(one.on, expression(pattern, `[^/]*`))
+		registry, _, _ := strings.Cut(pattern, "/")
+		one.on = append(one.on, repositoryPattern{expression(pattern, `[^/]*`), !strings.Contains(registry, "*")})
 		one.examples = append(one.examples, exampleOf(pattern))
 	}
 	if len(p.On) == 0 {
@@ -95,7 +110,8 @@ func (p Permission) compile(name string) (*permission, error) {
 	return one, nil
 }
 
-// spellings returns the names by which rules may refer to a repository: with and without the default port, unless that tells two registries apart.
+// spellings returns the names by which rules may refer to a repository: as given, then without and with the default port, unless that
+// port tells two registries apart.
 func (g *Guard) spellings(repository string) []string {
 	registry, repo, _ := strings.Cut(repository, "/")
 	host := content.CanonicalRegistry(registry)
@@ -122,7 +138,7 @@ func (p *permission) isAbout(action Action, names []string) bool {
 	if len(p.on) == 0 {
 		return true
 	}
-	return slices.ContainsFunc(p.on, func(m *regexp.Regexp) bool { return slices.ContainsFunc(names, m.MatchString) })
+	return slices.ContainsFunc(p.on, func(on repositoryPattern) bool { return on.matches(names) })
 }
 
 func describes(clients []func(*Identity) bool, id *Identity) bool {

@@ -161,13 +161,12 @@ func (c Config) AdmitRules() (func(repo content.Ref) *cache.AdmitRule, error) {
 		if ok {
 			return rule
 		}
-		names := hostname.Spellings(repo.Registry + "/" + repo.Repo)
-		if slices.Contains(distinct, content.CanonicalRegistry(repo.Registry)) {
-			names = names[:1]
+		name := repo.Registry + "/" + repo.Repo
+		isDistinct := slices.Contains(distinct, content.CanonicalRegistry(repo.Registry))
+		matches := func(m matcher) bool {
+			return m.matches(name) || !isDistinct && slices.ContainsFunc(hostname.Spellings(name, m.prefix), m.matches)
 		}
-		if i := slices.IndexFunc(all, func(x compiled) bool {
-			return slices.ContainsFunc(x.on, func(m matcher) bool { return slices.ContainsFunc(names, m.matches) })
-		}); i >= 0 {
+		if i := slices.IndexFunc(all, func(x compiled) bool { return slices.ContainsFunc(x.on, matches) }); i >= 0 {
 			rule = all[i].rule
 		}
 		mu.Lock()

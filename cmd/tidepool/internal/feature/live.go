@@ -45,42 +45,54 @@ func NewLive(cfg config.Config) *Live {
 		all[name] = Upstream{cfg.Private(name), cfg.Hosted(name), cfg.Callers(name), cfg.CallersIfDown(name)}
 	}
 	l := &Live{Config: cfg, upstreams: all}
-	if !cfg.AnyUpstream {
-		return l
-	}
-	l.spell = hostname.Preferred(slices.Sorted(maps.Keys(cfg.Upstreams)))
-	for name, u := range maps.Clone(all) {
-		for _, other := range hostname.Others(name) {
-			if u.Private && u.Callers == 0 && l.spell(other) == name { // Source uses the same credentials
-				all[other] = u
-			}
-		}
+	if cfg.AnyUpstream {
+		l.spell = hostname.Preferred(slices.Sorted(maps.Keys(cfg.Upstreams)))
 	}
 	return l
 }
 
-// Source returns the client for a registry. Other spellings of its name get the same client, so they evade none of its settings and limits.
-func (l *Live) Source(registry string) content.Source {
-	if l.spell == nil || l.spell(registry) == registry {
-		return l.Registries
+// Preferred returns the spelling of a registry's name that its settings and its content belong to.
+func (l *Live) Preferred(registry string) string {
+	if l.spell == nil {
+		return registry
 	}
-	return respelled{l.Registries, l.spell(registry)}
+	return l.spell(registry)
 }
 
-// respelled requests everything from one registry.
+// Source returns the client for a registry. Other spellings of its name get the same client, so they evade none of its settings and limits.
+func (l *Live) Source(registry string) content.Source {
+	preferred := l.Preferred(registry)
+	if preferred == registry {
+		return l.Registries
+	}
+	return respelled{l.Registries, preferred, l.upstreams[preferred].Private}
+}
+
+// respelled requests everything from one registry, and never with its credentials: a member of an earlier release forwards the other
+// spelling without applying the rules that guard them.
 type respelled struct {
-	source   content.Source
-	registry string
+	source    content.Source
+	registry  string
+	isPrivate bool
 }
 
 func (s respelled) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	ref.Registry = s.registry
-	return s.source.Resolve(ctx, ref, want)
+	return s.source.Resolve(s.withoutCredentials(ctx, ref), ref, want)
 }
 
 func (s respelled) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	ref.Registry = s.registry
-	return s.source.Open(ctx, ref, want)
+	return s.source.Open(s.withoutCredentials(ctx, ref), ref, want)
+}
+
+func (s respelled) withoutCredentials(ctx context.Context, ref content.Ref) context.Context {
+	if !s.isPrivate {
+		return ctx
+	}
+	req := content.RequestOf(ctx, ref)
+	req.Anonymous = true
+	return req.Context(ctx)
 }
 
 // Upstream returns the settings of a registry.

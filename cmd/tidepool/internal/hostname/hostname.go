@@ -10,18 +10,26 @@ import (
 
 const defaultPort = ":443"
 
-// Spellings returns REGISTRY/REPOSITORY as given, and with and without the default port. A rule applies if it matches any of them.
-func Spellings(name string) []string {
+// Spellings returns the names for REGISTRY/REPOSITORY that a pattern is compared with: as given, and without the default port. A pattern
+// that spells out HOST:443 also gets that name, whereas *:443/** must not match every registry.
+func Spellings(name, pattern string) []string {
 	registry, repo, _ := strings.Cut(name, "/")
 	registry = content.CanonicalRegistry(registry)
 	if isHost := content.CanonicalRegistry(registry+defaultPort) == registry; !isHost {
 		return []string{name}
 	}
-	return []string{name, registry + "/" + repo, registry + defaultPort + "/" + repo}
+	names := []string{name, registry + "/" + repo}
+	if withPort := registry + defaultPort + "/"; strings.HasPrefix(pattern, withPort) {
+		names = append(names, withPort+repo)
+	}
+	return names
 }
 
-// Others returns all names that have the same canonical name as a registry.
-func Others(registry string) (all []string) {
+// DifferByPort reports whether two names are the same but for the default port.
+func DifferByPort(a, b string) bool { return a+defaultPort == b || a == b+defaultPort }
+
+// others returns all names that have the same canonical name as a registry.
+func others(registry string) (all []string) {
 	for _, host := range []string{content.CanonicalRegistry(registry), "index.docker.io", "registry-1.docker.io"} {
 		for _, name := range []string{host, host + defaultPort} {
 			if name != registry && content.CanonicalRegistry(name) == content.CanonicalRegistry(registry) {
@@ -35,7 +43,7 @@ func Others(registry string) (all []string) {
 // Ambiguous returns the canonical names that several of the configured registries share. Those may have different credentials and rules.
 func Ambiguous(configured []string) (names []string) {
 	for _, name := range configured {
-		if slices.ContainsFunc(Others(name), func(other string) bool { return slices.Contains(configured, other) }) {
+		if slices.ContainsFunc(others(name), func(other string) bool { return slices.Contains(configured, other) }) {
 			names = append(names, content.CanonicalRegistry(name))
 		}
 	}

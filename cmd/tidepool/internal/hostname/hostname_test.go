@@ -14,10 +14,10 @@ func TestOnlyTheDefaultPortIsAnotherSpelling(t *testing.T) {
 		if got := preferred(name); got != want {
 			t.Errorf("%s is spelled %s, want %s", name, got, want)
 		}
-		if name != want && !slices.Contains(Others(want), name) {
-			t.Errorf("the other names of %s are %q, want %s among them", want, Others(want), name)
+		if name != want && !slices.Contains(others(want), name) {
+			t.Errorf("the other names of %s are %q, want %s among them", want, others(want), name)
 		}
-		if !slices.Contains(Spellings(name+"/app"), want+"/app") {
+		if !slices.Contains(Spellings(name+"/app", want+"/**"), want+"/app") {
 			t.Errorf("a rule for %s does not apply to %s", want, name)
 		}
 	}
