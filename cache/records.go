@@ -107,9 +107,9 @@ func (c *Cache) Route(ctx context.Context, places []Ref) content.Route {
 	return c.resolver.Route(ctx, places)
 }
 
-// SetImportRule sets the function that decides whether a route may skip offline places on its way to an imported image.
-func (w wiring) SetImportRule(rule func(ctx context.Context, skipped []Ref, place Ref) bool) {
-	w.resolver.ImportRule.Store(&rule)
+// SetStandInRule sets the function that decides whether a route may skip unreachable places without a history of doing so.
+func (w wiring) SetStandInRule(rule func(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool) {
+	w.resolver.StandInRule.Store(&rule)
 }
 
 // CredentialsRemoved records that a registry is no longer private. What it has confirmed so far is confirmed again at its next use.

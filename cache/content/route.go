@@ -90,20 +90,19 @@ func (r Route) DependsOnCaller(tag Ref) bool {
 	return r.Hints != nil && r.Hints.Hint(routeKey(tag)+personalSuffix) != ""
 }
 
-// importFinder is an optional method of Hints. At an air-gapped site, no registry can ever say that it lacks a name, so imports decide.
-type importFinder interface {
-	ImportStandsIn(ctx context.Context, skipped []Ref, place Ref) bool
+// standInRule is an optional method of Hints, for places that need no history to serve a name: another spelling of the unreachable
+// registry, and imports at an air-gapped site, where no registry can ever say that it lacks a name.
+type standInRule interface {
+	StandsIn(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool
 }
 
-// bypass tries the places that have served the name instead of the unreachable one, its other spellings, and imports that stand in for it.
-// It leaves no hint.
+// bypass tries the places that have served the name instead of the unreachable one, and those that stand in for it. It leaves no hint.
 func (r Route) bypass(ctx context.Context, down int, outage error, try func(Ref) error) (Ref, error) {
-	imports, knowsImports := r.Hints.(importFinder)
-	mayUseImports := knowsImports && (errors.Is(outage, ErrOffline) || inContext(ctx).DryRun != 0) // a dry run's errors are less specific
+	rule, hasRule := r.Hints.(standInRule)
+	isOffline := errors.Is(outage, ErrOffline) || inContext(ctx).DryRun != 0 // a dry run's errors are less specific
 	for i := down + 1; i < len(r.Places); i++ {
 		place := r.Places[i]
-		isSame := CanonicalRegistry(place.Registry) == CanonicalRegistry(r.Places[down].Registry) && place.Repo == r.Places[down].Repo
-		isAllowed := isSame || r.leadsTo(down, i) || mayUseImports && imports.ImportStandsIn(ctx, r.Places[down:i], place)
+		isAllowed := r.leadsTo(down, i) || hasRule && rule.StandsIn(ctx, r.Places[down:i], place, isOffline)
 		if !isAllowed {
 			continue
 		}

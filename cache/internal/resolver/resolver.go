@@ -63,8 +63,8 @@ type Resolver struct {
 	tags        *tags.Tags
 	admission   *admit.Controller
 
-	// ImportRule implements ImportStandsIn. It is optional, and set when background work is already running.
-	ImportRule atomic.Pointer[func(ctx context.Context, skipped []Ref, place Ref) bool]
+	// StandInRule implements StandsIn. It is optional, and set when background work is already running.
+	StandInRule atomic.Pointer[func(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool]
 
 	routes     *keyed.List[*RouteHint]
 	recent     [256]atomic.Pointer[recentResult] // by the hash of the request; the newer of two replaces the older

@@ -134,10 +134,10 @@ func (r *Resolver) Route(ctx context.Context, places []Ref) content.Route {
 	}
 }
 
-// ImportStandsIn tells a content.Route whether place may serve a name although the skipped places are offline.
-func (r *Resolver) ImportStandsIn(ctx context.Context, skipped []Ref, place Ref) bool {
-	rule := r.ImportRule.Load()
-	return rule != nil && (*rule)(ctx, skipped, place)
+// StandsIn tells a content.Route whether place may serve a name although the skipped places are unreachable.
+func (r *Resolver) StandsIn(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool {
+	rule := r.StandInRule.Load()
+	return rule != nil && (*rule)(ctx, skipped, place, isOffline)
 }
 
 // IsKnownToExist implements cache.Cache.Sure.

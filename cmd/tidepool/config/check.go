@@ -323,6 +323,9 @@ func (l *loader) checkTags() {
 		if _, said := l.origins[key+".fresh"]; listed && !said {
 			l.Tags[i].Fresh = Freshness(defaultFresh) // zero would mean never
 		}
+		if other, rest, ok := l.servedAs(string(rule.Match)); ok {
+			l.Tags[i].Match = Pattern("{" + registry + "," + other + "}/" + rest)
+		}
 		if rule.Match == "**" && all < 0 {
 			all = i
 		}

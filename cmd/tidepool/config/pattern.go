@@ -66,9 +66,6 @@ func (p Pattern) Match(name string) bool {
 	if doublestar.MatchUnvalidated(string(p), name) {
 		return true
 	}
-	if host, rest, ok := strings.Cut(string(p), ":443/"); ok { // images are stored without the default port
-		return Pattern(host + "/" + rest).Match(name)
-	}
 	short, official := strings.CutPrefix(name, "docker.io/library/")
 	return official && doublestar.MatchUnvalidated(string(p), "docker.io/"+short)
 }

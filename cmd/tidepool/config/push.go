@@ -71,9 +71,12 @@ func (c Config) PushRules() func(tag content.Ref) cache.PushRule {
 	matchers := make([]func(name, tag string) bool, len(c.Push.Rules))
 	for i, r := range c.Push.Rules {
 		repos, tags := tagGlob(r.On).cut()
-		form := repos.compile()
+		forms := []matcher{repos.compile()}
+		if registry, rest, ok := c.servedAs(string(repos)); ok {
+			forms = append(forms, Glob(registry+"/"+rest).compile())
+		}
 		matchers[i] = func(name, tag string) bool {
-			return form.matches(name) && (tags == "*" || doublestar.MatchUnvalidated(tags, tag))
+			return anyMatches(forms, name) && (tags == "*" || doublestar.MatchUnvalidated(tags, tag))
 		}
 	}
 	return func(tag content.Ref) cache.PushRule {

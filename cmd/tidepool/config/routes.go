@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/hostname"
@@ -60,6 +61,17 @@ func (c Config) Candidates() func(asked content.Ref) ([]content.Ref, error) {
 		return nil
 	}
 	return r.candidates
+}
+
+// servedAs splits a pattern for one registry, and reports whether any_upstream serves that registry under another name, with or without
+// the default port. A rule must follow its images there.
+func (c Config) servedAs(pattern string) (registry, rest string, ok bool) {
+	given, rest, _ := strings.Cut(pattern, "/")
+	if !c.AnyUpstream || strings.ContainsAny(given, wild) {
+		return "", "", false
+	}
+	registry = hostname.Preferred(slices.Sorted(maps.Keys(c.Upstreams)))(given)
+	return registry, rest, hostname.DifferByPort(given, registry)
 }
 
 // Aliased returns the registries that are not configured but have aliases.

@@ -19,9 +19,16 @@ type importFinder struct {
 	host *feature.Host
 }
 
-// ImportStandsIn is called by content.Route. Only the top-level setting marks a site as air-gapped, because operators use the other
-// offline switches during outages. A tag that is merely cached never stands in: anybody may have published it.
-func (f importFinder) ImportStandsIn(ctx context.Context, skipped []content.Ref, place content.Ref) bool {
+// StandsIn is called by content.Route. Two spellings of a host stand in for each other unless both are upstreams.
+func (f importFinder) StandsIn(ctx context.Context, skipped []content.Ref, place content.Ref, isOffline bool) bool {
+	down := skipped[0]
+	isRespelled := place.Repo == down.Repo && f.host.Live().Preferred(place.Registry) == down.Registry
+	return isRespelled || isOffline && f.importStandsIn(ctx, skipped, place)
+}
+
+// importStandsIn reports whether place has an import that may serve a name. Only the top-level setting marks a site as air-gapped, because
+// operators use the other offline switches during outages. A tag that is merely cached never stands in: anybody may have published it.
+func (f importFinder) importStandsIn(ctx context.Context, skipped []content.Ref, place content.Ref) bool {
 	live := f.host.Live()
 	if !live.Config.Offline || slices.ContainsFunc(skipped, func(ref content.Ref) bool { return live.Config.AsksCallers(ref.Registry) }) {
 		return false

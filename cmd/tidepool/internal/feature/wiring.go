@@ -14,7 +14,7 @@ import (
 type StoreWiring interface {
 	PullsRecordedFor() time.Duration
 	LimitPullRecords(span time.Duration)
-	SetImportRule(func(ctx context.Context, skipped []content.Ref, place content.Ref) bool)
+	SetStandInRule(func(ctx context.Context, skipped []content.Ref, place content.Ref, isOffline bool) bool)
 	CredentialsRemoved(registry string) error
 	FollowRecords(PinRecords)
 	ForgetRolledBack(tag content.Ref, isInForce bool)

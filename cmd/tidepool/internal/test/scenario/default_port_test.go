@@ -115,3 +115,45 @@ func TestImagesStoredUnderTheDefaultPortAreStillServed(t *testing.T) {
 		expect(http.StatusForbidden)
 	})
 }
+
+// A rule for every host that names a port must not apply to the hosts that name none.
+func TestWildcardWithAPortMatchesOnlyNamesWithAPort(t *testing.T) {
+	t.Parallel()
+	for _, pattern := range []string{"*:443/**", "*.test:443/**"} {
+		for rules, want := range map[string]int{
+			`access: {rules: [{who: anyone, may: pull, on: "PATTERN"}]}`:                            http.StatusForbidden,
+			`access: {rules: [{who: anyone, deny: pull, on: "PATTERN"}, {who: anyone, may: pull}]}`: http.StatusOK,
+			`admit: {rules: [{on: "PATTERN", age: 3d, if_none: refuse}]}`:                           http.StatusOK,
+			`admit: {rules: [{on: "PATTERN"}, {on: "**", age: 3d, if_none: refuse}]}`:               http.StatusForbidden,
+		} {
+			rules = strings.ReplaceAll(rules, "PATTERN", pattern)
+			bubble(t, rules, func(t *testing.T) {
+				o := origintest.New()
+				o.PutImage(repo, "1", origintest.Spec{})
+				withAnyUpstream(t, o, "public.test", rules).get(at("public.test/"+repo, "1")).is(t, want)
+			})
+		}
+	}
+}
+
+// Two upstreams at one host may have different images, so an outage of the first is no reason to serve the second's.
+func TestSeparatelyConfiguredSpellingsDoNotStandInForEachOther(t *testing.T) {
+	t.Parallel()
+	for _, more := range []string{"", "any_upstream: true\n"} {
+		bubble(t, more, func(t *testing.T) {
+			down, other := origintest.New(), origintest.New()
+			down.When().Status(http.StatusServiceUnavailable)
+			image := other.PutImage(repo, "1", origintest.Spec{})
+			net := new(origintest.Net)
+			origintest.ServeIn(t, net, "other.test:80", other)
+			w := inBubble(t, down, plan{
+				net: net, registries: map[string]string{"public.test": "http://hub.test", "public.test:443": "http://other.test"},
+				file: more + `upstreams: {all.test: {type: virtual, of: [public.test, "public.test:443"]}}`,
+			})
+			w.get(at("public.test:443/"+repo, "1")).brings(t, image.Top.Content)
+			if a := w.get(at("all.test/"+repo, "1")); a.status < http.StatusInternalServerError {
+				t.Errorf("status %d, want the outage of the first upstream", a.status)
+			}
+		})
+	}
+}
