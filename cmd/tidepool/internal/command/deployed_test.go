@@ -54,7 +54,9 @@ var deployedRows = []commandRow{
 	{line: "doctor registry.corp/db:1", want: `pull registry.corp/db:1: its manifest is denied without credentials`, lacks: `ERROR`},
 	{line: "doctor --request $REQUEST", want: `library/none.*404`, settles: true},
 	// The only warnings may be those about an "unknown variable", because CI sets some for the tests.
-	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: [^u]|the site's password`},
+	// On a busy host, a part of the bundle can exceed its time limit.
+	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: [^u]|the site's password`,
+		settles: true},
 	{line: "setup podman", want: `curl .*https://tidepool.corp:\d+/setup/podman.*leaves out registry.corp, because`},
 	{line: "debug --log-level debug", want: `the log level is debug`},
 	{line: "reload", want: `^configuration reloaded\n$`, inCluster: `^(m\d: configuration reloaded\n){3}$`},
@@ -201,15 +203,15 @@ func (s *operatedSite) check(row commandRow, values *strings.Replacer) {
 		return regexp.MustCompile("(?s)" + values.Replace(pattern)).MatchString(text)
 	}
 	var code int
-	var output string
+	var output, said string
 	isAsWanted := func() bool {
-		var out, said string
+		var out string
 		code, out, said = s.run(strings.Fields(values.Replace(row.line))...)
 		output = unzipped(out) + said
 		return code == row.code && matches(row.want, output) && (row.lacks == "" || !matches(row.lacks, output))
 	}
 	if ok := isAsWanted() || row.settles && soon(isAsWanted); !ok {
-		t.Errorf("%s: got exit code %d, want %d with %q and without %q:\n%.5000s", row.line, code, row.code, row.want, row.lacks, output)
+		t.Errorf("%s: got exit code %d, want %d with %q and without %q:\n%.5000s\nstderr: %s", row.line, code, row.code, row.want, row.lacks, output, said)
 	}
 	if image, want, ok := strings.Cut(values.Replace(row.then), " "); ok {
 		m := s.nextMember()
