@@ -53,8 +53,8 @@ addresses() {
 }
 address=$(addresses | head -n 1)
 mkdir -p /etc/tidepool/clients
-for client in containerd crio docker podman; do
-  tidepool setup $client --address "$address:5000" >/etc/tidepool/clients/$client 2>&1
+for client in containerd crio docker podman; do # The files are for other hosts, so --root keeps this one's settings out of them.
+  tidepool setup $client --address "$address:5000" --root /nonexistent >/etc/tidepool/clients/$client 2>&1
 done
 echo "Clients pull from $address:5000. What to write into their files is in /etc/tidepool/clients."
 echo "The manual, alerts and a dashboard are in /usr/share/doc/tidepool."

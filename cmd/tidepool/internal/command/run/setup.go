@@ -67,11 +67,11 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 	f.BoolVar(&a.check, "check", false, "report whether the client pulls through tidepool")
 	f.BoolVar(&a.keep, "until-stopped", false, "with --write: keep running, and remove the configuration on SIGTERM; with --undo: keep running")
 	f.BoolVar(&a.boot, "boot", false, "for containerd: print a script that configures a new Kubernetes node at boot")
-	f.StringVar(&a.root, "root", "/", "root `DIR` under which --write, --undo and --check look for the client's files")
+	f.StringVar(&a.root, "root", "/", "root `DIR` under which to look for the client's files")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.client, t.anySaid = args[0], f.Changed("any-upstream")
 		t.root = a.root
-		if err := a.misuse(t, f.Changed("root")); err != nil {
+		if err := a.misuse(t); err != nil {
 			return cli.Misuse(err)
 		}
 		err := a.run(cmd, t)
@@ -100,7 +100,7 @@ type setupAction struct {
 }
 
 // misuse returns an error for flags that contradict each other.
-func (a setupAction) misuse(t setupTarget, rootSaid bool) error {
+func (a setupAction) misuse(t setupTarget) error {
 	changes := a.write || a.undo
 	switch {
 	case a.write && a.undo || a.check && changes:
@@ -116,8 +116,8 @@ func (a setupAction) misuse(t setupTarget, rootSaid bool) error {
 	case t.noFallback && t.client != "docker" && t.client != "buildkit":
 		return fmt.Errorf("--no-fallback is for docker and buildkit: the output of `tidepool setup %s` already prevents the fallback, or explains "+
 			"how to", t.client)
-	case rootSaid && (!changes && !a.check || a.root == ""):
-		return errors.New("--root needs a directory, and one of --write, --undo and --check")
+	case a.root == "":
+		return errors.New("--root needs a directory")
 	}
 	return nil
 }

@@ -25,8 +25,10 @@ mount -t tmpfs -o noexec tmpfs $root/system/media
 mount -t tmpfs -o noexec tmpfs $root/system/tmp
 cp -r "$1" $root/system/media/usb
 host() { chroot $root/system env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
+printf '[[registry]]\nlocation = "docker.io"\nblocked = true\n' >$root/system/etc/containers/registries.conf
 host sh /media/usb/tidepool-site/install.sh
 host grep -q 5000 /etc/tidepool/clients/docker
+host grep -q 'prefix = "docker.io"' /etc/tidepool/clients/podman # although this host blocks it
 host test -s /usr/share/doc/tidepool/docs/air-gap.md -a -s /usr/share/doc/tidepool/deploy/monitoring/alerts.yaml
 for image in docker.io/library/site:1 tidepool:$(host tidepool version | cut -d' ' -f2); do
   host skopeo copy --src-tls-verify=false docker://127.0.0.1:5000/$image dir:/root/got
