@@ -25,7 +25,7 @@ import (
 // give or change what the rules deny.
 func TestClusterAnswersAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 30, 1, 2, 3, 4) {
+	for i, seed := range tunetest.Seeds(t, 30, 1, 2, 3, 4, 21) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i == 0)
 			t.Parallel()
@@ -65,6 +65,7 @@ type world struct {
 	auditRead  map[*Instance]int // bytes
 	stored     []string
 	pullsLeft  int
+	pullsRead  int // entries of the Hub's log
 }
 
 func newWorld(t *testing.T, members int) *world {
@@ -93,12 +94,25 @@ func (w *world) play(s step) (seen []string) {
 		seen = append(seen, fmt.Sprint("stored: ", stored))
 	}
 	left := w.Hub.Spend(HubAccount, 0)
-	if s.who == Guest && left != w.pullsLeft {
-		w.T.Errorf("%v on %d servers: %d pulls were counted, want none for a share of 0%%", s, len(w.Members), w.pullsLeft-left)
+	if spent := w.pullsLeft - left - w.newCompletions(s.repo); s.who == Guest && spent != 0 {
+		w.T.Errorf("%v on %d servers: %d pulls were counted, want none for a share of 0%%", s, len(w.Members), spent)
 	}
 	seen = append(seen, fmt.Sprint("counted pulls: ", w.pullsLeft-left))
 	w.pullsLeft = left
 	return append(seen, w.newAuditRecords()...)
+}
+
+// newCompletions counts the pulls of uncached images since the last call, outside a step's repository. A node's request puts an image in use
+// even if its share refuses the download, and background work completes that image during some later step.
+func (w *world) newCompletions(repo string) (n int) {
+	pulls := w.Hub.Requests(origintest.GET, origintest.Manifest)
+	for _, r := range pulls[w.pullsRead:] {
+		if r.Status == http.StatusOK && strings.Contains(r.Repo, "uncached") && Hub+"/"+r.Repo != repo {
+			n++
+		}
+	}
+	w.pullsRead = len(pulls)
+	return n
 }
 
 // listStored returns what was pushed, as REGISTRY/REPOSITORY:TAG@DIGEST.
