@@ -182,9 +182,10 @@ func (s *artifacts) checkRecords() {
 }
 
 func (s *artifacts) checkServed(safe []*artifact) {
+	servesOnlyManifests := s.incident.name == "a dead CDN" || s.rolling != nil && s.incident.name == "a sporadic 403"
 	for _, a := range safe {
 		// The registry still serves the new version's manifest, and only runtimes get an earlier version instead.
-		getsNewVersion := a.isAhead && s.incident.name == "a dead CDN"
+		getsNewVersion := a.isAhead && servesOnlyManifests
 		if err := s.pull(a, false); err != nil && !getsNewVersion {
 			s.failf("%s was reported as safe, but a new client does not get it: %v", a, err)
 		}

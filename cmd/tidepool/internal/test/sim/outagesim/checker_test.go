@@ -24,8 +24,8 @@ import (
 var outageSeeds = flag.String("outage.seeds", "", "run the outage checker with these seeds, as 0-999")
 
 // quickOutageSeeds select a 404 for everything, a 503, silence, a dead CDN, offline mode, and a 401 for everything in a cluster. Odd seeds
-// start on full, old disks. 35 found a wrong promise about artifacts, and the last four bugs after all members were replaced.
-var quickOutageSeeds = []uint64{4, 5, 7, 9, 12, 13, 35, 46, 69, 71, 95}
+// start on full, old disks. 35 and 76 found wrong promises about artifacts, and 46, 69, 71 and 95 bugs after all members were replaced.
+var quickOutageSeeds = []uint64{4, 5, 7, 9, 12, 13, 35, 46, 69, 71, 76, 95}
 
 // incident is one way in which registries have failed.
 type incident struct {
