@@ -17,7 +17,7 @@ import (
 )
 
 // SlowDownChores makes the periodic work of idle servers rare, which would otherwise take most of the CPU time of a simulated week. Changes
-// still reach other members immediately. Call it in TestMain.
+// still reach up to three other members immediately. Call it in TestMain.
 func SlowDownChores() {
 	feature.StateEvery = time.Hour
 	shared.RoundEvery = 6 * time.Hour

@@ -37,7 +37,7 @@ var (
 )
 
 func TestOutageServesThePermittedAndNobodyWhoWasDenied(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 4, 45, 63) // the last two found denials by 404 that a partitioned member could not recognize
+	seeds := tunetest.Seeds(t, 200, 0, 2, 4, 57, 45, 63) // the last two found denials by 404 that a partitioned member could not recognize
 	if testing.Short() {
 		seeds = seeds[:1]
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/deployed"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -59,6 +60,11 @@ func newLauncher(t *testing.T) *deployed.Launcher {
 }
 
 func (w *world) startCluster(size int, isDeployed bool) {
+	if size > 4 { // A member tells only three others of a change, so it takes the regular rounds to reach everybody.
+		slow := shared.RoundEvery
+		shared.RoundEvery = settling / 4
+		w.t.Cleanup(func() { shared.RoundEvery = slow })
+	}
 	var servers []*deployed.Instance
 	if isDeployed {
 		servers = deployed.NewSite(w.Launcher, size).Members
