@@ -40,7 +40,8 @@ func TestHelpAndVerifyFitEightyColumns(t *testing.T) {
 			t.Fatal(err)
 		}
 		for row := range strings.SplitSeq(screen.String(), "\n") {
-			if utf8.RuneCountInString(row) > width && !strings.Contains(row, bundle) {
+			hasTemporaryPath := strings.Contains(row, bundle) || strings.Contains(row, os.Getenv("HOME")) // which cannot be wrapped
+			if utf8.RuneCountInString(row) > width && !hasTemporaryPath {
 				t.Errorf("%q: want at most %d columns in %q", line, width, row)
 			}
 		}
