@@ -78,11 +78,11 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	if left, err = s.write(p); err != nil {
 		return left, err
 	}
+	if !s.inUse.Load() && s.Empty() { // before the swap, which lets a concurrent pin end the emptiness
+		s.clock.acceptJumpForward()
+	}
 	if !s.inUse.Swap(true) {
 		s.disk.KeepReserve()
-		if s.Empty() {
-			s.clock.acceptJumpForward()
-		}
 		s.clock.save()
 	}
 	var old *stored
