@@ -78,7 +78,7 @@ func (s *Pins) Put(ctx context.Context, p Pin) (left bool, err error) {
 	if left, err = s.write(p); err != nil {
 		return left, err
 	}
-	if !s.inUse.Load() && s.Empty() { // before the swap, which lets a concurrent pin end the emptiness
+	if !s.inUse.Load() && s.Empty() { // checked first: after the swap, a concurrent pin may already be stored
 		s.clock.acceptJumpForward()
 	}
 	if !s.inUse.Swap(true) {

@@ -44,10 +44,7 @@ type reservedNames struct {
 func (c Config) Candidates() func(asked content.Ref) ([]content.Ref, error) {
 	r := routes{aliases: map[string][]rewrite{}, virtual: map[string]*members{}, fences: map[string][]reservedNames{}}
 	r.known = func(registry string) bool { return c.AnyUpstream || c.Upstreams[registry] != nil }
-	r.spell = func(registry string) string { return registry }
-	if c.AnyUpstream {
-		r.spell = hostname.Preferred(slices.Sorted(maps.Keys(c.Upstreams)))
-	}
+	r.spell = c.spelling()
 	for _, a := range c.Aliases {
 		registry, _ := a.From.cut()
 		r.aliases[registry] = append(r.aliases[registry], rewrite{a.From.compile(), a.To, a.When})
@@ -63,14 +60,22 @@ func (c Config) Candidates() func(asked content.Ref) ([]content.Ref, error) {
 	return r.candidates
 }
 
+// spelling returns a function for the name under which a registry is served. Only any_upstream serves it under another one.
+func (c Config) spelling() func(registry string) string {
+	if !c.AnyUpstream {
+		return func(registry string) string { return registry }
+	}
+	return hostname.Preferred(slices.Sorted(maps.Keys(c.Upstreams)))
+}
+
 // servedAs splits a pattern for one registry, and reports whether any_upstream serves that registry under another name, with or without
 // the default port. A rule must follow its images there.
 func (c Config) servedAs(pattern string) (registry, rest string, ok bool) {
 	given, rest, _ := strings.Cut(pattern, "/")
-	if !c.AnyUpstream || strings.ContainsAny(given, wild) {
+	if strings.ContainsAny(given, wild) {
 		return "", "", false
 	}
-	registry = hostname.Preferred(slices.Sorted(maps.Keys(c.Upstreams)))(given)
+	registry = c.spelling()(given)
 	return registry, rest, hostname.DifferByPort(given, registry)
 }
 
@@ -114,10 +119,14 @@ func (c Config) HasAlone(registry string) bool {
 	})
 }
 
-// DeniedIsMissing reports whether a registry refuses requests for what it does not have.
+// DeniedIsMissing reports whether a registry refuses requests for what it does not have. That includes the other spelling of a private
+// upstream, which is asked without credentials after the upstream itself has returned 404.
 func (c Config) DeniedIsMissing(registry string) bool {
-	u := c.Upstreams[registry]
-	return u != nil && u.DeniedIsMissing
+	if u := c.Upstreams[registry]; u != nil {
+		return u.DeniedIsMissing
+	}
+	preferred := c.spelling()(registry)
+	return preferred != registry && c.Private(preferred)
 }
 
 func (r *routes) add(name string, u *Upstream) {

@@ -78,6 +78,7 @@ func TestDefaultPortSharesQuarantineRecallsAndCredentials(t *testing.T) {
 		names := []string{repo, "docker.io:443/app", "docker.io:443/" + repo, "registry-1.docker.io:443/" + repo}
 		for _, name := range names {
 			w.get(at(name, "1")).brings(t, old.Top.Content)
+			w.get(at(name, "missing")).is(t, http.StatusNotFound) // cosign and pushes rely on that status
 		}
 		w.recall(repo, old.Top.Digest.String(), "")
 		for _, name := range names {
