@@ -5,6 +5,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
@@ -81,9 +82,9 @@ type (
 	AccountStatus  = upstreams.AccountStatus
 	OfflineMode    = upstreams.OfflineMode
 
-	LoginStatus = about.LoginStatus
-	LoginFault  = about.LoginFault
-	LoginEnd    = about.LoginEnd
+	LoginStatus = logins.LoginStatus
+	LoginFault  = logins.LoginFault
+	LoginEnd    = logins.LoginEnd
 
 	About        = about.About
 	SetupLines   = about.SetupLines

@@ -7,13 +7,16 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/audit"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/backup"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/forwardproxy"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/recalls"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reloads"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/shares"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/tags"
@@ -26,7 +29,7 @@ var features = []feature.New{
 	members.New,
 	upstreams.NewDeltas,
 	buckets.New,
-	about.NewLogins,
+	logins.New,
 	upstreams.New,
 	shares.New,
 	recalls.New,
@@ -38,12 +41,12 @@ var features = []feature.New{
 	images.New,
 	backup.New,
 	tags.New,
-	about.NewReloads,
+	reloads.New,
 	activity.NewTimings, // after those that add sources
 	reports.New,
 	activity.New,
 	about.New,
-	about.NewForwardProxy,
+	forwardproxy.New,
 	audit.NewWebhooks,
 	activity.NewTraces, // last: it wraps the handlers of the others
 }

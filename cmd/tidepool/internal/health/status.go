@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
@@ -32,7 +32,7 @@ type Status struct {
 	Deltas    *metrics.Deltas            `json:"deltas,omitempty"`
 	Upstreams []upstreams.UpstreamStatus `json:"upstreams"`
 	Pulls     *shares.Pulls              `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
-	Logins    *about.LoginStatus         `json:"logins,omitempty"` // what has to be done about them
+	Logins    *logins.LoginStatus        `json:"logins,omitempty"` // what has to be done about them
 	Cluster   *members.ClusterStatus     `json:"cluster,omitempty"`
 	Waiting   []newimages.WaitingImage   `json:"waiting,omitempty"`  // quarantined tags, see admit.rules
 	Rejected  []newimages.RejectedImage  `json:"rejected,omitempty"` // by a scanner, but still served

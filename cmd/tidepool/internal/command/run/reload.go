@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reloads"
 )
 
 func reloadCmd() *cobra.Command {
@@ -28,7 +28,7 @@ The exit code is 1 if the server rejected the configuration, and 3 if another me
 	}
 	find, asJSON, here := cli.AdminFlags(cmd), cli.OutputFlags(cmd), cli.HereFlag(cmd, "only on this cluster member")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		doc, err := cli.Shown(cmd, find, cli.PathFor(about.ReloadPath, *here), struct{}{}, *asJSON, showReloaded)
+		doc, err := cli.Shown(cmd, find, cli.PathFor(reloads.Path, *here), struct{}{}, *asJSON, showReloaded)
 		behind := slices.Clone(doc.Silent)
 		for _, m := range doc.Members {
 			if m.Error != "" {
@@ -43,7 +43,7 @@ The exit code is 1 if the server rejected the configuration, and 3 if another me
 	return cmd
 }
 
-func showReloaded(out io.Writer, doc about.Reloaded) error {
+func showReloaded(out io.Writer, doc reloads.Reloaded) error {
 	lines := cli.NewTable(out)
 	for _, m := range doc.Members {
 		name := ""

@@ -1,5 +1,5 @@
-// Package about covers the server's own setup. It tells commands and other machines how to use the server: its address, what names stand for,
-// and scripts that configure clients. It also runs the forward proxy, reports expiring credentials, and reloads the configuration.
+// Package about tells commands, browsers and other hosts how to use the server: its address, what names map to, and scripts that configure
+// clients.
 package about
 
 import (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/reloads"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/tags"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -179,12 +179,12 @@ func TestRefreshAndReloadReachAllMembers(t *testing.T) {
 		w.get(manifestPath("2")).brings(t, old.Top.Content)
 	}
 
-	got := posted[about.Reloaded](all[0], about.ReloadPath, "{}").Members
+	got := posted[reloads.Reloaded](all[0], reloads.Path, "{}").Members
 	if len(got) != 3 || !slices.Equal(got[1].Restart, []string{"disk"}) || !strings.Contains(got[2].Error, "a typo") {
 		t.Errorf("got %+v, want two reloads and the error of m2", got)
 	}
-	if got := posted[about.Reloaded](all[0], about.ReloadPath+"?here=true", "{}").Members; len(got) != 1 {
+	if got := posted[reloads.Reloaded](all[0], reloads.Path+"?here=true", "{}").Members; len(got) != 1 {
 		t.Errorf("got %+v, want one member", got)
 	}
-	all[2].order(http.MethodPost, about.ReloadPath, "{}").is(t, http.StatusBadRequest)
+	all[2].order(http.MethodPost, reloads.Path, "{}").is(t, http.StatusBadRequest)
 }

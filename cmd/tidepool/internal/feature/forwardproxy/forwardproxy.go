@@ -1,4 +1,5 @@
-package about
+// Package forwardproxy lets clients use the server as their HTTPS_PROXY, with a CA of its own.
+package forwardproxy
 
 import (
 	"errors"
@@ -15,15 +16,15 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
-type forwardProxyService struct {
+type service struct {
 	feature.Base
 	*feature.Host
 	tunnels *proxy.Tunnels // nil: it is off
 }
 
-// NewForwardProxy makes the feature that lets clients use the server as their HTTPS_PROXY, with a CA of its own.
-func NewForwardProxy(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-	return &forwardProxyService{Host: h}, nil
+// New makes the feature.
+func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+	return &service{Host: h}, nil
 }
 
 // The files of the forward proxy's authority, in the data directory.
@@ -33,7 +34,7 @@ const (
 )
 
 // Start enables the forward proxy if it is configured. The data directory is locked by now.
-func (s *forwardProxyService) Start() error {
+func (s *service) Start() error {
 	if !s.Config.Door.ForwardProxy {
 		return nil
 	}
@@ -48,7 +49,7 @@ func (s *forwardProxyService) Start() error {
 	return nil
 }
 
-func (s *forwardProxyService) Serve(_ *feature.Live, r *feature.Routes) error {
+func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
 	r.Proxy.Tunnels = s.tunnels
 	return nil
 }

@@ -1,4 +1,5 @@
-package about
+// Package logins reports invalid files of users and tokens, and credentials and certificates that expire soon.
+package logins
 
 import (
 	"cmp"
@@ -16,14 +17,14 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
-type loginService struct {
+type service struct {
 	feature.Base
 	*feature.Host
 }
 
-// NewLogins makes the feature that reports invalid files of users and tokens, and credentials and certificates that expire soon.
-func NewLogins(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-	s := &loginService{Host: h}
+// New makes the feature.
+func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+	s := &service{Host: h}
 	h.Metrics.Logins = s.counted
 	return s, nil
 }
@@ -56,10 +57,10 @@ const (
 	maxEnding = 100
 )
 
-func (s *loginService) Status(context.Context) any { return s.status(time.Now()) }
+func (s *service) Status(context.Context) any { return s.status(time.Now()) }
 
 // status returns the state of logins; nil: there is nothing to do.
-func (s *loginService) status(now time.Time) *LoginStatus {
+func (s *service) status(now time.Time) *LoginStatus {
 	l := s.Live()
 	doc := &LoginStatus{}
 	for _, t := range s.troubles() {
@@ -83,12 +84,12 @@ func (s *loginService) status(now time.Time) *LoginStatus {
 	return doc
 }
 
-func (s *loginService) troubles() []access.Trouble {
+func (s *service) troubles() []access.Trouble {
 	return append(s.Live().Guard.Troubles(), s.TLS.Troubles()...)
 }
 
 // Health reports faulty files of users, groups, tokens and certificates. The other logins work, so it is a remark.
-func (s *loginService) Health() []admin.Check {
+func (s *service) Health() []admin.Check {
 	var all []error
 	for _, t := range s.troubles() {
 		all = append(all, fmt.Errorf("access.%s has errors: tidepool status lists them", t.Key)) // monitoring has no rights
@@ -97,7 +98,7 @@ func (s *loginService) Health() []admin.Check {
 }
 
 // counted returns the state of logins for metrics.
-func (s *loginService) counted() metrics.Logins {
+func (s *service) counted() metrics.Logins {
 	l := metrics.Logins{Faults: map[string]int{"htpasswd": 0, "groups": 0, "tokens": 0, "tls_cert": 0}, Faulty: map[string][]string{}}
 	doc := s.status(time.Now())
 	if doc == nil {

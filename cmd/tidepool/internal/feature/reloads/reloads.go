@@ -1,4 +1,5 @@
-package about
+// Package reloads reloads the configuration on an operator's request, as SIGHUP does, on all members of a cluster.
+package reloads
 
 import (
 	"cmp"
@@ -16,8 +17,8 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
-// ReloadPath is the route of the admin API.
-const ReloadPath = "/api/v1/reload"
+// Path is the route of the admin API.
+const Path = "/api/v1/reload"
 
 // Reloaded is the response to POST /api/v1/reload.
 type Reloaded struct {
@@ -37,27 +38,27 @@ type ReloadResult struct {
 // memberReloadTimeout allows for the background work of the previous configuration to stop.
 const memberReloadTimeout = 30 * time.Second
 
-type reloadService struct {
+type service struct {
 	feature.Base
 	*feature.Host
 }
 
-//go:embed openapi_reloads.yaml
-var reloadsDescription string
+//go:embed openapi.yaml
+var description string
 
-// NewReloads makes the feature that reloads the configuration on an operator's request, as SIGHUP does, on all members of a cluster.
-func NewReloads(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-	return &reloadService{Host: h}, nil
+// New makes the feature.
+func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+	return &service{Host: h}, nil
 }
 
-func (s *reloadService) Serve(_ *feature.Live, r *feature.Routes) error {
-	r.Describe(reloadsDescription)
-	r.Handle("POST "+ReloadPath, admin.Ordered(s.reload))
+func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
+	r.Describe(description)
+	r.Handle("POST "+Path, admin.Ordered(s.reload))
 	return nil
 }
 
 // reload starts with this server and stops if that fails: members usually share one file, so the others would fail too.
-func (s *reloadService) reload(ctx context.Context, _ struct{}) (Reloaded, error) {
+func (s *service) reload(ctx context.Context, _ struct{}) (Reloaded, error) {
 	if s.Reload == nil {
 		return Reloaded{}, errors.New("this server was not started with tidepool serve, so it has no configuration to reload")
 	}
@@ -82,8 +83,8 @@ func (s *reloadService) reload(ctx context.Context, _ struct{}) (Reloaded, error
 	return doc, nil
 }
 
-func (s *reloadService) reloadMember(ctx context.Context, member string, doc *Reloaded) error {
-	err := s.Cluster.Call(ctx, member, http.MethodPost, ReloadPath, struct{}{}, doc)
+func (s *service) reloadMember(ctx context.Context, member string, doc *Reloaded) error {
+	err := s.Cluster.Call(ctx, member, http.MethodPost, Path, struct{}{}, doc)
 	refusal, refused := errors.AsType[*node.Refusal](err)
 	if !refused {
 		return err
