@@ -117,7 +117,7 @@ func (t setupTarget) sayLine(cmd *cobra.Command) {
 		return
 	}
 	running, _ := askRunningServer(cmd.Context(), cfg.Config) // it may not run yet
-	installer, err := about.NewInstaller(cfg.Config, t.client, running.Imported)
+	installer, err := about.NewClientsSetup(cfg.Config, t.client, running.Imported)
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "# There is no one-line installer for other hosts: %v\n", err)
 		return
