@@ -1,3 +1,4 @@
-// Package compattest is a program written against the release a7500030. It uses every exported identifier of that release's
-// library packages, so it compiles only as long as such programs do. Its test files were generated from the types.
+// Package compattest is empty. It remains because programs may import it.
+//
+// Deprecated: the CI step api checks that programs written against a release keep compiling.
 package compattest
