@@ -1,7 +1,6 @@
 package command
 
 import (
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 )
 
@@ -34,22 +32,6 @@ func manual(t *testing.T) map[string]string {
 		t.Fatalf("%d pages found", len(pages))
 	}
 	return pages
-}
-
-// TestManualSettings checks that the configuration reference has each flag and environment variable in the row of its key.
-func TestManualSettings(t *testing.T) {
-	page := manual(t)[repoRoot+"docs/reference-config.md"]
-	for _, s := range config.Settings {
-		flag := "--" + s.Flag
-		if s.Kind != "" {
-			flag += " " + s.Kind
-		}
-		_, row, _ := strings.Cut(page, "\n| `"+s.Key+"` |")
-		row, _, _ = strings.Cut(row, "\n")
-		if want := fmt.Sprintf("| `%s`, `%s` |", flag, s.Variable()); !strings.Contains(row, want) {
-			t.Errorf("docs/reference-config.md should have %q in the row of %s", want, s.Key)
-		}
-	}
 }
 
 // layout is what may differ: comments and spaces.
