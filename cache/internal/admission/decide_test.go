@@ -1,9 +1,7 @@
 package admission
 
 import (
-	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -18,45 +16,32 @@ func factsOf(candidates ...Candidate) Facts {
 	return Facts{Candidates: candidates, Named: candidates[0].Digest, Newest: candidates[0].Digest}
 }
 
-// TestOrderOfTheChecks runs the manual's table: each row gives its result, whichever of the later rows apply to the image too.
+// Each flaw decides what clients get, even if the image has all the later ones too. docs/new-images.md lists them in the same order.
 func TestOrderOfTheChecks(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/new-images.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, _ := strings.Cut(string(page), "| Check | An image that is | Clients get |\n|---|---|---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	flaws := map[string]struct {
+	const thisImage, earlierImage = 0, 1
+	flaws := []struct {
+		name     string
 		apply    func(*Facts)
+		served   int // unless there is an obstacle
 		cause    content.Cause
 		obstacle Obstacle
 	}{
-		"recalled":         {apply: func(f *Facts) { f.Candidates[0].Recall = Failed }, cause: content.NewerRecalled},
-		"too new":          {apply: func(f *Facts) { f.Candidates[0].Age = Quarantined }, cause: content.NewerWaits},
-		"deleted upstream": {apply: func(f *Facts) { f.Candidates[0].Manifest = Failed }, cause: content.NewerWaits},
-		"unavailable":      {apply: func(f *Facts) { f.Candidates[0].Manifest = Undetermined }, obstacle: Unavailable},
-		"unsigned":         {apply: func(f *Facts) { f.Candidates[0].Signature = Failed }, obstacle: Unsigned},
-		"rejected":         {apply: func(f *Facts) { f.Scan = "rejected by the scan" }},
-	}
-	rows := strings.Split(table, "\n")
-	if len(rows) != len(flaws) {
-		t.Fatalf("the manual's table has %d rows, want %d:\n%s", len(rows), len(flaws), table)
+		{name: "recalled", apply: func(f *Facts) { f.Candidates[0].Recall = Failed }, served: earlierImage, cause: content.NewerRecalled},
+		{name: "too new", apply: func(f *Facts) { f.Candidates[0].Age = Quarantined }, served: earlierImage, cause: content.NewerWaits},
+		{name: "deleted upstream", apply: func(f *Facts) { f.Candidates[0].Manifest = Failed }, served: earlierImage, cause: content.NewerWaits},
+		{name: "unavailable", apply: func(f *Facts) { f.Candidates[0].Manifest = Undetermined }, obstacle: Unavailable},
+		{name: "unsigned", apply: func(f *Facts) { f.Candidates[0].Signature = Failed }, obstacle: Unsigned},
+		{name: "rejected by a scan", apply: func(f *Facts) { f.Scan = "rejected by the scan" }, served: thisImage},
 	}
 	f := factsOf(goodImage(2, OldEnough), goodImage(1, OldEnough))
-	for _, row := range slices.Backward(rows) {
-		cells := strings.Split(strings.Trim(row, "| "), " | ")
-		flaw, ok := flaws[cells[1]]
-		if !ok {
-			t.Fatalf("the test does not know the row %q", row)
-		}
+	for _, flaw := range slices.Backward(flaws) {
 		flaw.apply(&f)
 		d := Decide(f)
-		got := []string{"this image", "the earlier image"}[d.Index]
-		if d.Obstacle != 0 {
-			got = "an error"
+		if d.Obstacle != flaw.obstacle || d.Reason.Is(flaw.cause) != (flaw.cause != "") {
+			t.Errorf("%s: got %+v with %+v, want the obstacle %d or the cause %q", flaw.name, d, d.Reason, flaw.obstacle, flaw.cause)
 		}
-		if got != cells[2] || d.Obstacle != flaw.obstacle || d.Reason.Is(flaw.cause) != (flaw.cause != "") {
-			t.Errorf("%s: clients get %s (%+v, %+v), want the obstacle %d or the cause %q", row, got, d, d.Reason, flaw.obstacle, flaw.cause)
+		if flaw.obstacle == 0 && d.Index != flaw.served {
+			t.Errorf("%s: clients get candidate %d, want %d", flaw.name, d.Index, flaw.served)
 		}
 	}
 }

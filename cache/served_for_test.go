@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,7 +18,7 @@ const (
 	siteEventBegins = 10 * time.Minute // after the last confirmation
 )
 
-// accessMode is a column of the manual's table.
+// accessMode says whose credentials, if any, the content needs.
 type accessMode int
 
 const (
@@ -114,13 +111,15 @@ func (s *accessSite) pin() {
 	}
 }
 
-// upstreamEvent is a row of the manual's table that says what the upstream does.
+// upstreamEvent is something that the upstream begins to do after a pull.
 type upstreamEvent struct {
 	begin func(*accessSite, accessMode)
 	// thenUnreachable has the upstream become unreachable after the first pull that follows.
 	thenUnreachable bool
 	onlyTheTag      bool
 }
+
+func becomeUnreachable(s *accessSite, _ accessMode) { s.failWith(ErrUnavailable) }
 
 func refuseEverything(s *accessSite, mode accessMode) {
 	if mode == callerCredentials { // a client's own rejected credentials are no outage
@@ -130,118 +129,111 @@ func refuseEverything(s *accessSite, mode accessMode) {
 	}
 }
 
-// upstreamEvents has the rows by the first words of their labels.
-var upstreamEvents = map[string]upstreamEvent{
-	"is unreachable":        {begin: func(s *accessSite, _ accessMode) { s.failWith(ErrUnavailable) }},
-	"denies everything":     {begin: refuseEverything},
-	"does so and then":      {begin: refuseEverything, thenUnreachable: true},
-	"denies one repository": {begin: func(s *accessSite, _ accessMode) { s.failWith(ErrDenied) }},
-	"has deleted a tag": {onlyTheTag: true, begin: func(s *accessSite, _ accessMode) {
-		s.respond(func(ref Ref) error {
-			if ref.Tag != "" {
-				return ErrNotFound
-			}
-			return nil
-		})
-	}},
+func denyRepository(s *accessSite, _ accessMode) { s.failWith(ErrDenied) }
+
+func deleteTag(s *accessSite, _ accessMode) {
+	s.respond(func(ref Ref) error {
+		if ref.Tag != "" {
+			return ErrNotFound
+		}
+		return nil
+	})
 }
 
-// promise is a cell of the manual's table.
+// promise says for how long an image is served after an event.
 type promise struct {
 	servedFor   time.Duration // after the last confirmation
 	err         error         // for the tag, once that time has passed; nil: any
 	digestsStay bool          // the limit applies only to the tag
+
+	unlessOffline      bool // offline mode lifts the limit
+	alsoInLaterOutages bool
 }
 
-var promises = map[string]promise{
-	"Served": {servedFor: Forever},
-	"Served for `access_for` plus [`access_if_down`](registries.md#while-the-registry-is-down)": {servedFor: siteAccessFor + siteIfDown},
-	"Served for 7 days from the first denial":                                                   {servedFor: siteEventBegins + 7*day},
-	"Served for 7 days from the first denial, or without limit in offline mode":                 {servedFor: siteEventBegins + 7*day},
-	"Served for 24 hours plus `access_if_down` after the last confirmation":                     {servedFor: day + siteIfDown},
-	"Denied":                        {err: ErrDenied},
-	"Denied, also in later outages": {err: ErrDenied},
-	"404, also in later outages":    {err: ErrNotFound},
-	"404":                           {err: ErrNotFound},
-	"Not served":                    {},
-}
+var alwaysServed = promise{servedFor: Forever}
 
-// manualTable returns the rows of the table in docs/reference-behavior.md, as a label and three cells each.
-func manualTable(t *testing.T) (rows [][]string) {
-	text, err := os.ReadFile("../docs/reference-behavior.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, ok := strings.Cut(string(text), "| The upstream | Public content | Private content, shared credentials | `access: caller` |\n")
-	if !ok {
-		t.Fatal("docs/reference-behavior.md has no table with the columns that this test knows")
-	}
-	table, _, _ = strings.Cut(table, "\n\n")
-	for _, line := range strings.Split(table, "\n")[1:] {
-		rows = append(rows, strings.Split(strings.Trim(line, "| "), " | "))
-	}
-	return rows
-}
-
-// withException returns the promise for a pinned or kept image, from the cell of that exception and the promise for other images.
-func withException(t *testing.T, cell string, event upstreamEvent, usual promise) promise {
-	switch cell {
-	case "Served":
-		return promises[cell]
-	case "Served, but only by digest once the upstream has denied it":
-		if errors.Is(usual.err, ErrDenied) {
-			return promise{err: ErrDenied, digestsStay: true}
-		}
-		return promises["Served"]
-	case "Pins do not apply to clients", "No effect":
+// whenPinned returns what becomes of a promise if the image is pinned.
+func (usual promise) whenPinned(mode accessMode) promise {
+	switch {
+	case mode == callerCredentials:
 		return usual
-	case "As above, but a deleted tag is served for 24 hours after the last confirmation":
-		if event.onlyTheTag {
-			return promise{servedFor: day, err: ErrNotFound}
-		}
-		return usual
+	case mode == sharedCredentials && errors.Is(usual.err, ErrDenied):
+		return promise{err: ErrDenied, digestsStay: true}
 	}
-	t.Fatalf("the manual says %q, which this test cannot check", cell)
+	return alwaysServed
+}
+
+// whenKept returns what becomes of a promise with on_delete: keep.
+func (usual promise) whenKept(mode accessMode, event upstreamEvent) promise {
+	switch {
+	case mode == publicContent:
+		return alwaysServed
+	case mode == sharedCredentials && event.onlyTheTag:
+		return promise{servedFor: day, err: ErrNotFound}
+	}
 	return usual
 }
 
-// TestManualSaysWhatIsServed runs every cell of the table "What is served, and for how long", just before and after each time limit.
-func TestManualSaysWhatIsServed(t *testing.T) {
+// TestWhatIsServedAndForHowLong pulls just before and after each time limit. docs/reference-behavior.md has the same table for users.
+func TestWhatIsServedAndForHowLong(t *testing.T) {
 	skipInShort(t)
-	rows := manualTable(t)
-	pinned := rows[len(rows)-2]
-	kept := rows[len(rows)-1]
-	if len(rows) != len(upstreamEvents)+2 || !strings.Contains(pinned[0], "pinned") || !strings.Contains(kept[0], "on_delete: keep") {
-		t.Fatalf("the table has the rows %q, want one for each event, one for pins and one for on_delete", rows)
+	for _, row := range []struct {
+		name                    string
+		event                   upstreamEvent
+		public, private, caller promise
+	}{{
+		name:    "unreachable",
+		event:   upstreamEvent{begin: becomeUnreachable},
+		public:  alwaysServed,
+		private: alwaysServed,
+		caller:  promise{servedFor: siteAccessFor + siteIfDown},
+	}, {
+		name:    "denies everything",
+		event:   upstreamEvent{begin: refuseEverything},
+		public:  promise{servedFor: siteEventBegins + 7*day},
+		private: promise{servedFor: day + siteIfDown},
+		caller:  promise{err: ErrDenied},
+	}, {
+		name:    "denies everything, then unreachable",
+		event:   upstreamEvent{begin: refuseEverything, thenUnreachable: true},
+		public:  promise{servedFor: siteEventBegins + 7*day, unlessOffline: true},
+		private: promise{servedFor: day + siteIfDown},
+		caller:  promise{servedFor: 0},
+	}, {
+		name:    "denies one repository",
+		event:   upstreamEvent{begin: denyRepository},
+		public:  promise{err: ErrDenied, alsoInLaterOutages: true},
+		private: promise{err: ErrDenied, alsoInLaterOutages: true},
+		caller:  promise{err: ErrDenied},
+	}, {
+		name:    "has deleted a tag",
+		event:   upstreamEvent{begin: deleteTag, onlyTheTag: true},
+		public:  promise{err: ErrNotFound, alsoInLaterOutages: true},
+		private: promise{err: ErrNotFound, alsoInLaterOutages: true},
+		caller:  promise{err: ErrNotFound},
+	}} {
+		t.Run(row.name+"/public", func(t *testing.T) { checkVariants(t, publicContent, row.event, row.public) })
+		t.Run(row.name+"/private", func(t *testing.T) { checkVariants(t, sharedCredentials, row.event, row.private) })
+		t.Run(row.name+"/caller", func(t *testing.T) { checkVariants(t, callerCredentials, row.event, row.caller) })
 	}
-	for prefix, event := range upstreamEvents {
-		i := slices.IndexFunc(rows, func(row []string) bool { return strings.HasPrefix(row[0], prefix) })
-		if i < 0 {
-			t.Fatalf("the table has no row that begins with %q", prefix)
-		}
-		for mode, column := range map[accessMode]string{publicContent: "public", sharedCredentials: "private", callerCredentials: "caller"} {
-			cell := rows[i][1+mode]
-			usual, ok := promises[cell]
-			if !ok {
-				t.Fatalf("the manual says %q, which this test cannot check", cell)
-			}
-			run := func(name string, event upstreamEvent, want promise) {
-				t.Run(prefix+"/"+column+"/"+name, func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { checkPromise(t, mode, name, event, want) })
-				})
-			}
-			run("plain", event, usual)
-			run("pinned", event, withException(t, pinned[1+mode], event, usual))
-			run("kept", event, withException(t, kept[1+mode], event, usual))
-			if strings.HasSuffix(cell, "in offline mode") {
-				run("offline", event, promises["Served"])
-			}
-			if strings.HasSuffix(cell, "also in later outages") {
-				later := event
-				later.thenUnreachable = true
-				run("later outage", later, usual)
-			}
-		}
+}
+
+// checkVariants checks a promise and its exceptions.
+func checkVariants(t *testing.T, mode accessMode, event upstreamEvent, usual promise) {
+	run := func(variant string, event upstreamEvent, want promise) {
+		t.Run(variant, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { checkPromise(t, mode, variant, event, want) })
+		})
+	}
+	run("plain", event, usual)
+	run("pinned", event, usual.whenPinned(mode))
+	run("kept", event, usual.whenKept(mode, event))
+	if usual.unlessOffline {
+		run("offline", event, alwaysServed)
+	}
+	if usual.alsoInLaterOutages {
+		event.thenUnreachable = true
+		run("later outage", event, usual)
 	}
 }
 
