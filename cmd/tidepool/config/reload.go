@@ -14,6 +14,11 @@ var fixed = []string{"listen", "admin", "metrics", "data", "data_must_exist", "d
 	"bucket.google", "bucket.public_endpoint",
 	"log", "cluster", "access.tls_cert", "access.tls_key", "access.client_ca", "access.forward_proxy", "access.audit"}
 
+// NeedsRestart reports whether a change of a key, such as log.level, takes effect only at the next start.
+func NeedsRestart(key string) bool {
+	return slices.ContainsFunc(fixed, func(above string) bool { return key == above || strings.HasPrefix(key, above+".") })
+}
+
 // Over returns c for a server that was started with another configuration: keys that take effect only at a start have the
 // values of then. waiting are those of them that c has other values for.
 func (c Config) Over(started Config) (now Config, waiting []string) {
