@@ -2,9 +2,12 @@ package scenario
 
 import (
 	"bytes"
+	"cmp"
+	"encoding"
 	"encoding/json"
 	"io"
 	"net/http"
+	"reflect"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -85,7 +88,7 @@ func (d *described) check(t *testing.T, method, path, body string, headers ...st
 		Options: &openapi3filter.Options{IncludeResponseStatus: true},
 	}
 	if err := openapi3filter.ValidateResponse(t.Context(), in); err != nil {
-		t.Errorf("%s %s: %s: %v\n%s", method, path, res.Status, err, answer)
+		t.Errorf("%s %s: %s is not as described (if that is intended, %s): %v\n%s", method, path, res.Status, howToDescribe, err, answer)
 	}
 	if res.Header.Get("Content-Type") == ndjson {
 		d.checkLines(t, answer)
@@ -231,7 +234,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 			t.Errorf("described, and not seen: %v", d.unseen)
 		}
 	})
-	bubble(t, "every field", func(t *testing.T) {
+	bubble(t, "with a cluster and problems", func(t *testing.T) {
 		d := describedBy(t, inBubble(t, origintest.New()))
 		b, err := json.Marshal(fullStatus(t))
 		if err != nil {
@@ -253,6 +256,50 @@ func TestAnswersAsDescribed(t *testing.T) {
 	})
 }
 
+// A response omits most fields of the status while they are zero, so this test compares the Go type with the description.
+func TestEveryStatusFieldIsDescribed(t *testing.T) {
+	bubble(t, "status", func(t *testing.T) {
+		d := describedBy(t, inBubble(t, origintest.New()))
+		checkFields(t, "status", reflect.TypeFor[server.Status](), d.doc.Components.Schemas["Status"].Value)
+	})
+}
+
+// checkFields checks that a schema has a property for each JSON field in and below a type.
+func checkFields(t *testing.T, path string, typ reflect.Type, schema *openapi3.Schema) {
+	switch kind := typ.Kind(); {
+	case typ.Implements(reflect.TypeFor[encoding.TextMarshaler]()): // a string
+	case kind == reflect.Pointer:
+		checkFields(t, path, typ.Elem(), schema)
+	case kind == reflect.Slice:
+		checkProperty(t, path+"[]", typ.Elem(), schema.Items)
+	case kind == reflect.Map:
+		checkProperty(t, path+".*", typ.Elem(), schema.AdditionalProperties.Schema)
+	case kind == reflect.Struct:
+		for field := range typ.Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if field.Anonymous && name == "" {
+				checkFields(t, path, field.Type, schema)
+			} else if field.IsExported() && name != "-" {
+				name = cmp.Or(name, field.Name)
+				checkProperty(t, path+"."+name, field.Type, schema.Properties[name])
+			}
+		}
+	}
+}
+
+func checkProperty(t *testing.T, path string, typ reflect.Type, property *openapi3.SchemaRef) {
+	switch {
+	case path == "status.memory": // It has the type of status.disk, and sets only two of its fields.
+	case path == "status.outage.at_risk[].one_part": // Members tell each other, and clear it for the status.
+	case property == nil:
+		t.Errorf("%s is not described: %s", path, howToDescribe)
+	default:
+		checkFields(t, path, typ, property.Value)
+	}
+}
+
+const howToDescribe = "edit proxy/admin/openapi.yaml, or the feature's cmd/tidepool/internal/feature/*/openapi*.yaml, and run bash .ci/run generate"
+
 // matches checks a document that has more in it than a running tidepool has at a time.
 func (d *described) matches(t *testing.T, path string, doc []byte) {
 	t.Helper()
@@ -270,7 +317,7 @@ func (d *described) matches(t *testing.T, path string, doc []byte) {
 	}
 	schema := route.Operation.Responses.Status(http.StatusOK).Value.Content.Get("application/json").Schema.Value
 	if err := schema.VisitJSON(v); err != nil {
-		t.Error(err)
+		t.Errorf("%s is not as described (if that is intended, %s): %v", path, howToDescribe, err)
 	}
 	v.(map[string]any)["upstreams"].([]any)[0].(map[string]any)["password"] = "x"
 	if schema.VisitJSON(v) == nil {

@@ -88,7 +88,7 @@ func (w *pool) statusDocument(t *testing.T) server.Status {
 	return parseStatus(t, a.body)
 }
 
-// fullStatus returns a status in which every field is set.
+// fullStatus returns the sample status of package server, which has a cluster and problems.
 func fullStatus(t *testing.T) server.Status {
 	t.Helper()
 	doc, err := os.ReadFile("../../../server/testdata/status.json")
