@@ -53,10 +53,7 @@ var deployedRows = []commandRow{
 	{line: "doctor app:1", want: `pull app:1.*Where the time went`, lacks: `ERROR`},
 	{line: "doctor registry.corp/db:1", want: `pull registry.corp/db:1: its manifest is denied without credentials`, lacks: `ERROR`},
 	{line: "doctor --request $REQUEST", want: `library/none.*404`, settles: true},
-	// The only warnings may be those about an "unknown variable", because CI sets some for the tests.
-	// On a busy host, a part of the bundle can exceed its time limit.
-	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: [^u]|the site's password`,
-		settles: true},
+	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: |the site's password`},
 	{line: "setup podman", want: `curl .*https://tidepool.corp:\d+/setup/podman.*leaves out registry.corp, because`},
 	{line: "debug --log-level debug", want: `the log level is debug`},
 	{line: "reload", want: `^configuration reloaded\n$`, inCluster: `^(m\d: configuration reloaded\n){3}$`},
@@ -190,6 +187,9 @@ func (s *operatedSite) stock() *strings.Replacer {
 	)
 }
 
+// aboutTestVariable matches the warnings about variables that are meant for the tests. The commands run in this process, and so see them too.
+var aboutTestVariable = regexp.MustCompile(`warning: unknown variable TIDEPOOL_.*\n`)
+
 func (s *operatedSite) check(row commandRow, values *strings.Replacer) {
 	t := s.T
 	if row.before != nil {
@@ -207,7 +207,7 @@ func (s *operatedSite) check(row commandRow, values *strings.Replacer) {
 	isAsWanted := func() bool {
 		var out string
 		code, out, said = s.run(strings.Fields(values.Replace(row.line))...)
-		output = unzipped(out) + said
+		output = aboutTestVariable.ReplaceAllString(unzipped(out), "") + said
 		return code == row.code && matches(row.want, output) && (row.lacks == "" || !matches(row.lacks, output))
 	}
 	if ok := isAsWanted() || row.settles && soon(isAsWanted); !ok {

@@ -2,8 +2,10 @@ package command
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
+	"runtime"
 	"testing"
 	"time"
 
@@ -37,5 +39,9 @@ func (m suite) Run() int {
 	}
 	// The clusters of these tests run on the real clock, and must not mistake a busy host for a failed member.
 	shared.Timeout, shared.StartTimeout, node.MinTimeout = time.Minute, time.Minute, time.Minute
+	// tidepool debug allows five seconds for a server's heap profile. Here that would cover all earlier tests, and take seconds on a busy host.
+	if flag.Parse(); flag.Lookup("test.memprofile").Value.String() == "" {
+		runtime.MemProfileRate = 0
+	}
 	return m.M.Run()
 }
