@@ -40,7 +40,8 @@ func TestManualShowsDefaults(t *testing.T) {
 	got, want := load(t, string(deploy.Config)).Config, load(t, "data: /var/lib/tidepool").Config
 	want.Hosts = map[string]string{}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
+		t.Errorf("deploy/config.yaml must show the defaults of config.Default: correct one of them, or turn the value into an example with a #\n"+
+			"got  %+v\nwant %+v", got, want)
 	}
 }
 
@@ -67,7 +68,7 @@ func TestManualHasEveryKey(t *testing.T) {
 	l := load(t, loaded)
 	for key := range keys(reflect.TypeFor[config.Config](), "") {
 		if !regexp.MustCompile(`(?m)(^|[ {])` + key + `:`).MatchString(text) {
-			t.Errorf("the manual does not have %s", key)
+			t.Errorf("deploy/config.yaml lacks the key %s: add it with its default, or as an example after a # without a space", key)
 		}
 	}
 	if u := l.Upstreams["registry.corp"]; len(u.RedirectHosts) != 3 || len(u.Credentials) != 6 || !l.Upstreams["hub"].Prefix {

@@ -103,7 +103,8 @@ func TestPrecedence(t *testing.T) {
 		})
 	}
 	if n := len(config.Settings); n != 35 {
-		t.Errorf("there are %d settings: the table above has 22, those of the cluster 9 and 3, and TestHosted has one", n)
+		t.Errorf("there are %d settings: add a row for a new one to this table in cmd/tidepool/config/config_test.go, or for the cluster "+
+			"in cluster_test.go, and correct the number here", n)
 	}
 }
 

@@ -235,7 +235,8 @@ func TestSecretsStayOutOfOutput(t *testing.T) {
 	})
 	for _, key := range settings {
 		if planted[key] == "" {
-			t.Errorf("%s may hold a secret: give it a canary, or add it to publicSettings", key)
+			t.Errorf("%s may hold a secret: in cmd/tidepool/internal/command/secrets_test.go, give it a canary in secretsConfig and "+
+				"plantCanaries, or add it to publicSettings", key)
 		}
 	}
 	cfg, err := config.Load(config.Inputs{File: file, Env: os.Environ()})
