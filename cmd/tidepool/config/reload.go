@@ -16,7 +16,7 @@ var fixed = []string{"listen", "admin", "metrics", "data", "data_must_exist", "d
 
 // NeedsRestart reports whether a change of a key, such as log.level, takes effect only at the next start.
 func NeedsRestart(key string) bool {
-	return slices.ContainsFunc(fixed, func(above string) bool { return key == above || strings.HasPrefix(key, above+".") })
+	return slices.ContainsFunc(fixed, func(outer string) bool { return within(key, outer) })
 }
 
 // Over returns c for a server that was started with another configuration: keys that take effect only at a start have the
