@@ -213,7 +213,8 @@ environment variables, which override the file. [Configuration](operations.md#co
 [deploy/config.yaml](../deploy/config.yaml) has an example of each key.
 
 In a key, NAME is a name that you choose, and [] marks the entries of a list. An empty default means that the key is unset, or that its
-description gives the default. A size is written as 64MiB or 2GB, and a duration as 30s, 5m or 7d. A reload applies every key except those marked **(restart)**.`)
+description gives the default. A size is written as 64MiB or 2GB, and a duration as 30s, 5m or 7d.
+A reload applies every key except those marked **(restart)**.`)
 	head := []string{"Key", "Type", "Default", "Flag and environment variable", "Description"}
 	var general [][]string
 	sections := &markdown{}
