@@ -77,6 +77,9 @@ func (k *Key) ID() string { return k.id }
 
 func (k *Key) String() string { return "the key " + k.name }
 
+// maxSignaturesInBundle is how many are read; cosign writes one. Each costs several hashes of the payload, and a bundle has room for a million.
+const maxSignaturesInBundle = 16
+
 // Check implements Signer.
 func (k *Key) Check(image content.Digest, s Signature) error {
 	if !s.IsBundle() {
@@ -93,7 +96,7 @@ func (k *Key) Check(image content.Digest, s Signature) error {
 		Envelope struct {
 			Type       string `json:"payloadType"`
 			Payload    []byte `json:"payload"`
-			Signatures []struct {
+			Signatures [maxSignaturesInBundle]struct {
 				Value []byte `json:"sig"`
 			} `json:"signatures"`
 		} `json:"dsseEnvelope"`
@@ -103,6 +106,9 @@ func (k *Key) Check(image content.Digest, s Signature) error {
 	}
 	e, err := bundle.Envelope, errors.New("it has no signature of a statement")
 	for _, one := range e.Signatures {
+		if len(one.Value) == 0 {
+			continue
+		}
 		signed := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(e.Type), e.Type, len(e.Payload), e.Payload)
 		if err = k.verify(signed, one.Value); err == nil {
 			return CheckStatement(e.Type, e.Payload, image)

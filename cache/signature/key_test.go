@@ -124,3 +124,21 @@ func FuzzSignatures(f *testing.F) {
 		}
 	})
 }
+
+// A bundle may list any number of signatures, and each one costs memory and several hashes of the payload. Only the first few are tried
+// (CVE-2024-45395, CVE-2024-29903).
+func TestOnlyTheFirstSignaturesOfABundleAreTried(t *testing.T) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	by := must[*Key](t)(ParseKey("a.pub", publicPEM(t, key)))
+	image := content.Sum([]byte("image"))
+	statement := fmt.Appendf(nil, `{"predicateType":%q,"subject":[{"digest":{"sha256":%q}}]}`, predicateSigned, image.Hex())
+	value := ed25519.Sign(key, fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(typeStatement), typeStatement, len(statement), statement))
+	b64 := base64.StdEncoding.EncodeToString
+	for others, wantFound := range map[int]bool{0: true, 15: true, 16: false, 10_000: false} {
+		bundle := fmt.Appendf(nil, `{"dsseEnvelope":{"payloadType":%q,"payload":%q,"signatures":[%s{"sig":%q}]}}`,
+			typeStatement, b64(statement), strings.Repeat(`{"sig":"AA=="},`, others), b64(value))
+		if err := by.Check(image, Signature{MediaType: TypeBundlePrefix, Data: bundle}); (err == nil) != wantFound {
+			t.Errorf("after %d other signatures: got %v, want the right one to be found: %t", others, err, wantFound)
+		}
+	}
+}

@@ -30,6 +30,8 @@ const (
 	unsignedHint = "unsigned\x00"
 	// maxSignatures is how many manifests are read to find a signature: an image may have a report of a scanner for each day of years.
 	maxSignatures = 1000
+	// maxSignatureLayers is how many layers of all these manifests are read.
+	maxSignatureLayers = 2 * maxSignatures
 	// maxParents is for how many images with a blob a signature is looked for, and maxSignature the size of one.
 	maxParents, maxSignature = 50, 4 << 20
 )
@@ -187,16 +189,18 @@ func (c *Controller) findSigner(ctx context.Context, req Request, rule *AdmitRul
 			found = append(found, at)
 		}
 	}
+	var progress search
 	for _, at := range found {
 		a, err := c.manifests.Find(ctx, req.For(at))
 		if err == nil {
-			by, err = c.signerOf(ctx, req, a.Doc, rule)
+			by, err = c.signerOf(ctx, req, a.Doc, rule, &progress)
 		}
 		note(err)
 		if by != nil {
 			return by, nil
 		}
 		if errors.Is(err, content.ErrLimited) || ctx.Err() != nil { // a thousand more requests would fail too
+			note(ctx.Err())
 			break
 		}
 	}
@@ -214,19 +218,30 @@ func listedIn(index []byte) (all []Digest) {
 	return all
 }
 
+// search bounds the work for one image, because whoever can push to its repository can attach anything to it.
+type search struct {
+	layersRead   int
+	sawWrongSize bool // so the registry is asked for sizes first: a download continues even if nobody reads it
+}
+
 // signerOf returns who of a rule has signed an image, by a manifest with signatures; nil: nobody.
-func (c *Controller) signerOf(ctx context.Context, req Request, doc *store.Document, rule *AdmitRule) (signature.Signer, error) {
+func (c *Controller) signerOf(ctx context.Context, req Request, doc *store.Document, rule *AdmitRule, progress *search) (signature.Signer, error) {
 	m := doc.Fields()
 	if !signature.MayHaveSignature(m.Annotations) {
 		return nil, nil
 	}
 	var failed error
-	for _, layer := range m.Layers[:min(len(m.Layers), maxSignatures)] {
+	for _, layer := range m.Layers {
 		if !signature.IsSignature(layer.MediaType) || layer.Size > maxSignature || layer.Digest.IsZero() {
 			continue
 		}
-		data, err := c.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)))
+		if progress.layersRead == maxSignatureLayers || ctx.Err() != nil {
+			break
+		}
+		progress.layersRead++
+		data, err := c.readBlob(ctx, req.For(req.Ref.Blob(layer.Digest)), progress.sawWrongSize)
 		if errors.Is(err, errTooLarge) {
+			progress.sawWrongSize = true
 			continue
 		}
 		if err != nil {
@@ -258,7 +273,12 @@ func (t *smallText) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (c *Controller) readBlob(ctx context.Context, req Request) ([]byte, error) {
+func (c *Controller) readBlob(ctx context.Context, req Request, checksSizeFirst bool) ([]byte, error) {
+	if checksSizeFirst {
+		if found, err := c.fetcher.Stat(ctx, req); err == nil && found.Size > maxSignature {
+			return nil, errTooLarge
+		}
+	}
 	b, err := c.fetcher.WholeBlob(ctx, req)
 	if err != nil {
 		return nil, err
