@@ -24,6 +24,10 @@ type files struct {
 // maxFiles is the number of files that an archive may have. A registry's storage has some for each layer.
 const maxFiles = 5_000_000
 
+// nameAllowance is the length of names, in bytes, for which an entry of an archive counts as one file. Longer names count as several,
+// because they stay in memory and compress to almost nothing.
+const nameAllowance = 512
+
 // openFiles opens an archive or a directory that another tool wrote.
 func openFiles(name string) (*files, error) {
 	fi, err := os.Stat(name)
@@ -37,7 +41,7 @@ func openFiles(name string) (*files, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := scanTar(f)
+	all, err := scanTar(f, maxFiles)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -72,12 +76,13 @@ func (f *files) read(name string) []byte {
 }
 
 // scanTar finds the files of an archive. Links lead only to other files of it.
-func scanTar(f *os.File) (map[string]*io.SectionReader, error) {
+func scanTar(f *os.File, limit int) (map[string]*io.SectionReader, error) {
 	all, links := map[string]*io.SectionReader{}, map[string]string{}
 	fi, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
+	count := 0
 	for off := int64(0); ; {
 		h, n, err := readHeader(f, off)
 		if errors.Is(err, io.EOF) && (off <= fi.Size() || !fi.Mode().IsRegular()) {
@@ -91,8 +96,14 @@ func scanTar(f *os.File) (map[string]*io.SectionReader, error) {
 			return nil, fmt.Errorf("it is truncated after %d bytes: copy it again, and check that the medium can hold a file of its size", fi.Size())
 		case err != nil:
 			return nil, fmt.Errorf("it is corrupt at byte %d: %w", off, err)
-		case len(all) > maxFiles:
-			return nil, fmt.Errorf("it has more than %d files", maxFiles)
+		case h.Size > maxObject:
+			return nil, fmt.Errorf("it is corrupt at byte %d: %.80q claims to have %d bytes", off, h.Name, h.Size)
+		}
+		if h.Typeflag != tar.TypeDir {
+			count += 1 + (len(h.Name)+len(h.Linkname))/nameAllowance
+		}
+		if count > limit {
+			return nil, fmt.Errorf("it has more than %d files", limit)
 		}
 		name := path.Clean("/" + h.Name)[1:]
 		switch h.Typeflag {

@@ -40,7 +40,7 @@ var errNoArchive = errors.New("it is neither a tidepool bundle nor a known image
 // OpenArchive opens a bundle, or an archive of another tool, also if it is compressed or a pipe; "-" is standard input. With trusted keys
 // it must be a bundle that is signed by one of them. faults is what is wrong with it.
 func OpenArchive(ctx context.Context, name string, names Names, trusted []ed25519.PublicKey) (a Archive, faults []error, err error) {
-	copied, err := unpack(ctx, name)
+	copied, err := unpack(ctx, name, trusted)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
