@@ -2,12 +2,16 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -151,4 +155,53 @@ func (s *shelf) Pin(_ context.Context, p cache.Pin) error {
 	s.check(p.Ref)
 	s.pinned++
 	return nil
+}
+
+// Members write to each other's disks, but cannot choose a path there (CVE-2025-59352). Names must be valid, and a pin's owner, which is
+// free text, is only hashed.
+func TestMemberChoosesNoFileName(t *testing.T) {
+	inBubble(t, "", func(t *testing.T) {
+		w := newWorld()
+		blob := w.blob(1000, 1)
+		c := newTown(t, w, 2)
+		sender, receiver := c.nodes[0], c.nodes[1]
+		c.pullAll(c.nodes, []cache.Ref{blob})
+		post := func(path string, doc any) error {
+			return sender.router.Remotes.clientOf(receiver.Member).Post(t.Context(), path, doc, &struct{}{})
+		}
+		const path = "../../chosen"
+		valid := transport.ObjectOf(blob, 1000)
+		for _, x := range []transport.Object{
+			{Registry: path, Repo: valid.Repo, Kind: "blob", Digest: valid.Digest},
+			{Registry: valid.Registry, Repo: path, Kind: "blob", Digest: valid.Digest},
+			{Registry: valid.Registry, Repo: valid.Repo, Kind: "blob", Digest: "sha256:" + path},
+			{Registry: valid.Registry, Repo: valid.Repo, Kind: "manifest", Tag: path},
+		} {
+			for route, doc := range map[string]any{
+				offerPath: offer{Things: []transport.Object{x}},
+				takePath:  offer{Things: []transport.Object{x}},
+				zonePath:  x,
+				namesPath: []named{{Registry: x.Registry, Repo: x.Repo, Tag: cmp.Or(x.Tag, "1"), Digest: cmp.Or(x.Digest, valid.Digest)}},
+				pinPath:   transport.Pin{Image: x, Owner: "a", At: time.Now()},
+			} {
+				if post(route, doc) == nil {
+					t.Errorf("%s accepts %+v, want an error", route, x)
+				}
+			}
+		}
+		image := blob.Repository().At(blob.Digest)
+		pin := cache.Pin{Owner: path, Ref: image, At: time.Now(), Parts: []cache.Part{{Ref: image, Desc: cache.Desc{Digest: blob.Digest, Size: 1000}}}}
+		if err := post(pinPath, transport.PinOf(pin)); err != nil || len(receiver.store.Pins()) != 1 {
+			t.Fatalf("got %v and the pins %v, want the pin to be stored", err, receiver.store.Pins())
+		}
+		err := filepath.WalkDir(filepath.Dir(receiver.dir), func(name string, _ fs.DirEntry, err error) error {
+			if strings.Contains(name, "chosen") {
+				t.Errorf("the member has created %s", name)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
 }

@@ -360,3 +360,34 @@ func FuzzApplyUnpacked(f *testing.F) {
 		}
 	})
 }
+
+// byteCounter is a TempFile that only counts what is written to it, and reads as zeros.
+type byteCounter struct{ written *int64 }
+
+func (c byteCounter) Close() error { return nil }
+func (c byteCounter) ReadAt(p []byte, _ int64) (int, error) {
+	clear(p)
+	return len(p), nil
+}
+
+func (c byteCounter) WriteAt(p []byte, _ int64) (int, error) {
+	*c.written += int64(len(p))
+	return len(p), nil
+}
+
+// An old layer is decompressed into a temporary file, but only up to a multiple of its size (CVE-2026-48702, CVE-2023-30551).
+func TestOldLayerCannotFillTheDisk(t *testing.T) {
+	skipInShort(t)
+	zeros := make([]byte, 1<<20)
+	for name, megabyte := range map[string][]byte{"gzip": gzipped(zeros, 9), "zstd": zstdOf(zeros)} {
+		bomb := slices.Repeat(megabyte, 256)
+		var written int64
+		codec := Codec{NewTempFile: func() (TempFile, error) { return byteCounter{&written}, nil }}
+		target := targetOf([]byte("a layer"))
+		truncated := append(preamble(UnpackedFormat, target), uncompressed)
+		err := codec.Apply(t.Context(), io.Discard, bytes.NewReader(truncated), target, layersOf(bomb))
+		if limit := 64*int64(len(bomb)) + 64<<20; !errors.Is(err, ErrDamaged) || written != limit {
+			t.Errorf("%s: %d bytes were unpacked (%v), want it to stop at %d", name, written, err, limit)
+		}
+	}
+}
