@@ -101,6 +101,7 @@ func (f final) WriteHeader(code int) {
 
 // TestEvilMember checks thousands of wrong responses of a member. No wrong byte reaches a client, and the content comes
 // from elsewhere.
+// Guards against CVE-2025-59354, CVE-2025-59410, CVE-2025-59347, CVE-2025-59353.
 func TestEvilMember(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()

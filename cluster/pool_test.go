@@ -294,6 +294,7 @@ func TestPinnedHere(t *testing.T) {
 
 // TestRotationBreaksNoQuestion replaces a secret at one member after the other while connections that use it are open.
 // Each request gets a response.
+// Guards against CVE-2025-68121.
 func TestRotationBreaksNoQuestion(t *testing.T) {
 	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {

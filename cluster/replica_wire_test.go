@@ -76,6 +76,7 @@ func TestNoRoomToTake(t *testing.T) {
 }
 
 // FuzzOffer checks that invalid offers are refused and that nothing of them is stored.
+// Guards against CVE-2025-59352.
 func FuzzOffer(f *testing.F) {
 	for path, doc := range map[string]any{
 		offerPath: offer{Things: []transport.Object{{Registry: "docker.io", Repo: "library/a", Kind: "blob", Digest: cache.Sum(nil).String(), Size: 5}}},
@@ -190,7 +191,8 @@ func TestMemberChoosesNoFileName(t *testing.T) {
 			}
 		}
 		image := blob.Repository().At(blob.Digest)
-		pin := cache.Pin{Owner: path, Ref: image, At: time.Now(), Parts: []cache.Part{{Ref: image, Desc: cache.Desc{Digest: blob.Digest, Size: 1000}}}}
+		part := cache.Part{Ref: image, Desc: cache.Desc{Digest: blob.Digest, Size: 1000}}
+		pin := cache.Pin{Owner: path, Ref: image, At: time.Now(), Parts: []cache.Part{part}}
 		if err := post(pinPath, transport.PinOf(pin)); err != nil || len(receiver.store.Pins()) != 1 {
 			t.Fatalf("got %v and the pins %v, want the pin to be stored", err, receiver.store.Pins())
 		}

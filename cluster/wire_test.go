@@ -40,6 +40,7 @@ func TestWire(t *testing.T) {
 }
 
 // TestGarbage checks that invalid requests and invalid responses are refused.
+// Guards against CVE-2025-59346, CVE-2026-54637, groupcache-HTTPPool, CVE-2026-32748, CVE-2025-59352.
 func TestGarbage(t *testing.T) {
 	secrets := [][]byte{[]byte("a secret of sixteen bytes and more")}
 	id, err := Identify("m1", secrets)
@@ -86,6 +87,7 @@ func (n nobody) Stat(_ context.Context, ref cache.Ref) (cache.Found, error) {
 }
 
 // FuzzQuestion checks that each request is either refused, or the same after encoding it again.
+// Guards against CVE-2025-59346, CVE-2026-54637, CVE-2025-59352.
 func FuzzQuestion(f *testing.F) {
 	f.Add("/v1/open", "registry=docker.io&repo=a&kind=tags")
 	f.Add("/v1/resolve", "registry=docker.io&repo=a&kind=manifest&tag=1&known="+cache.Sum(nil).String())

@@ -14,6 +14,7 @@ import (
 )
 
 // TestWrongBytesAreCutOff checks that corrupt content is never received as complete.
+// Guards against GHSA-qv35-3gw6-8q4j.
 func TestWrongBytesAreCutOff(t *testing.T) {
 	for name, spoil := range map[string]func(*origintest.Rule) *origintest.Rule{
 		"sized":   func(r *origintest.Rule) *origintest.Rule { return r.Flip(1 << 19) },
@@ -39,6 +40,7 @@ func TestWrongBytesAreCutOff(t *testing.T) {
 
 // TestHTTP10 checks that an HTTP/1.0 client gets nothing before all content is verified. To it, the end of the
 // connection is the end of the content.
+// Guards against GHSA-qv35-3gw6-8q4j.
 func TestHTTP10(t *testing.T) {
 	skipInShort(t)
 	o := origintest.New()

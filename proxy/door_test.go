@@ -125,6 +125,7 @@ func TestLimitIsExplained(t *testing.T) {
 }
 
 // TestErrorsStayOneLine checks that an upstream's message cannot add lines or headers, and is cut.
+// Guards against CVE-2026-42507.
 func TestErrorsStayOneLine(t *testing.T) {
 	evil := errors.New("said \"\r\nSet-Cookie: a=b\x1b[31m\x00" + strings.Repeat("x", 1<<20))
 	h := &proxy.Handler{Store: failing{fmt.Errorf("%w: %w", evil, cache.ErrUnavailable)}, Names: names}
@@ -137,6 +138,7 @@ func TestErrorsStayOneLine(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2026-50195, CVE-2024-24557.
 func TestOnlyPulls(t *testing.T) {
 	h := &proxy.Handler{Store: failing{cache.ErrNotFound}, Names: names}
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "CONNECT", "PROPFIND"} {
@@ -230,6 +232,7 @@ func (s spy) Open(ctx context.Context, ref cache.Ref, _ cache.Want) (*cache.Blob
 }
 
 // TestPanic checks that a panic fails only one request, is counted, and is not shown to the client.
+// Guards against CVE-2025-59351, VSV00009, CVE-2026-40396.
 func TestPanic(t *testing.T) {
 	core, logs := observer.New(zapcore.InfoLevel)
 	var seen proxy.Exchange
@@ -316,6 +319,7 @@ func TestRefusedNamesNothing(t *testing.T) {
 }
 
 // TestLogLineOfNonsense checks that a request that cannot be parsed is logged with its path, which is shortened.
+// Guards against CVE-2026-42507.
 func TestLogLineOfNonsense(t *testing.T) {
 	core, logs := observer.New(zapcore.InfoLevel)
 	h := &proxy.Handler{Names: names, Log: zap.New(core)}

@@ -55,6 +55,7 @@ type flood struct {
 // TestCVE_2023_39325_HTTP2Floods checks that HTTP/2 floods end with their connection, need little memory, and do not
 // disturb other clients: streams that are reset at once (CVE-2023-39325), endless headers (CVE-2023-45288), settings
 // and pings whose responses are not read, and streams without a send window.
+// Guards against CVE-2026-33814, CVE-2026-56853, CVE-2026-32283, CVE-2026-56862.
 func TestCVE_2023_39325_HTTP2Floods(t *testing.T) {
 	skipInShort(t)
 	o := origintest.New()

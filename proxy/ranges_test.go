@@ -79,6 +79,7 @@ func TestRanges(t *testing.T) {
 
 // TestCVE_2017_7529_RangeOverflow checks suffix ranges whose sum overflows. For these, nginx sent the bytes before the
 // file.
+// Guards against CVE-2011-3192, squid-ranges.
 func TestCVE_2017_7529_RangeOverflow(t *testing.T) {
 	for _, header := range []string{
 		"bytes=-17208,-9223372036854758792", "bytes=-9223372036854775807,-9223372036854775807",
@@ -92,6 +93,7 @@ func TestCVE_2017_7529_RangeOverflow(t *testing.T) {
 }
 
 // TestCVE_2011_3192_ManyRanges checks thousands of overlapping ranges. Apache prepared all of them before it sent one.
+// Guards against CVE-2017-7529, squid-ranges.
 func TestCVE_2011_3192_ManyRanges(t *testing.T) {
 	many := "bytes=0-" + strings.Repeat(",5-", 1300)
 	if len(many) > maxHeader {
@@ -232,6 +234,7 @@ func checkParts(t *testing.T, contentType string, body io.Reader, spans []span, 
 	}
 }
 
+// Guards against CVE-2017-7529, CVE-2011-3192, squid-ranges.
 func FuzzRange(f *testing.F) {
 	for _, header := range []string{"bytes=0-", "bytes=-5", "bytes=1-2,3-4,-1", "bytes=-0", "bytes=5-4", "bytes=,,1-1,",
 		"bytes=9223372036854775807-", "lines=1-2", "bytes=0-0,0-0,0-0"} {

@@ -41,6 +41,7 @@ func get(t testing.TB, host, target string) *http.Request {
 	return &http.Request{Method: http.MethodGet, URL: u, Host: host, Header: http.Header{}}
 }
 
+// Guards against git-pkgs#303.
 func TestWaysIn(t *testing.T) {
 	const here = "127.0.0.1:5000"
 	for _, c := range []struct{ host, target, want string }{
@@ -199,6 +200,7 @@ func checkVerdict(t *testing.T, n *Names, target string, want errorKind) {
 
 // TestCVE_2024_3727_Digests checks that invalid digests are refused before they are used. In other programs, they
 // caused panics or became parts of file names.
+// Guards against containerd#7488, oras-go#923, kraftkit#2195.
 func TestCVE_2024_3727_Digests(t *testing.T) {
 	for _, d := range []string{
 		"sha256:", "sha256:" + hex256[1:], sum256 + "0", "sha256:" + strings.ToUpper(hex256), "SHA256:" + hex256,
@@ -252,6 +254,7 @@ func TestNoDefault(t *testing.T) {
 
 // TestCVE_2024_4956_Traversal checks for path traversal. Whatever a name, tag, digest or ns contains, it is refused or
 // has no component of dots.
+// Guards against CVE-2022-47747, CVE-2021-3762, CVE-2014-9356, CVE-2014-9358.
 func TestCVE_2024_4956_Traversal(t *testing.T) {
 	var steps []string
 	for _, dot := range []string{".", "%2e", "%252e", "%c0%ae", "%uff0e"} {
@@ -320,6 +323,7 @@ func TestCVE_2024_6915_Spellings(t *testing.T) {
 
 // TestHostHeaderChoosesNothing checks that Host, X-Forwarded-Host and Forwarded, which clients can set freely, do not
 // select content.
+// Guards against host-header-poisoning.
 func TestHostHeaderChoosesNothing(t *testing.T) {
 	want, err := testNames.read(get(t, "127.0.0.1:5000", "/v2/alpine/manifests/3"))
 	if err != nil {
@@ -338,6 +342,7 @@ func TestHostHeaderChoosesNothing(t *testing.T) {
 	}
 }
 
+// Guards against containerd#7488, oras-go#923, kraftkit#2195, CVE-2024-3727.
 func FuzzRequest(f *testing.F) {
 	for _, target := range []string{
 		"/v2/", "/v2/alpine/manifests/3", "/v2/ghcr.io/a/b/blobs/" + sum256, "/ghcr.io/v2/a/tags/list?n=3&last=x",

@@ -26,6 +26,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
+// Guards against slowloris, CVE-2020-7219.
 func TestLimitPerClient(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -268,6 +269,7 @@ func bubble(t *testing.T, o *origintest.Origin, f func(t *testing.T, dial func()
 
 // TestSlowHeaders checks that clients that send their request very slowly are cut off within seconds (CVE-2020-7219 and
 // similar), and do not disturb others.
+// Guards against slowloris.
 func TestSlowHeaders(t *testing.T) {
 	o := origintest.New()
 	bubble(t, o, func(t *testing.T, dial func() net.Conn, _ func() int) {
@@ -306,6 +308,7 @@ func TestSlowHeaders(t *testing.T) {
 
 // TestClientsThatStopReading checks that a client that does not read its response is cut off, for each kind of
 // response.
+// Guards against slowloris, CVE-2020-7219.
 func TestClientsThatStopReading(t *testing.T) {
 	o := origintest.New()
 	content := o.PutBlob("library/app", origintest.Synthetic(5, 1<<20+612)) // not a multiple of net/http's buffer
@@ -395,6 +398,8 @@ func (b *breaking) Write(p []byte) (int, error) {
 }
 
 // TestPipelining checks that pipelined requests get their responses in order.
+// Guards against VSV00018, CVE-2022-23959, GLSA-201607-10, CVE-2019-16276, CVE-2022-1705, CVE-2025-22871, CVE-2022-41721, CVE-2023-29406,
+// CVE-2026-39825, CVE-2025-59351, VSV00009, CVE-2026-40396.
 func TestPipelining(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage("library/app", "latest", origintest.Spec{})

@@ -29,6 +29,7 @@ func readAnswer(t *testing.T, r io.Reader) (*http.Response, []byte) {
 
 // TestSmuggling checks requests that two servers may split differently (CVE-2019-16276, CVE-2022-1705, CVE-2025-22871
 // and similar). A request hidden after the first gets no response and does not reach a registry.
+// Guards against VSV00018, CVE-2022-23959, GLSA-201607-10, CVE-2022-41721, CVE-2023-29406, CVE-2026-39825.
 func TestSmuggling(t *testing.T) {
 	o := origintest.New()
 	o.PutImage("library/app", "latest", origintest.Spec{})
@@ -101,6 +102,8 @@ func (p *pool) answersOnce(t *testing.T, raw string) {
 }
 
 // TestOddButLegal checks that unusual but valid requests work as usual and do not select other content.
+// Guards against VSV00018, CVE-2022-23959, GLSA-201607-10, CVE-2019-16276, CVE-2022-1705, CVE-2025-22871, CVE-2022-41721, CVE-2023-29406,
+// CVE-2026-39825.
 func TestOddButLegal(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage("library/app", "latest", origintest.Spec{})

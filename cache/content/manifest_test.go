@@ -60,6 +60,7 @@ func TestReferrerListKeepsEntriesAsTheyAre(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2024-29903.
 func TestOnlyValuesCountForTheLimit(t *testing.T) {
 	many := maxValues + 1
 	for _, x := range []struct {

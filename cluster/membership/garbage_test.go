@@ -92,6 +92,7 @@ func garbage() [][]byte {
 
 // TestGarbageChangesNothing checks that invalid gossip changes no view and uses no memory for longer than it takes to
 // refuse it.
+// Guards against HCSEC-2026-18, memberlist#357, memberlist#361, memberlist#362, memberlist#363, memberlist#368, memberlist#369.
 func TestGarbageChangesNothing(t *testing.T) {
 	skipInShort(t)
 	one, two, at := real(t)
@@ -153,6 +154,7 @@ func stillHears(t *testing.T, one, two *membership.Members) {
 
 // TestGarbageWithTheKeyBreaksNothing checks that a sender with the key cannot do harm by messages with false lengths or
 // with a huge decompressed size.
+// Guards against HCSEC-2026-18, memberlist#357, memberlist#361, memberlist#362, memberlist#363, memberlist#368, memberlist#369.
 func TestGarbageWithTheKeyBreaksNothing(t *testing.T) {
 	skipInShort(t)
 	extended.Only(t)

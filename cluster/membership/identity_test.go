@@ -74,6 +74,7 @@ func meetOver(near, far net.Conn, server, client *tls.Config) (seen, saw tls.Con
 	return s.ConnectionState(), c.ConnectionState(), errors.Join(err, <-done)
 }
 
+// Guards against CVE-2025-59354, CVE-2025-59410, CVE-2025-59347, CVE-2025-59353.
 func TestMembersKnowEachOther(t *testing.T) {
 	a, b := identify(t, "a", secretA), identify(t, "b", secretA)
 	server := a.Server()
@@ -101,6 +102,7 @@ func TestMembersKnowEachOther(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2025-59354, CVE-2025-59410, CVE-2025-59347, CVE-2025-59353, groupcache-HTTPPool, CVE-2026-32748.
 func TestStrangersAreRefused(t *testing.T) {
 	a, b := identify(t, "a", secretA), identify(t, "b", secretA)
 	other := identify(t, "b", secretB)
@@ -128,6 +130,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2025-59354, CVE-2025-59410, CVE-2025-59347, CVE-2025-59353.
 func TestPlainHTTPIsRefused(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
@@ -148,6 +151,7 @@ func TestPlainHTTPIsRefused(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2025-68121.
 func TestNothingIsResumed(t *testing.T) {
 	a, b := identify(t, "a", secretA), identify(t, "b", secretA)
 	server, cached := a.Server(), tls.NewLRUClientSessionCache(8)
@@ -163,6 +167,7 @@ func TestNothingIsResumed(t *testing.T) {
 
 // TestIdentitiesFollowTheSecrets replaces a secret in three steps, at one of two members after the other. They accept
 // each other at any moment.
+// Guards against CVE-2025-68121.
 func TestIdentitiesFollowTheSecrets(t *testing.T) {
 	a, b := identify(t, "a", secretA), identify(t, "b", secretA)
 	server := a.Server() // created once, as for the listener

@@ -57,6 +57,7 @@ func TestMetaWithoutAHost(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2025-59346, CVE-2026-54637.
 func TestMetaThatLies(t *testing.T) {
 	field := func(tag byte, value string) []byte {
 		return append([]byte{metaVersion, tag, byte(len(value))}, value...)

@@ -9,6 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
+// Guards against memberlist-security.
 func TestWithoutASecretNothingLeavesLoopback(t *testing.T) {
 	for what, o := range map[string]membership.Options{
 		"bind everywhere":     {Bind: "0.0.0.0:0"},

@@ -19,6 +19,7 @@ import (
 
 // TestStrangersNeverJoin checks that a process without the right key or with another label never joins, however often
 // it tries. Members notice it only in their counters.
+// Guards against memberlist-security.
 func TestStrangersNeverJoin(t *testing.T) {
 	skipInShort(t)
 	attempts := uint64(1000)
@@ -59,6 +60,7 @@ func TestStrangersNeverJoin(t *testing.T) {
 }
 
 // TestOneWithoutAKeyNeverJoins uses plain memberlist without a key, because Join refuses that outside loopback.
+// Guards against memberlist-security, CVE-2023-28840, CVE-2023-28841, CVE-2023-28842.
 func TestOneWithoutAKeyNeverJoins(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(3)
@@ -87,6 +89,7 @@ func TestOneWithoutAKeyNeverJoins(t *testing.T) {
 }
 
 // TestGossipIsEncrypted checks that names cannot be read from the packets.
+// Guards against CVE-2023-28840, CVE-2023-28841, CVE-2023-28842.
 func TestGossipIsEncrypted(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		var said int

@@ -20,6 +20,7 @@ import (
 
 // FuzzAnswer lets a registry answer every request with the same bytes, whatever they are: nothing may panic or hang, what
 // counts as content has to be right, and what does not has to be an error of a known kind in one harmless line.
+// Guards against containerd#7488, oras-go#923, kraftkit#2195, CVE-2024-3727, CVE-2025-59351, VSV00009, CVE-2026-40396.
 func FuzzAnswer(f *testing.F) {
 	for _, s := range []string{
 		"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",

@@ -151,6 +151,7 @@ func TestDockerHubsLimit(t *testing.T) {
 
 // An endless response is abandoned at the size limit. The network is in memory, because a kernel's socket buffers can accept tens of
 // megabytes that nobody reads.
+// Guards against go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestCVE_2017_11468_EndlessDocuments(t *testing.T) {
 	const buffers = 1 << 20 // of the HTTP server and client
 	for name, c := range map[string]struct {

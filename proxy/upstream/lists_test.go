@@ -126,6 +126,7 @@ func TestLinksStayAtTheEndpoint(t *testing.T) {
 }
 
 // Lists end: in pages, in bytes, in circles.
+// Guards against CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestListsAreBounded(t *testing.T) {
 	skipInShort(t)
 	pages := 0
@@ -310,6 +311,7 @@ func TestOddReferrers(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestReferrersAreBounded(t *testing.T) {
 	var doc strings.Builder
 	for i := range 10_001 {

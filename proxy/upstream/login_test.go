@@ -180,6 +180,7 @@ func TestSecondLoginTakesOver(t *testing.T) {
 }
 
 // A login is never shown under any name but its own.
+// Guards against connaisseur#2166.
 func TestCredentialsAreForOneHostAndPort(t *testing.T) {
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})

@@ -202,6 +202,7 @@ func TestHEADOfBlobIsNotBelieved(t *testing.T) {
 	wantErr(t, err, cache.ErrNotFound)
 }
 
+// Guards against harbor#23882, NEXUS-31354, distribution-content-encoding.
 func TestAnswersRefused(t *testing.T) {
 	skipInShort(t)
 	big := bytes.Repeat([]byte(" "), 4<<20+1)
@@ -249,6 +250,7 @@ func TestAnswersRefused(t *testing.T) {
 	}
 }
 
+// Guards against harbor#23882, NEXUS-31354.
 func TestBlobAnswersRefused(t *testing.T) {
 	part := cache.Want{Off: 1000, N: 500}
 	for name, c := range map[string]struct {
@@ -292,6 +294,7 @@ func TestBlobAnswersRefused(t *testing.T) {
 }
 
 // An error whose text never ends is cut, in bytes and in time.
+// Guards against CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestEndlessError(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
@@ -489,6 +492,7 @@ func TestAge(t *testing.T) {
 }
 
 // The addresses in a manifest are content, and nobody goes there: neither with our login nor without.
+// Guards against CVE-2026-49349, GHSA-qvqc-4c52-x6qp, containerd 2.3.5.
 func TestCVE_2020_15157_DescriptorURLs(t *testing.T) {
 	evil := origintest.New()
 	e := origintest.Serve(t, evil)

@@ -99,6 +99,7 @@ func (w *realmSetup) atHome(t *testing.T) {
 }
 
 // A pull-through cache that asks whatever realm a registry names for a token hands it the registry's password.
+// Guards against GHSA-3p65-76g6-3w7r, CVE-2026-48978, GHSA-xf85-363p-868w.
 func TestCVE_2026_33540_TokenRealmOnForeignHost(t *testing.T) {
 	w := newRealmSetup(t)
 	for _, realm := range foreignRealms {
@@ -119,6 +120,7 @@ func TestCVE_2026_33540_TokenRealmOnForeignHost(t *testing.T) {
 }
 
 // The rule has to hold on every path on which a token may be needed.
+// Guards against GHSA-x2f5-332j-9xwq.
 func TestCVE_2026_33990_EveryPathToATokenIsGuarded(t *testing.T) {
 	w := newRealmSetup(t)
 	w.names("https://evil.tld/token")
@@ -130,6 +132,7 @@ func TestCVE_2026_33990_EveryPathToATokenIsGuarded(t *testing.T) {
 	w.atHome(t)
 }
 
+// Guards against GHSA-xf85-363p-868w.
 func TestCVE_2026_48978_RealmRuleDoesNotOverblock(t *testing.T) {
 	t.Run("plain http realm of an https registry", func(t *testing.T) {
 		w := newRealmSetup(t)
@@ -175,6 +178,7 @@ func TestCVE_2026_48978_RealmRuleDoesNotOverblock(t *testing.T) {
 }
 
 // The service that a challenge names is data, and the scope is ours: pull, and this repository.
+// Guards against devcontainers#1276.
 func TestTokenRequestIsOurOwn(t *testing.T) {
 	for _, service := range []string{"a&scope=repository:x:push#", "a b+c%26", `"quoted"`, "x;scope=y"} {
 		o := origintest.New()

@@ -34,6 +34,7 @@ func (s *seen) requests() []*http.Request {
 }
 
 // Secrets stay with the origin that they are for, whatever it redirects to and with whichever status.
+// Guards against GHSA-vh4v-2xq2-g5cg, opa#6580, renovate#3877, moby#50065, CVE-2023-45289, CVE-2024-45336, CVE-2025-4673.
 func TestCVE_2026_50151_AuthorizationAcrossRedirects(t *testing.T) {
 	for _, status := range []int{301, 302, 303, 307, 308} {
 		for name, path := range map[string][]string{
@@ -144,6 +145,7 @@ func TestRedirectToPlainHTTP(t *testing.T) {
 }
 
 // A signed address is good for one download: each begins at the registry again.
+// Guards against soci#1974.
 func TestSignedURLsAreNotKept(t *testing.T) {
 	o := origintest.New()
 	blob := o.PutBlob(repo, origintest.Synthetic(1, 1<<20))

@@ -17,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
+// Guards against CVE-2025-48374, GHSA-prh4-vhfh-24mj, CVE-2019-13509, docker-registry-proxy-log.
 func TestSecretNeverShowsItself(t *testing.T) {
 	c := upstream.Credential{Username: "acme", Password: canary}
 	js, err := json.Marshal(c)
@@ -34,6 +35,7 @@ func TestSecretNeverShowsItself(t *testing.T) {
 }
 
 // A registry that repeats what it was shown, in whatever it may say, brings no secret into an error, a log or a status.
+// Guards against GHSA-prh4-vhfh-24mj, CVE-2019-13509, docker-registry-proxy-log.
 func TestCVE_2025_48374_SecretsStayOutOfErrorsAndLogs(t *testing.T) {
 	echo := func(r *http.Request) string {
 		auth := r.Header.Get("Authorization")

@@ -104,6 +104,8 @@ var insideAddrs = []string{
 }
 
 // An address is refused when it is known, not when a name is: no name leads inside, at the first look or the second.
+// Guards against go-containerregistry#2193, go-containerregistry#2243, go-containerregistry#2285, go-containerregistry#2292,
+// go-containerregistry#2302, go-containerregistry#2440.
 func TestSSRF_NamesThatLeadInside(t *testing.T) {
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})
@@ -129,6 +131,8 @@ func TestSSRF_NamesThatLeadInside(t *testing.T) {
 }
 
 // The same through the system's dialer, whose Control sees the address last, just before it connects.
+// Guards against go-containerregistry#2193, go-containerregistry#2243, go-containerregistry#2285, go-containerregistry#2292,
+// go-containerregistry#2302, go-containerregistry#2440.
 func TestSSRF_ControlOfTheDialer(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1", "::1"} {
 		t.Run(addr, func(t *testing.T) {
@@ -162,6 +166,8 @@ func TestSSRF_ControlOfTheDialer(t *testing.T) {
 }
 
 // A name that leads outside first and inside later is refused later: each connection resolves again.
+// Guards against go-containerregistry#2193, go-containerregistry#2243, go-containerregistry#2285, go-containerregistry#2292,
+// go-containerregistry#2302, go-containerregistry#2440.
 func TestSSRF_Rebinding(t *testing.T) {
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})
@@ -192,6 +198,7 @@ func TestSSRF_Rebinding(t *testing.T) {
 }
 
 // A private registry may redirect to a store in its own network, and to nothing else there; a public one to none.
+// Guards against CVE-2026-2376, CVE-2026-0600, CVE-2022-27907, CVE-2020-13788, CVE-2026-10517.
 func TestSSRF_RedirectInside(t *testing.T) {
 	o := origintest.New()
 	o.PutImage(repo, "latest", origintest.Spec{})
@@ -240,6 +247,7 @@ func TestSSRF_RedirectInside(t *testing.T) {
 }
 
 // What a client asks for never decides who is dialled: an unknown registry is not looked up, let alone asked.
+// Guards against CVE-2026-2376, CVE-2022-27907, CVE-2020-13788, CVE-2026-10517.
 func TestCVE_2026_0600_ClientsCannotChooseWhomWeDial(t *testing.T) {
 	w := &fakeNetwork{}
 	h := registries(t, upstream.Options{Dial: w.Dial}, upstream.Config{})

@@ -210,6 +210,7 @@ func TestIPv6(t *testing.T) {
 }
 
 // HTTPS_PROXY: the way goes through it, to hosts that are configured or well known, and for blobs to public ones.
+// Guards against CVE-2025-22870.
 func TestHTTPSProxy(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage(repo, "latest", origintest.Spec{})

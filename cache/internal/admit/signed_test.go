@@ -8,6 +8,7 @@ import (
 )
 
 // TestLargeSignature checks that content is not read into memory that is much larger than a signature, whatever a manifest says.
+// Guards against CVE-2024-29902.
 func TestLargeSignature(t *testing.T) {
 	for size, want := range map[int64]error{maxSignature: nil, maxSignature + 1: errTooLarge} {
 		sendZeros := func(w io.Writer) error {

@@ -10,6 +10,7 @@ import (
 )
 
 // FuzzClaimRequest checks that a member takes only entries of pushed content in the claimed repository, whatever another one sends.
+// Guards against CVE-2025-59352.
 func FuzzClaimRequest(f *testing.F) {
 	repo, d := content.Ref{Registry: "apps.corp", Repo: "app", Kind: content.KindManifest}, content.Sum([]byte("{}"))
 	pin := cache.Pin{Ref: repo.At(d), Owner: cache.PushOwner, At: time.Unix(1, 0), Parts: []cache.Part{{Ref: repo.At(d), Desc: content.Desc{Digest: d}}}}

@@ -74,6 +74,7 @@ func last(change func(*item)) func([]item) []item {
 	}
 }
 
+// Guards against CVE-2026-50162, CVE-2026-50163.
 func TestBadBundles(t *testing.T) {
 	o := origintest.New()
 	const app = "docker.io/library/app"

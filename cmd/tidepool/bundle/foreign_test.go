@@ -213,6 +213,7 @@ func TestForeignNames(t *testing.T) {
 }
 
 // TestCompressed imports compressed archives, and removes their copies.
+// Guards against CVE-2021-20291.
 func TestCompressed(t *testing.T) {
 	o := origintest.New()
 	img := o.PutImage("docker.io/library/app", "1", origintest.Spec{})

@@ -87,7 +87,7 @@ func snapshot(t *testing.T, dir string) (all []string) {
 }
 
 // The names, links and modes in an archive neither change nor reveal a file of the host, and cycles of links end: CVE-2026-50162,
-// CVE-2026-50163, CVE-2021-32760, ggcr-2227, ggcr-2232 and ggcr-2250.
+// CVE-2026-50163, CVE-2021-32760, go-containerregistry#2227, go-containerregistry#2232 and go-containerregistry#2250.
 func TestArchiveTouchesNoFileOfTheHost(t *testing.T) {
 	files, path, layer := layoutWithoutLayer()
 	host := t.TempDir()
@@ -127,8 +127,8 @@ func TestArchiveTouchesNoFileOfTheHost(t *testing.T) {
 	}
 }
 
-// A symlink in a directory counts only if it stays inside (ggcr-2306). The last cases are the names that once escaped from an os.Root,
-// CVE-2025-22873 and CVE-2026-39822, as the targets of links.
+// A symlink in a directory counts only if it stays inside (go-containerregistry#2306). The last cases have the names that once escaped
+// from an os.Root, CVE-2025-22873 and CVE-2026-39822, as the targets of links.
 func TestDirectoryRevealsNoFileOutsideIt(t *testing.T) {
 	files, path, layer := layoutWithoutLayer()
 	for name, c := range map[string]struct {
@@ -220,7 +220,7 @@ func TestArchiveBombsStayOutOfMemory(t *testing.T) {
 		wantErr string
 	}{
 		{"padding after the end, CVE-2017-14992", func() []byte { return append(pack(t, files.items()), make([]byte, size)...) }, ""},
-		{"a huge index, CVE-2023-25153", func() []byte { return pack(t, []item{regular("index.json", make([]byte, size))}) }, "larger than the limit"},
+		{"a huge index, CVE-2023-25153", func() []byte { return pack(t, []item{regular("index.json", make([]byte, size))}) }, "limit of 64 MiB"},
 		{"a PAX sparse map, CVE-2025-58183", func() []byte { return paxSparseMap(t, size) }, "neither"},
 		{"a GNU sparse map, CVE-2026-32288", func() []byte { return gnuSparseMap(t, size) }, "neither"},
 		{"a size that overflows", func() []byte { return pack(t, []item{{Header: tar.Header{Name: "a", Size: math.MaxInt64}}}) }, "corrupt"},

@@ -341,6 +341,7 @@ func TestVariablesThatMeanNothing(t *testing.T) {
 	}
 }
 
+// Guards against CVE-2025-48374, GHSA-prh4-vhfh-24mj, CVE-2019-13509, docker-registry-proxy-log.
 func TestSecrets(t *testing.T) {
 	const canary = "hunter2"
 	l, err := load(t, "upstreams: {r.corp:5000: {credentials: [{username: me}]}}", config.Inputs{Env: []string{

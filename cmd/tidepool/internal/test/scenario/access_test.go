@@ -21,6 +21,7 @@ func twoRegistries(t *testing.T) string {
 
 // TestClaimedDigest has a registry that claims to have private content of another one, which is stored. Clients that
 // ask for it at that registry must not get a single byte, whatever the request is.
+// Guards against CVE-2026-50195, CVE-2024-24557.
 func TestClaimedDigest(t *testing.T) {
 	bubble(t, "claims", func(t *testing.T) {
 		corp, evil, n := origintest.New(), origintest.New(), new(origintest.Net)
@@ -156,6 +157,7 @@ func TestPermissionsExpire(t *testing.T) {
 
 // TestAnyUpstreamNeverLeadsInside checks that with any_upstream no host name in a request leads to an address of this
 // machine.
+// Guards against CVE-2026-2376, CVE-2026-0600, CVE-2022-27907, CVE-2020-13788, CVE-2026-10517.
 func TestAnyUpstreamNeverLeadsInside(t *testing.T) {
 	inside, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

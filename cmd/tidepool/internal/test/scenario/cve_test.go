@@ -24,6 +24,8 @@ import (
 
 // TestCVE_2021_41190_TypeConfusion checks that no bytes are an image to one client and an index to another. Content
 // that can be read as both is refused, and its type comes from its bytes, whatever the upstream says.
+// Guards against GHSA-mc8v-mgrf-8f4m, GHSA-77vh-xpmg-72qh, GHSA-qq97-vm5h-rrhg, GHSA-5j5w-g665-5m35, GHSA-xmmx-7jpf-fx42, zot#4184, zot#4246,
+// harbor#18170.
 func TestCVE_2021_41190_TypeConfusion(t *testing.T) {
 	testenv.Slow(t)
 	const image, index = `"config":{},"layers":[]`, `"manifests":[]`
@@ -70,6 +72,7 @@ func TestCVE_2021_41190_TypeConfusion(t *testing.T) {
 
 // TestKindsAreNotMixed checks that manifests and blobs are separate. If an upstream has one under a digest, or answers
 // with an error, the other is neither requested nor served.
+// Guards against containerd@9b7fa61, NEXUS-blob-as-manifest, distribution#3122.
 func TestKindsAreNotMixed(t *testing.T) {
 	bubble(t, "kinds", func(t *testing.T) {
 		o := origintest.New()
@@ -108,6 +111,7 @@ func TestKindsAreNotMixed(t *testing.T) {
 
 // TestDigestHeadersProveNothing checks that a digest names content by its own algorithm only: a header that calls two
 // digests equal proves nothing. An entity tag that looks like a digest is only a text.
+// Guards against digest-algorithm-confusion, NEXUS-18304.
 func TestDigestHeadersProveNothing(t *testing.T) {
 	bubble(t, "algorithms", func(t *testing.T) {
 		o := origintest.New()
@@ -168,6 +172,7 @@ func (d *watchedFS) Lstat(name string) (fs.FileInfo, error) {
 
 // TestCVE_2022_47747_PathsStayInTheStore checks that no name, tag, digest, parameter or header of a request changes a
 // file outside the store, or chooses the name of a file in it.
+// Guards against CVE-2024-4956, CVE-2021-3762, CVE-2014-9356, CVE-2014-9358.
 func TestCVE_2022_47747_PathsStayInTheStore(t *testing.T) {
 	bubble(t, "corpus", func(t *testing.T) {
 		o := origintest.New()
@@ -225,6 +230,7 @@ func (w *pool) raw(text string) ([]byte, error) {
 
 // TestCVE_2024_25621_StoreIsOursAlone checks that other users of the machine can neither read nor write the store,
 // whatever the mode of the data directory was.
+// Guards against CVE-2025-59349, CVE-2021-41103.
 func TestCVE_2024_25621_StoreIsOursAlone(t *testing.T) {
 	old := syscall.Umask(0)
 	defer syscall.Umask(old)
@@ -283,6 +289,7 @@ func TestCVE_2026_49835_LabelsAreBounded(t *testing.T) {
 
 // TestCVE_2025_58186_LargeRequests checks that requests that are larger than those of any client are refused before
 // they are parsed, and that other clients are not affected.
+// Guards against CVE-2025-61726, CVE-2026-56860, CVE-2023-24534.
 func TestCVE_2025_58186_LargeRequests(t *testing.T) {
 	bubble(t, "limits", func(t *testing.T) {
 		o := origintest.New()
@@ -309,6 +316,7 @@ func TestCVE_2025_58186_LargeRequests(t *testing.T) {
 
 // TestCVE_2025_48374_SecretsStayInside checks that secrets are sent only to their own upstream, and appear neither in
 // responses nor in the log, the metrics or the health.
+// Guards against GHSA-prh4-vhfh-24mj, CVE-2019-13509, docker-registry-proxy-log.
 func TestCVE_2025_48374_SecretsStayInside(t *testing.T) {
 	bubble(t, "canaries", func(t *testing.T) {
 		const password, mine = "canary-of-the-file", "canary-of-the-client"

@@ -135,6 +135,9 @@ var headFaults = []upstreamFault{
 // and soon. Wrong content must not be stored, and only the upstream may get a login or a request. After the fault,
 // pulls must succeed, and what they have stored must be served without the upstream. The race detector makes the test
 // slow, so with it only some kinds of requests are tried, and .ci/steps runs the test without it as well.
+// Guards against CVE-2026-33540, GHSA-3p65-76g6-3w7r, GHSA-qv35-3gw6-8q4j, harbor#23882, NEXUS-31354, distribution-content-encoding,
+// CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753, CVE-2025-59351, VSV00009, CVE-2026-40396,
+// CVE-2021-20291.
 func TestFaults(t *testing.T) {
 	testenv.Slow(t)
 	blob := origintest.Synthetic(1, blobSize)

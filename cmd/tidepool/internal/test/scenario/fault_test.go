@@ -7,6 +7,8 @@ import (
 )
 
 // TestFault has a case for each single fault of a client, a registry or the disk that a tidepool must survive.
+// Guards against GHSA-vh4v-2xq2-g5cg, CVE-2026-50151, opa#6580, renovate#3877, moby#50065, soci#1974, GHSA-qv35-3gw6-8q4j, zot#4184, zot#4246,
+// harbor#18170, slowloris, CVE-2020-7219.
 func TestFault(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {

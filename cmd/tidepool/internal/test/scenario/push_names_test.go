@@ -105,6 +105,7 @@ func TestRetag(t *testing.T) {
 }
 
 // TestPushWithoutRights has a client that waits for 100 Continue. It must get the refusal without sending the body.
+// Guards against CVE-2026-50195.
 func TestPushWithoutRights(t *testing.T) {
 	bubble(t, "refused", func(t *testing.T) {
 		w := inBubble(t, origintest.New(), plan{flags: map[string][]string{"hosted": {apps}}})

@@ -158,6 +158,7 @@ func TestExactRequests(t *testing.T) {
 
 // TestAcceptSelectsNothing checks that a tag is the same manifest for all clients, whatever they accept and whoever
 // comes first.
+// Guards against CVE-2021-41190, GHSA-mc8v-mgrf-8f4m, GHSA-77vh-xpmg-72qh, GHSA-qq97-vm5h-rrhg, GHSA-5j5w-g665-5m35, GHSA-xmmx-7jpf-fx42.
 func TestAcceptSelectsNothing(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Extended(t)

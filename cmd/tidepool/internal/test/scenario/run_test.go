@@ -108,6 +108,7 @@ func TestDrainIsBounded(t *testing.T) {
 }
 
 // TestClientsChooseNoLabels checks that names of upstreams that only clients wrote are not in the metrics.
+// Guards against CVE-2026-49835.
 func TestClientsChooseNoLabels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := inBubble(t, origintest.New(), plan{file: "any_upstream: true"})

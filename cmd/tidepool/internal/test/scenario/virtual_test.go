@@ -49,6 +49,7 @@ func (c *virtualPool) outside(t *testing.T, what string, want int) {
 
 // TestInsideNamesNeverLeave checks that names that match inside: are never requested from other registries, whatever
 // the request is and whatever is wrong with the registries under inside_of:.
+// Guards against dependency-confusion, usd-2022-0042.
 func TestInsideNamesNeverLeave(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

@@ -17,6 +17,7 @@ import (
 
 // TestAllAddressesShareOneCache checks that the four ways to name a registry in a request, and the names that docker.io
 // has, share one cache. A second pull costs nothing, whichever of them it uses.
+// Guards against host-header-poisoning.
 func TestAllAddressesShareOneCache(t *testing.T) {
 	testenv.Slow(t)
 	ways := func(repo, rest string) [][]string {
@@ -61,6 +62,8 @@ func TestAllAddressesShareOneCache(t *testing.T) {
 
 // TestOneNameOneUpstream checks that a name stands for one upstream, that no other one is asked if it does not have the
 // image, and that only configured hosts are connected to.
+// Guards against CVE-2026-2376, CVE-2026-0600, CVE-2022-27907, CVE-2020-13788, CVE-2026-10517, git-pkgs#303, host-header-poisoning,
+// dependency-confusion, usd-2022-0042.
 func TestOneNameOneUpstream(t *testing.T) {
 	bubble(t, "no fall-through", func(t *testing.T) {
 		one, other, n := origintest.New(), origintest.New(), new(origintest.Net)
