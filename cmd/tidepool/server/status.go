@@ -79,7 +79,7 @@ func (r *Server) status(ctx context.Context) Status {
 		}
 	}
 	s.Problems = health.Problems(health.Facts{Status: s, Checks: r.failedChecks(), Failures: failures, Recalls: h.Store.Recalls(),
-		Paused: r.pausedRules(s.Now), Rejections: rejections})
+		Paused: r.pausedRules(s.Now), Rejections: rejections, IgnoredData: r.environment.IgnoredData()})
 	return s
 }
 
