@@ -24,7 +24,7 @@ var notRun = map[string]string{
 	"docker": "it needs a daemon", "buildctl": "it needs a daemon", "kubectl": "it needs a cluster", "helm": "it needs a cluster",
 	"cosign": "it asks Sigstore for its roots",
 	"crane":  "e2e tests clients", "skopeo": "e2e tests clients", "podman": "e2e tests clients", "ctr": "e2e tests clients",
-	"systemctl": "it needs systemd", "apt": "it changes this machine", "sudo": "it changes this machine",
+	"apt": "it changes this machine", "sudo": "it changes this machine",
 	"sh": "e2e runs the installer of an export", "go": "only go run of tidepool is run; TestManualTests checks the tests",
 	"bash": "the step installation of .ci/run builds a release",
 }
@@ -33,7 +33,8 @@ var notRun = map[string]string{
 var runElsewhere = map[string]string{
 	"docs/container.md": "e2e.TestContainerPage",
 	"docs/ci.md":        "e2e.TestDockerInCI",
-	"docs/install.md":   "deploy/package/try and try-release, in .ci/run",
+	"docs/install.md":   "deploy/servicetest and deploy/package/try-release, in .ci/run",
+	"docs/service.md":   "deploy/servicetest, on a disposable machine",
 
 	"docs/rate-limits.md: Tutorial: Avoid Docker Hub rate limits": "e2e.TestGuideCompany",
 	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
@@ -42,6 +43,9 @@ var runElsewhere = map[string]string{
 	"docs/clients.md: Other clients":                              "scenario.TestOtherClients",
 	"docs/CONTRIBUTING.md: Build time":                            "none: it compiles for minutes",
 }
+
+// administersHost matches the commands for the systemd service, which delete data and rewrite files of the system.
+var administersHost = regexp.MustCompile(`\b(systemctl|runuser)\b|/etc/(fstab|systemd)\b`)
 
 // alsoRun are the programs beside tidepool that the test does run.
 var alsoRun = []string{"cat", "cp", "find", "grep", "install", "openssl", "sed", "tar", "xargs"}
@@ -76,6 +80,9 @@ func TestManualCommands(t *testing.T) {
 	for _, e := range examples(t, "sh", "console", "", "yaml", "json") {
 		if runElsewhere[e.page] != "" || runElsewhere[e.page+": "+e.section] != "" {
 			continue
+		}
+		if e.hasCommands() && administersHost.MatchString(e.text) {
+			t.Fatalf("%s, %s: this must not run on the host: move it to docs/service.md, or to a section in runElsewhere:\n%s", e.page, e.section, e.text)
 		}
 		if e.configures() || e.hasCommands() || e.language == "json" {
 			pages[e.page] = append(pages[e.page], e)

@@ -154,7 +154,7 @@ func trustedRoot(certificate string) string {
 }
 
 // namedFile is a file or a directory that an example names.
-var namedFile = regexp.MustCompile(`(^|[\s'"=(])(/(?:etc|run|var|srv|media|mnt|backup|usr/local)\b[\w./-]*)`)
+var namedFile = regexp.MustCompile(`(^|[\s'"=(<>])(/(?:etc|run|var|srv|media|mnt|backup|usr/local)\b[\w./-]*)`)
 
 // in puts the files that an example names below dir, and returns the example with their names there.
 func (files fileTexts) in(t *testing.T, dir, text string) string {
