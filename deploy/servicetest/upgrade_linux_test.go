@@ -1,0 +1,229 @@
+package servicetest
+
+import "testing"
+
+// survivesUpgrades takes a running 1.5.0 through an upgrade, a reboot, a downgrade and another upgrade, and pushes after each.
+func (m *machine) survivesUpgrades(dir string) {
+	m.Helper()
+	m.replaceWith(m.installer.installNew, dir)
+	m.reboot()
+	m.servesFrom(dir)
+	m.replaceWith(m.installer.installOld, dir)
+	m.replaceWith(m.installer.installNew, dir)
+}
+
+// fromOldInstallation runs a test for each installer, on 1.5.0 with a pushed image.
+func fromOldInstallation(t *testing.T, installers []installer, test func(*machine)) {
+	long(t)
+	withEach(t, installers, func(m *machine) {
+		m.installOld()
+		m.push()
+		test(m)
+	})
+}
+
+func TestDataBehindTheLinkStays(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) { m.survivesUpgrades(privateDir) })
+}
+
+// 1.5.0 recreates the link at its next start.
+func TestDataWithoutItsLinkStays(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.run("rm " + stateDir)
+		m.survivesUpgrades(privateDir)
+	})
+}
+
+func TestDataStaysOnAVolumeThatWasMountedLater(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.moveToVolume()
+		m.survivesUpgrades(volume)
+	})
+}
+
+func TestDataStaysOnAVolumeForAllPrivateDirectories(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.mountVolume("/var/lib/private")
+		m.run("chmod 700 /var/lib/private")
+		m.installOld()
+		m.push()
+		m.survivesUpgrades(volume + "/tidepool")
+	})
+}
+
+func TestIgnoredDataKeyStaysIgnored(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.run("systemctl stop tidepool && cp -a " + stateDir + "/. /srv/tidepool")
+		m.configure("data: /srv/tidepool")
+		m.run("systemctl start tidepool")
+		m.push()
+		m.survivesUpgrades(privateDir)
+
+		const warning = "data: /srv/tidepool is ignored, because TIDEPOOL_DATA is /var/lib/tidepool"
+		m.await("journalctl -u tidepool | grep -F '" + warning + "'")
+		m.prints("tidepool doctor || true", warning) // the machine reaches no registry
+	})
+}
+
+func TestDropInForAnotherDirectoryStays(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.run("systemctl stop tidepool && cp -a " + stateDir + "/. /srv/tidepool")
+		m.edit("[Service]\nEnvironment=TIDEPOOL_DATA=/srv/tidepool\nReadWritePaths=/srv/tidepool")
+		m.run("systemctl start tidepool")
+		m.push()
+		m.survivesUpgrades("/srv/tidepool")
+		if m.installer == site {
+			m.fails("grep ^tidepool: /etc/passwd", "")
+		}
+	})
+}
+
+// installOldWithStaticUser installs 1.5.0 as an operator did who turned DynamicUser= off.
+func (m *machine) installOldWithStaticUser(moreSettings string) {
+	m.Helper()
+	m.run("useradd --system --user-group tidepool")
+	m.edit("[Service]\nDynamicUser=no\n" + moreSettings)
+	m.installOld()
+	m.push()
+}
+
+func TestOwnStaticUserOnAVolumeStays(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.mountVolume(stateDir)
+		m.installOldWithStaticUser("")
+		m.survivesUpgrades(volume)
+	})
+}
+
+func TestOwnLinkToAnotherDiskStays(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.run("install -d -m 777 /srv/tidepool && ln -s /srv/tidepool " + stateDir)
+		m.installOldWithStaticUser("StateDirectory=\nReadWritePaths=/srv/tidepool") // systemd 252 rejects a link as the state directory
+		m.survivesUpgrades("/srv/tidepool")
+	})
+}
+
+func TestUpgradeRepairsAFailedInstallationOnAVolume(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.mountVolume(stateDir)
+		m.prints(m.installer.installOld+" || true", "Job for tidepool.service failed") // rpm only warns
+		m.installNew()
+		m.push()
+		m.reboot()
+		m.servesFrom(volume)
+
+		m.followDowngradeNote()
+		m.replaceWith(m.installer.installOld, volume)
+		m.replaceWith(m.installer.installNew, volume)
+	})
+}
+
+func (m *machine) followDowngradeNote() {
+	m.Helper()
+	m.edit(manualSection(m.T, "upgrade.md", "Downgrade").onlyBlock("ini"))
+}
+
+// refusesToStart checks that the new unit without its drop-in leaves the old layout alone.
+func (m *machine) refusesToStart() {
+	m.Helper()
+	m.fails("systemctl daemon-reload && systemctl restart tidepool", "Assertion failed")
+	m.run("test -L " + stateDir + " -a " + stateDir + " -ef " + volume)
+}
+
+func TestRevertedUnitLeavesTheDataAlone(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.moveToVolume()
+		m.installNew()
+		m.run("systemctl revert tidepool")
+		m.refusesToStart()
+
+		m.run(m.installer.installNew + " || test $? = 3") // a site's service is stopped
+		m.run("systemctl start tidepool")
+		m.servesFrom(volume)
+		m.replaceWith(m.installer.installOld, volume)
+		m.replaceWith(m.installer.installNew, volume)
+	})
+}
+
+func TestUnitCopiedByHandLeavesTheDataAlone(t *testing.T) {
+	const (
+		newBinary = "install /mnt/new-site/tidepool /usr/bin && systemctl restart tidepool"
+		oldBinary = "install /mnt/old-site/tidepool /usr/bin && systemctl restart tidepool"
+	)
+	fromOldInstallation(t, []installer{site}, func(m *machine) {
+		m.moveToVolume()
+		m.run("cp /mnt/new-site/tidepool.service /etc/systemd/system")
+		m.refusesToStart()
+
+		m.run("cp /mnt/old-site/tidepool.service /etc/systemd/system && systemctl daemon-reload && systemctl start tidepool")
+		for _, install := range []string{newBinary, oldBinary, newBinary} {
+			m.replaceWith(install, volume)
+		}
+	})
+}
+
+func TestOldSiteGetsAGroupForSecrets(t *testing.T) {
+	for _, dir := range []string{privateDir, "/srv/tidepool"} {
+		t.Run(dir, func(t *testing.T) {
+			fromOldInstallation(t, []installer{site}, func(m *machine) {
+				notes := manualSection(m.T, "upgrade.md", "To 1.6.0")
+				m.installNew()
+				if dir != privateDir {
+					m.follow("Use another path")
+				}
+				m.run(notes.command("systemctl stop tidepool && useradd"))
+				if dir != privateDir {
+					m.run(notes.command("chown"))
+				}
+				m.run("systemctl start tidepool")
+				m.follow("Users")
+				m.canLogIn()
+				m.replaceWith(site.installOld, dir)
+				m.replaceWith(site.installNew, dir)
+				m.canLogIn()
+			})
+		})
+	}
+}
+
+func TestNewDirectorySurvivesADowngrade(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.installNew()
+		m.push()
+		m.run("test ! -L " + stateDir)
+		m.replaceWith(m.installer.installOld, privateDir)
+		m.survivesUpgrades(privateDir)
+	})
+}
+
+func TestNewVolumeSurvivesADowngrade(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.mountVolume(stateDir)
+		m.installNew()
+		m.push()
+		m.prints(m.installer.installOld+" || true", "Job for tidepool.service failed")
+		m.await("journalctl -u tidepool | grep 238/STATE_DIRECTORY")
+
+		m.followDowngradeNote()
+		m.run("systemctl restart tidepool")
+		m.servesFrom(volume)
+		m.survivesUpgrades(volume)
+	})
+}
+
+// An operator may discard the old layout while the package is removed. The drop-in would then keep the service off a new volume.
+func TestDropInGoesWithTheOldLayout(t *testing.T) {
+	fromOldInstallation(t, []installer{deb}, func(m *machine) {
+		m.installNew()
+		m.run(deb.remove + " && mv " + privateDir + " " + volume + " && rm " + stateDir)
+		m.mountVolume(stateDir)
+		m.installNew()
+		m.servesFrom(volume)
+	})
+}
