@@ -71,7 +71,21 @@ func (r Route) First(ctx context.Context, try func(Ref) error) (Ref, error) {
 
 // IsMissing reports whether err says that a place does not have the object.
 func (r Route) IsMissing(place Ref, err error) bool {
-	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDenied) && r.DeniedIsMissing != nil && r.DeniedIsMissing(place.Registry)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return true
+	case errors.Is(err, ErrNotHeld):
+		return r.isSecondSpelling(place)
+	}
+	return errors.Is(err, ErrDenied) && r.DeniedIsMissing != nil && r.DeniedIsMissing(place.Registry)
+}
+
+// isSecondSpelling reports whether a place repeats an earlier one, as ghcr.io:443/app does ghcr.io/app. It has only what is stored for it.
+func (r Route) isSecondSpelling(place Ref) bool {
+	first := slices.IndexFunc(r.Places, func(other Ref) bool {
+		return other.Repo == place.Repo && CanonicalRegistry(other.Registry) == CanonicalRegistry(place.Registry)
+	})
+	return first >= 0 && r.Places[first].Registry != place.Registry
 }
 
 // Last returns the place that served a tag last, or else the first one.

@@ -210,7 +210,7 @@ func (w *walk) arrive(here content.Ref) {
 }
 
 // respell follows a name such as ghcr.io:443/app to the preferred spelling of its registry, so that the same settings and the same quarantine
-// apply. The name itself comes second, for what earlier releases have stored under it.
+// apply. The name itself comes second, for what earlier releases have stored under it. Its source downloads nothing new.
 func (w *walk) respell(here content.Ref, registry string) {
 	w.follow(registry, at(registry, here.Repo))
 	twin := here

@@ -68,33 +68,6 @@ func (l *Live) Source(registry string) content.Source {
 	return respelled{l.Registries, preferred, l.upstreams[preferred].Private}
 }
 
-// respelled requests everything from one registry, and never with its credentials: a member of an earlier release forwards the other
-// spelling without applying the rules that guard them.
-type respelled struct {
-	source    content.Source
-	registry  string
-	isPrivate bool
-}
-
-func (s respelled) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	ref.Registry = s.registry
-	return s.source.Resolve(s.withoutCredentials(ctx, ref), ref, want)
-}
-
-func (s respelled) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	ref.Registry = s.registry
-	return s.source.Open(s.withoutCredentials(ctx, ref), ref, want)
-}
-
-func (s respelled) withoutCredentials(ctx context.Context, ref content.Ref) context.Context {
-	if !s.isPrivate {
-		return ctx
-	}
-	req := content.RequestOf(ctx, ref)
-	req.Anonymous = true
-	return req.Context(ctx)
-}
-
 // Upstream returns the settings of a registry.
 func (l *Live) Upstream(registry string) Upstream { return l.upstreams[registry] }
 

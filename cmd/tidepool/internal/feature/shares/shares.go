@@ -30,7 +30,7 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 var description string
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) (err error) {
-	if r.Proxy.ShareOf, err = shareFinder(l.Config); err != nil {
+	if r.Proxy.ShareOf, err = shareFinder(l); err != nil {
 		return config.Unusable(err)
 	}
 	r.Describe(description)
@@ -43,13 +43,13 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) (err error) {
 }
 
 // shareFinder returns the function that finds a client's share of a registry's limits; nil if no share is configured.
-func shareFinder(cfg config.Config) (func(*access.Identity, string) string, error) {
+func shareFinder(l *feature.Live) (func(*access.Identity, string) string, error) {
 	type share struct {
 		name    string
 		matches func(*access.Identity) bool
 	}
 	byRegistry := map[string][]share{}
-	for registry, u := range cfg.Upstreams {
+	for registry, u := range l.Config.Upstreams {
 		for i, s := range u.Shares {
 			matches, err := access.AnyOf(s.Who)
 			if err != nil {
@@ -62,7 +62,7 @@ func shareFinder(cfg config.Config) (func(*access.Identity, string) string, erro
 		return nil, nil
 	}
 	return func(client *access.Identity, registry string) string {
-		all := byRegistry[registry]
+		all := byRegistry[l.Preferred(registry)]
 		client = client.AtSender() // otherwise a forwarding header would take a client out of its network's share
 		if i := slices.IndexFunc(all, func(s share) bool { return s.matches(client) }); i >= 0 {
 			return all[i].name

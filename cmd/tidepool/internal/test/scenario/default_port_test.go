@@ -158,3 +158,77 @@ func TestSeparatelyConfiguredSpellingsDoNotStandInForEachOther(t *testing.T) {
 		})
 	}
 }
+
+const noShare = "docker.io: {shares: [{who: 'network:10.4.0.3', share: 0%}]}"
+
+var hubSpellings = []string{"docker.io:443", "registry-1.docker.io:443", "docker.io"}
+
+// manifestAt requests a manifest of library/app under a spelling of the registry.
+func (c *officeClient) manifestAt(method, registry, reference string) answered {
+	return c.send(method, "http://10.0.0.1:5000/v2/"+registry+"/library/app/manifests/"+reference, "")
+}
+
+func TestOtherSpellingDoesNotEvadeAShare(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		o := newOffice(t, "any_upstream: true\nupstreams: {"+noShare+"}")
+		o.client("10.1.0.1", agentPodman).drain(1)
+		image := o.publish("library/app:1")
+		guest := o.client("10.4.0.3", "curl/8.5.0")
+		for _, registry := range hubSpellings {
+			guest.manifestAt(http.MethodGet, registry, "1").is(t, http.StatusTooManyRequests)
+			guest.manifestAt(http.MethodGet, registry, image.Top.Digest.String()).is(t, http.StatusTooManyRequests)
+		}
+		if spent := o.counted() - 1; spent != 0 {
+			t.Errorf("%d pulls were counted, want none for a share of 0%%", spent)
+		}
+	})
+}
+
+// While the 404 for a tag is cached, the other spelling would see the repository for the first time, and serve its first image immediately.
+func TestOtherSpellingDoesNotEvadeQuarantineWhileA404IsCached(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		o := newOffice(t, "any_upstream: true\nadmit: {rules: [{on: '**', age: 3d}]}")
+		node := o.client("10.1.0.1", agentPodman)
+		node.pullsNew("library/app:1")
+		time.Sleep(day)
+		node.get("library/app:2").is(t, http.StatusNotFound)
+		o.publish("library/app:2")
+		for _, want := range []int{http.StatusNotFound, http.StatusForbidden} {
+			for _, registry := range hubSpellings {
+				node.manifestAt(http.MethodHead, registry, "2").is(t, want)
+				node.manifestAt(http.MethodGet, registry, "2").is(t, want)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+func TestImageStoredUnderTheOtherSpellingIsRevalidatedButNotUpdated(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		o := newOffice(t, "upstreams: {'docker.io:443': {endpoints: ['http://hub.test']}}")
+		stored := o.publish("library/app:1")
+		guest := o.client("10.4.0.3", "curl/8.5.0")
+		pull := func() answered { return guest.manifestAt(http.MethodGet, "docker.io:443", "1") }
+		pull().brings(t, stored.Top.Content)
+		o.stop()
+		o.file = "any_upstream: true\nupstreams: {" + noShare + "}" // so that the preferred spelling has nothing for this client
+		o.start()
+		o.client("10.1.0.1", agentPodman).drain(1)
+
+		time.Sleep(time.Hour)
+		confirmed := pull()
+		confirmed.brings(t, stored.Top.Content)
+		if warnings := strings.Join(confirmed.header.Values("Warning"), " "); strings.Contains(warnings, "may have changed") {
+			t.Errorf("warnings %s, want a tag that the registry has confirmed", warnings)
+		}
+		o.publish("library/app:1")
+		time.Sleep(time.Hour)
+		pull().brings(t, stored.Top.Content)
+		o.hub.Untag("library/app", "1")
+		time.Sleep(time.Hour)
+		pull().is(t, http.StatusNotFound)
+	})
+}
