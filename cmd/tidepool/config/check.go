@@ -324,6 +324,7 @@ func (l *loader) checkTags() {
 			l.Tags[i].Fresh = Freshness(defaultFresh) // zero would mean never
 		}
 		if other, rest, ok := l.servedAs(string(rule.Match)); ok {
+			l.asWritten[key+".match"] = string(rule.Match)
 			l.Tags[i].Match = Pattern("{" + registry + "," + other + "}/" + rest)
 		}
 		if rule.Match == "**" && all < 0 {

@@ -3,6 +3,7 @@ package config_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +36,29 @@ func TestTagAndPushRulesFollowTheirImagesToTheOtherSpelling(t *testing.T) {
 			if want := slices.Contains(c.want, registry); hasTagRule != want || hasPushRule != want {
 				t.Errorf("%s: the tag rule applies: %t, the push rule: %t, want %t with\n%s", registry, hasTagRule, hasPushRule, want, file)
 			}
+		}
+	}
+}
+
+func TestRulesForTheOtherSpellingAreShownAsWritten(t *testing.T) {
+	const pattern = "ghcr.io:443/acme/**"
+	l, err := load(t, strings.ReplaceAll(`
+any_upstream: true
+tags: [{match: "PATTERN", fresh: 9h}]
+push: {rules: [{on: "PATTERN", immutable: true}]}
+admit: {rules: [{on: "PATTERN", age: 3d}]}
+access: {rules: [{who: anyone, may: pull, on: "PATTERN"}]}
+`, "PATTERN", pattern), config.Inputs{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown := map[string]string{}
+	for _, v := range l.Values() {
+		shown[v.Key] = v.Value
+	}
+	for _, key := range []string{"tags[0].match", "push.rules[0].on", "admit.rules[0].on[0]", "access.rules[0].on[0]"} {
+		if shown[key] != pattern {
+			t.Errorf("%s is shown as %q, want %q", key, shown[key], pattern)
 		}
 	}
 }

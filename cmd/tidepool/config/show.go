@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding"
 	"fmt"
 	"reflect"
@@ -30,7 +31,7 @@ func (l Loaded) Values() []Value {
 		if url, ok := v.Interface().(Endpoint); ok && (key == "traces.url" || strings.HasPrefix(key, "webhooks[")) {
 			said = url.Scheme + "://" + url.Host // the path is often the receiver's secret
 		}
-		all = append(all, Value{key, said, l.Origin(key).String()})
+		all = append(all, Value{key, cmp.Or(l.asWritten[key], said), l.Origin(key).String()})
 	})
 	return all
 }
