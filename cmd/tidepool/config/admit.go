@@ -243,8 +243,41 @@ func coverAll(all, some []Glob) bool {
 	})
 }
 
-// warnAdmit finds rules that would hold back a team's own images.
+// warnAdmit finds rules that do something other than their author expects.
 func (l *loader) warnAdmit() {
+	l.warnUncheckedImages()
+	l.warnOwnImages()
+}
+
+// warnUncheckedImages finds checks for hosted images, which no rule applies to.
+func (l *loader) warnUncheckedImages() {
+	for i, r := range l.Admit.Rules {
+		for _, g := range r.On {
+			if r.checks() && l.matchesOnlyHosted(g) {
+				l.warn(admitRuleName(i), fmt.Errorf("%q matches only hosted images, which are served without any check of their age or "+
+					"signature, and without a scan: remove the pattern, and limit who may push there with access.rules", g))
+			}
+		}
+	}
+}
+
+// matchesOnlyHosted reports whether a pattern matches a hosted registry, and none whose images are cached.
+func (l *loader) matchesOnlyHosted(g Glob) bool {
+	if registry, _ := g.cut(); !strings.Contains(registry, "*") {
+		return l.Hosted(l.spelling()(registry))
+	}
+	var matchesHosted, matchesCached bool
+	for name, u := range l.Upstreams {
+		if !u.isVirtual() && g.meets(Glob(name+"/**")) {
+			matchesHosted = matchesHosted || u.isHosted()
+			matchesCached = matchesCached || !u.isHosted()
+		}
+	}
+	return matchesHosted && !matchesCached && !l.AnyUpstream
+}
+
+// warnOwnImages finds rules that would quarantine a team's own images.
+func (l *loader) warnOwnImages() {
 	exempt := func(rules []AdmitRule, registry string) bool {
 		return slices.ContainsFunc(rules, func(r AdmitRule) bool {
 			return r.Age == 0 && slices.ContainsFunc(r.On, func(g Glob) bool { return g.meets(Glob(registry + "/**")) })

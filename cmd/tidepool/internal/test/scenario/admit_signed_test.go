@@ -302,3 +302,27 @@ func TestSignaturesInAnotherRepository(t *testing.T) {
 		})
 	}
 }
+
+func TestPushedImagesSkipAdmitRulesButNotRecalls(t *testing.T) {
+	t.Parallel()
+	for name, check := range map[string]string{
+		"age":       "age: 3d, if_none: refuse",
+		"approval":  "age: forever, if_none: refuse",
+		"signed_by": "signed_by: [{key_file: " + newSigner(t, "key.pub").file + "}]",
+	} {
+		bubble(t, name, func(t *testing.T) {
+			w := inBubble(t, origintest.New(), plan{
+				file: "access: {open: true}\nupstreams: {apps.corp: {type: hosted}, docker.io: {push: true}}\n" +
+					"admit: {rules: [{on: '**', " + check + "}]}",
+			})
+			for _, name := range []string{"apps.corp/team/app", "docker.io/team/app"} {
+				manifest := w.image(name, "1", "the layer of "+name)
+				digest := content.Sum(manifest).String()
+				w.has(name+"/manifests/1", manifest)
+				w.has(name+"/manifests/"+digest, manifest)
+				w.recall(name, digest, "")
+				w.isRecalled(t, at(name, "1"), at(name, digest))
+			}
+		})
+	}
+}
