@@ -29,6 +29,8 @@ type Options struct {
 	DeniedIsMissing func(registry string) bool
 	// LimitsPulls reports whether a registry counts GET requests for manifests against a limit. Default: none does.
 	LimitsPulls func(registry string) bool
+	// IsZeroShare reports whether a content.Requester's share of a registry's limits is 0%. Default: none is.
+	IsZeroShare func(registry, share string) bool
 	// Keep returns whether content is stored after its last reader has finished. Default: all content is.
 	Keep func(Ref) Keeping
 	// Owns reports whether the other members of the cluster request this content from this member. Default: none.

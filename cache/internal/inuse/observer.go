@@ -22,7 +22,7 @@ type observer struct {
 
 	seen      bounded.Cooldowns[bounded.Fingerprint] // recent sightings, whose repetition says nothing new
 	ranged    bounded.Cooldowns[Digest]              // blobs that were recently marked as read in ranges
-	lastTags  simplelru.LRUCache[clientRepo, tagUse] // of clients other than runtimes, whose use counts once they fetch a layer
+	lastTags  simplelru.LRUCache[clientRepo, tagUse] // of clients whose use counts only once they fetch more of the image
 	platforms simplelru.LRUCache[string, string]     // by client
 	ended     simplelru.LRUCache[Ref, time.Time]     // when a use last ended in a repository
 	pulls     map[clientRepo]*pull                   // used only by interpretSightings, so it needs no lock
@@ -50,10 +50,11 @@ type clientRepo struct {
 	repo   Ref
 }
 
-// tagUse is what a client got for a tag.
+// tagUse is what a client got for a tag, or what a runtime was offered for a tag or a digest.
 type tagUse struct {
 	tag Ref
 	store.Found
+	offeredTo *Request // nil unless it was only offered
 }
 
 // isClientUse reports whether a request is a client's use of an image. A scanner gets images that no node may run.
@@ -71,10 +72,24 @@ func (o *observer) served(req Request, a store.Found) {
 		o.recordUse(req, a, "", false)
 		o.recordKind(req.Ref, req.Builder, req.Attests)
 	case req.Ref.Tag != "":
-		o.lastTags.Add(clientRepo{req.Client, req.Ref.Repository()}, tagUse{req.Ref, a})
+		o.lastTags.Add(clientRepo{req.Client, req.Ref.Repository()}, tagUse{tag: req.Ref, Found: a})
 	case req.Runtime || req.Builder:
 		o.sight(sighting{client: req.Client, manifest: req.Ref, attests: req.Attests})
 	}
+}
+
+func (o *observer) offered(req Request, a store.Found) {
+	isRuntimeUse := isClientUse(req) && (req.Runtime || req.Builder)
+	if !isRuntimeUse || o.records.Find(req.Ref).IsLive(o.now()) {
+		o.served(req, a)
+		return
+	}
+	key := clientRepo{req.Client, req.Ref.Repository()}
+	if last, _ := o.lastTags.Peek(key); req.Ref.Tag == "" && last.offeredTo != nil && last.Digest == a.Digest {
+		return // containerd reads the index by the digest that it was told for the tag
+	}
+	client := Request{Ref: req.Ref, Client: req.Client, Builder: req.Builder, Attests: req.Attests}
+	o.lastTags.Add(key, tagUse{tag: req.Ref, Found: a, offeredTo: &client})
 }
 
 func (o *observer) fetched(req Request, image Digest, isBulk bool) {

@@ -18,6 +18,14 @@ func (t *Tracker) Served(req Request, a store.Found) {
 	}
 }
 
+// Offered is Served for a client that may yet be denied the rest of the image. An image that is not in use counts only once the client
+// gets the manifest of a platform.
+func (t *Tracker) Offered(req Request, a store.Found) {
+	if t != nil {
+		t.observer.offered(req, a)
+	}
+}
+
 // Fetched records that a client gets a blob. image is the last manifest that it got from this member, or zero. Pollers read manifests and
 // configs, but never layers or files.
 func (t *Tracker) Fetched(req Request, image Digest, isBulk bool) {

@@ -133,9 +133,15 @@ func (o *observer) interpretManifest(ctx context.Context, s sighted, recent map[
 	if o.wasPurged(s) {
 		return
 	}
-	if platform, isPart := indexes[s.last.Digest]; !isRuntime && (isPart || s.last.Digest == d) {
+	platform, isPart := indexes[s.last.Digest]
+	switch followsLast := isPart || s.last.Digest == d; {
+	case followsLast && !isRuntime:
 		o.recordUse(Request{Ref: s.last.tag}, s.last.Found, platform, s.isBulk)
 		return
+	case followsLast && s.last.offeredTo != nil:
+		client := *s.last.offeredTo
+		o.recordUse(client, s.last.Found, platform, false)
+		o.recordKind(client.Ref, client.Builder, client.Attests)
 	}
 	isCovered := slices.ContainsFunc(o.recentlyGiven(s.manifest), func(x *Record) bool { return x.Tag != "" && x.coversRead(s.isBulk) })
 	for index, platform := range indexes {

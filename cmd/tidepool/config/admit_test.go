@@ -45,13 +45,13 @@ func TestAdmitRules(t *testing.T) {
 
 func TestChecksForOnlyHostedImagesAreWarnedOf(t *testing.T) {
 	for file, warns := range map[string]bool{
-		`admit: {rules: [{on: "apps.corp/**", age: 3d}]}`:                                true,
-		`admit: {rules: [{on: ["docker.io/**", "apps.corp/team/*"], age: 3d}]}`:          true,
-		`admit: {rules: [{on: "*.corp/**", age: forever, if_none: refuse}]}`:             true,
+		`admit: {rules: [{on: "apps.corp/**", age: 3d}]}`:                              true,
+		`admit: {rules: [{on: ["docker.io/**", "apps.corp/team/*"], age: 3d}]}`:        true,
+		`admit: {rules: [{on: "*.corp/**", age: forever, if_none: refuse}]}`:           true,
 		"any_upstream: true\n" + `admit: {rules: [{on: "apps.corp:443/**", age: 3d}]}`: true,
 		"any_upstream: true\n" + `admit: {rules: [{on: "*.corp/**", age: 3d}]}`:        false,
-		`admit: {rules: [{on: "**", age: 3d}]}`:                                          false,
-		`admit: {rules: [{on: "apps.corp/**"}, {on: "**", age: 3d}]}`:                    false,
+		`admit: {rules: [{on: "**", age: 3d}]}`:                                        false,
+		`admit: {rules: [{on: "apps.corp/**"}, {on: "**", age: 3d}]}`:                  false,
 	} {
 		cfg, err := load(t, "upstreams: {apps.corp: {type: hosted}, all.corp: {type: virtual, of: [apps.corp]}}\n"+file, config.Inputs{})
 		if err != nil || strings.Contains(strings.Join(cfg.Warnings, "\n"), "matches only hosted images") != warns {

@@ -22,6 +22,7 @@ type service struct {
 // New makes the feature.
 func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	w.Cache.LimitsPulls = func(registry string) bool { return h.Live().Registries.LimitsPulls(registry) }
+	w.Cache.IsZeroShare = func(registry, share string) bool { return isZeroShare(h.Live(), registry, share) }
 	h.Metrics.HeldBack = func() int { return len(h.Store.HeldBack()) }
 	return &service{Host: h}, nil
 }
@@ -69,4 +70,10 @@ func shareFinder(l *feature.Live) (func(*access.Identity, string) string, error)
 		}
 		return ""
 	}, nil
+}
+
+// isZeroShare reports whether the share with a name is 0% at a registry.
+func isZeroShare(l *feature.Live, registry, name string) bool {
+	u := l.Config.Upstreams[l.Preferred(registry)]
+	return u != nil && slices.ContainsFunc(u.Shares, func(s config.ClientShare) bool { return s.Share <= 0 && s.String() == name })
 }

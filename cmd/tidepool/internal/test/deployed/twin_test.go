@@ -65,7 +65,6 @@ type world struct {
 	auditRead  map[*Instance]int // bytes
 	stored     []string
 	pullsLeft  int
-	pullsRead  int // entries of the Hub's log
 }
 
 func newWorld(t *testing.T, members int) *world {
@@ -94,25 +93,12 @@ func (w *world) play(s step) (seen []string) {
 		seen = append(seen, fmt.Sprint("stored: ", stored))
 	}
 	left := w.Hub.Spend(HubAccount, 0)
-	if spent := w.pullsLeft - left - w.newCompletions(s.repo); s.who == Guest && spent != 0 {
+	if spent := w.pullsLeft - left; s.who == Guest && spent != 0 {
 		w.T.Errorf("%v on %d servers: %d pulls were counted, want none for a share of 0%%", s, len(w.Members), spent)
 	}
 	seen = append(seen, fmt.Sprint("counted pulls: ", w.pullsLeft-left))
 	w.pullsLeft = left
 	return append(seen, w.newAuditRecords()...)
-}
-
-// newCompletions counts the pulls of uncached images since the last call, outside a step's repository. A node's request puts an image in use
-// even if its share refuses the download, and background work completes that image during some later step.
-func (w *world) newCompletions(repo string) (n int) {
-	pulls := w.Hub.Requests(origintest.GET, origintest.Manifest)
-	for _, r := range pulls[w.pullsRead:] {
-		if r.Status == http.StatusOK && strings.Contains(r.Repo, "uncached") && Hub+"/"+r.Repo != repo {
-			n++
-		}
-	}
-	w.pullsRead = len(pulls)
-	return n
 }
 
 // listStored returns what was pushed, as REGISTRY/REPOSITORY:TAG@DIGEST.

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -346,5 +348,81 @@ func TestSharesInCluster(t *testing.T) {
 	}
 	if report := docOf[server.Report](t, all[0], "/api/v1/report"); int(report.Sum.Spent) != 46+got || report.Sum.Saved.Pulls != 0 {
 		t.Errorf("the report has %+v, want %d pulls spent and none saved", report.Sum, 46+got)
+	}
+}
+
+// containerd's HEAD request and the GET request for an index are free, so they succeed before the share denies the image.
+func TestImageThatAZeroShareDeniesIsNotPutInUse(t *testing.T) {
+	t.Parallel()
+	for _, agent := range []string{agentContainerd, agentPodman} {
+		bubble(t, agent, func(t *testing.T) {
+			o := newOffice(t, "upstreams: {"+noShare+"}")
+			tool, guest := o.client("10.1.0.1", "curl/8.5.0"), o.client("10.4.0.3", agent)
+			tool.drain(1)
+			o.publish("library/single:1")
+			o.publish("library/multi:1", "linux/amd64", "linux/arm64")
+			byDigest := o.publish("library/pinned:1", "linux/amd64").Top.Digest.String()
+			tool.get("library/multi:1").is(t, http.StatusOK)
+			tool.get("library/pinned:1").is(t, http.StatusOK)
+			for _, name := range []string{"library/single:1", "library/multi:1", "library/pinned:" + byDigest} {
+				if _, err := guest.pull(name); err == nil {
+					t.Errorf("%s was pulled, want it denied", name)
+				}
+			}
+			time.Sleep(time.Hour)
+			if spent := o.counted() - 1; spent != 0 {
+				t.Errorf("%d pulls were counted, want none", spent)
+			}
+			o.hasInUse(0)
+		})
+	}
+}
+
+func TestImageThatAZeroShareGetsIsInUseUnderItsTag(t *testing.T) {
+	t.Parallel()
+	for _, agent := range []string{agentContainerd, agentPodman} {
+		bubble(t, agent, func(t *testing.T) {
+			o := newOffice(t, "upstreams: {"+noShare+"}")
+			tool, guest := o.client("10.1.0.1", "curl/8.5.0"), o.client("10.4.0.3", agent)
+			o.publish("library/single:1")
+			multi := o.publish("library/multi:1", "linux/amd64")
+			for _, name := range []string{"library/single:1", "library/multi:1", "library/multi:" + multi.Manifests[0].Digest.String()} {
+				tool.get(name).is(t, http.StatusOK)
+			}
+			guest.mustPull("library/single:1")
+			guest.mustPull("library/multi:1")
+			time.Sleep(time.Hour)
+			o.hasInUse(2)
+			o.publish("library/single:1")
+			o.publish("library/multi:1", "linux/amd64")
+			time.Sleep(time.Hour)
+			guest.mustPull("library/single:1") // a digest in use would now be a further image
+			guest.mustPull("library/multi:1")
+			time.Sleep(time.Hour)
+			o.hasInUse(2)
+		})
+	}
+}
+
+func TestImageThatAUsedUpShareDeniesIsCompleted(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		o := newOffice(t, "upstreams: {docker.io: {shares: [{who: 'network:10.4.0.3', share: 1%}]}}")
+		o.client("10.4.0.3", "curl/8.5.0").drains(1)
+		o.publish("library/app:1")
+		node := o.client("10.4.0.3", agentContainerd)
+		if _, err := node.pull("library/app:1"); err == nil {
+			t.Fatal("the image was pulled, want it denied")
+		}
+		time.Sleep(time.Hour)
+		node.mustPull("library/app:1")
+	})
+}
+
+// hasInUse checks how many images are in use.
+func (o *office) hasInUse(want int) {
+	o.t.Helper()
+	if got := cmp.Or(officeDoc[server.Status](o, "/api/v1/status").Outage, &cache.InUseReport{}); got.InUse != want {
+		o.t.Errorf("%d images are in use, want %d: %+v", got.InUse, want, got)
 	}
 }
