@@ -97,7 +97,7 @@ func (s *service) serveBrowsing(r *feature.Routes, find feature.Find) {
 // markPulled records when a client has pulled a tag. A command may only look at it: tidepool delete does so with all tags of a repository.
 func (s *service) markPulled(x *feature.Use) {
 	isLookup := x.Pull.IsRevalidation && x.Method == http.MethodHead
-	if x.Pull.Result == feature.Sent && x.Ref.Tag != "" && !isLookup {
+	if x.Pull.IsResolved() && x.Ref.Tag != "" && !isLookup {
 		s.Store.MarkPulled(x.Ref)
 	}
 }
