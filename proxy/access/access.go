@@ -77,7 +77,7 @@ func New(o Options) (*Callers, error) {
 // credential is what a client has shown, and what was verified.
 type credential struct {
 	names   []string // from the certificate
-	account string   // NAMESPACE:NAME from the token; "": no token
+	account string   // NAMESPACE:NAME from the token; "": no token, or not a service account's
 	issuer  string   // of the token
 }
 
@@ -108,8 +108,8 @@ func WithIdentity(r *http.Request, id *Identity) *http.Request {
 func (c *Callers) authenticate(r *http.Request) (id credential, ok bool, err error) {
 	if known, _ := r.Context().Value(identityKey{}).(*Identity); known != nil && known.issuer != "" {
 		id.names, id.issuer = known.Certificates, known.issuer
-		id.account, err = accountOf(known.claims)
-		return id, true, err
+		id.account = accountOf(known.claims)
+		return id, true, nil
 	}
 	all := r.Header["Authorization"]
 	if len(all) > 1 {
@@ -134,8 +134,8 @@ func (c *Callers) authenticate(r *http.Request) (id credential, ok bool, err err
 		return id, true, err
 	}
 	id.issuer = issuer.name
-	id.account, err = accountOf(claims)
-	return id, true, err
+	id.account = accountOf(claims)
+	return id, true, nil
 }
 
 // certificates returns the names in the verified certificate of a request's client.

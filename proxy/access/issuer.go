@@ -141,14 +141,15 @@ func (i *issuer) verify(ctx context.Context, token string) (jwt.MapClaims, error
 	return nil, denied("the token is not valid: " + strings.ReplaceAll(err.Error(), "\n", ", "))
 }
 
-// accountOf returns the service account that a token was issued for.
-func accountOf(claims jwt.MapClaims) (string, error) {
+// accountOf returns the service account of a token as NAMESPACE:NAME, or "" for another subject, such as a CI job. No rule maps that to
+// credentials, so its client is anonymous at the upstream.
+func accountOf(claims jwt.MapClaims) string {
 	subject, _ := claims["sub"].(string)
 	account, ok := strings.CutPrefix(subject, accountPrefix)
 	if !ok || !accountName.MatchString(account) {
-		return "", denied("the token does not belong to a service account: send one whose subject begins with " + accountPrefix)
+		return ""
 	}
-	return account, nil
+	return account
 }
 
 // candidates returns the keys that may have signed a token.

@@ -171,9 +171,6 @@ func TestTokens(t *testing.T) {
 		{"no audience", rs(map[string]any{"aud": nil}), "aud claim is required"},
 		{"another issuer", rs(map[string]any{"iss": "https://evil.test"}), "access.issuers"},
 		{"no issuer", rs(map[string]any{"iss": nil}), "access.issuers"},
-		{"no service account", rs(map[string]any{"sub": "alice"}), "not belong to a service account"},
-		{"no subject", rs(map[string]any{"sub": nil}), "not belong to a service account"},
-		{"a subject of three parts", rs(map[string]any{"sub": "system:serviceaccount:prod:puller:x"}), "not belong to a service account"},
 		{"alg none", sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, good(nil), kid), "signing method none is invalid"},
 		{"alg none over a signature", crit, "signing method none is invalid"},
 		{"HS256 with the public key", hs(pemOf(&ours.PublicKey)), "signing method HS256 is invalid"},
@@ -205,6 +202,18 @@ func TestTokens(t *testing.T) {
 		foreign := strings.Contains(one.says, "access.issuers")
 		if foreign != !ok || !foreign && (asPassword == nil) != (err == nil) || (l != cache.Login{}) != (one.says == "") {
 			t.Errorf("%s, as a password: %q %v %v", one.name, l.Username, ok, asPassword)
+		}
+	}
+}
+
+func TestValidTokenWithoutAServiceAccountIsAnonymous(t *testing.T) {
+	c := callers(t, access.Issuer{KeysFile: file(t, pemOf(&curved.PublicKey))})
+	for _, subject := range []any{"repo:acme/app:ref:refs/heads/main", "prod:puller", "system:serviceaccount:prod:puller:x", nil} {
+		token := sign(jwt.SigningMethodES256, curved, good(map[string]any{"sub": subject}), map[string]any{"kid": "x"})
+		for _, header := range []string{"Bearer " + token, basic("any", token)} {
+			if l, ok, err := c.Login(request(header), "corp.test"); l != (cache.Login{}) || !ok || err != nil {
+				t.Errorf("%v: login %q, %t, %v, want an anonymous client, whose token is not forwarded", subject, l.Username, ok, err)
+			}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"net/http"
@@ -91,9 +92,13 @@ func (d *clientAuth) issue(by *origintest.CA, until time.Time, names ...string) 
 
 // token is that of a service account, for an hour.
 func (d *clientAuth) token(account string) string {
+	return d.tokenOf("system:serviceaccount:" + account)
+}
+
+func (d *clientAuth) tokenOf(subject string) string {
 	d.t.Helper()
 	t := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.RegisteredClaims{Issuer: "https://k8s.test", Audience: []string{"tidepool"},
-		Subject: "system:serviceaccount:" + account, ExpiresAt: jwt.NewNumericDate(time.Now().Add(time.Hour))})
+		Subject: subject, ExpiresAt: jwt.NewNumericDate(time.Now().Add(time.Hour))})
 	text, err := t.SignedString(d.key)
 	if err != nil {
 		d.t.Fatal(err)
@@ -314,5 +319,36 @@ func TestAdviceOnCertificatesAndTokens(t *testing.T) {
 		h.get("/v2/", "User-Agent", "docker/20.10.24", "Host", "corp.mirror").refuses(t, http.StatusUnauthorized, "UNAUTHORIZED")
 		d.node(h, "node-a7.corp")("/v2/", "User-Agent", "docker/20.10.24", "Host", "corp.mirror").is(t, http.StatusOK)
 		stranger("/v2/", "User-Agent", "docker/20.10.24", "Host", "corp.mirror").refuses(t, http.StatusUnauthorized, "UNAUTHORIZED")
+	})
+}
+
+func TestCIJobIsAnonymousAtAnUpstreamWithCallersCredentials(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		d, o := newClientAuth(t), origintest.New()
+		public := o.PutImage("open/app", "1", origintest.Spec{})
+		o.PutImage("secret/app", "1", origintest.Spec{Seed: 1})
+		o.RequireToken(origintest.TokenServer{})
+		o.Private("secret/app")
+		w := inBubble(t, o, plan{registries: map[string]string{"corp.test": "http://hub.test"}, file: fmt.Sprintf(`
+upstreams: {corp.test: {access: caller, cleartext_login: true}}
+hosts: {corp.mirror: corp.test}
+access:
+  issuers: {ci: {issuer: "https://k8s.test", keys_file: %q}}
+  rules: [{who: anyone, may: pull}]
+`, filepath.Join(d.dir, "sa.pub"))})
+		token := d.tokenOf("repo:acme/app:ref:refs/heads/main")
+		for _, authorization := range []string{"Basic " + base64.StdEncoding.EncodeToString([]byte("ci:"+token)), "Bearer " + token} {
+			login := []string{"Authorization", authorization}
+			for _, host := range [][]string{nil, {"Host", "corp.mirror"}} {
+				w.get(at("corp.test/open/app", "1"), append(login, host...)...).brings(t, public.Top.Content)
+				w.get(at("corp.test/secret/app", "1"), append(login, host...)...).is(t, http.StatusUnauthorized)
+			}
+		}
+		for _, r := range o.Requests() {
+			if sent := r.Header.Get("Authorization"); strings.HasPrefix(sent, "Basic") || strings.Contains(sent, token) {
+				t.Errorf("the registry got the Authorization %q, want only its own anonymous tokens", sent)
+			}
+		}
 	})
 }
