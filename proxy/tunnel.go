@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -105,7 +106,20 @@ func (n *Names) byRequestHost(r *http.Request) string {
 	if n.Forward != nil && r.URL.Host != "" {
 		return n.Forward[target(r.URL.Host, "80")]
 	}
-	return n.byHost(r.Host)
+	if registry := n.byHost(r.Host); registry != "" && r.Context().Value(ignoresHostsKey{}) == nil {
+		return registry
+	}
+	return ""
+}
+
+type ignoresHostsKey struct{}
+
+// IgnoringHosts wraps a Handler for requests that are meant for this server, even if Names.Hosts maps their Host header to an upstream.
+// Their path selects the registry, and their credentials are for the Guard.
+func IgnoringHosts(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ignoresHostsKey{}, true)))
+	})
 }
 
 var misdirected = errorKind{421, "UNSUPPORTED", refused} // RFC 9110, section 15.5.20

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
 	"github.com/tidepool-oci/tidepool/deploy"
+	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -42,7 +43,7 @@ func serveDelete(registry http.Handler, find feature.Find) http.HandlerFunc {
 				req.Header.Del(name)
 			}
 			response := &recorder{header: http.Header{}}
-			registry.ServeHTTP(response, req)
+			proxy.IgnoringHosts(registry).ServeHTTP(response, req)
 			return deleted{feature.Schema, ref.String()}, response.err()
 		})(w, r)
 	}

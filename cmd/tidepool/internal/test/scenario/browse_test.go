@@ -2,14 +2,20 @@ package scenario
 
 import (
 	"cmp"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
 
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -302,6 +308,27 @@ func TestDeleteNeedsItsPermission(t *testing.T) {
 			w.get(tag, as("ann")...).is(t, step.then)
 		}
 	})
+}
+
+func TestDeleteWorksUnderANameThatMapsToAnUpstream(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	orFatal(t, errors.Join(err, os.WriteFile(users, append([]byte("ann:"), hash...), 0o600)))
+	login := []string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("ann:secret"))}
+	for _, upstream := range []string{"{}", "{type: hosted}", "{access: caller}"} {
+		bubble(t, upstream, func(t *testing.T) {
+			w := inBubble(t, origintest.New(), plan{file: fmt.Sprintf(`
+upstreams: {apps.test: {type: hosted}, other.test: %s}
+hosts: {mirror.corp: other.test}
+access: {htpasswd: %q, rules: [{who: "user:ann", may: [pull, delete, admin]}, {who: anyone, may: [pull, push]}]}
+`, upstream, users)})
+			w.image("apps.test/app", "1", "layer")
+			w.sendTo("http://"+w.AdminAddr.String(), http.MethodPost, "/api/v1/delete", []byte(`{"image":"apps.test/app:1"}`),
+				append(login, "Content-Type", "application/json", "Host", "mirror.corp")...).is(t, http.StatusOK)
+			w.get(at("apps.test/app", "1")).is(t, http.StatusNotFound)
+		})
+	}
 }
 
 // TestReadersBrowseOnlyWhatTheyMayPull checks the views of a user without the admin permission.
