@@ -53,10 +53,9 @@ func (p *pushHandler) mayPush(resp *response, ref content.Ref) (*access.Identity
 // afterFailedPull serves or rewrites a failed pull that may be a probe, or about imported content. Each step acts on the previous result.
 func (p *pushHandler) afterFailedPull(ctx context.Context, resp *response, err error) error {
 	pull := &resp.parsed
-	isMissingBlob := !pull.root && pull.ref.Kind == content.KindBlob && errors.Is(err, content.ErrNotFound)
-	if isMissingBlob && pull.refusal == nil && p.forwarder.mayForward(resp.r) {
-		notFound := err
-		err = p.replicationFor(pull.ref.Registry).ReadUploaded(p.relayed(resp, func() error { return notFound }))
+	isBlob := !pull.root && pull.ref.Kind == content.KindBlob
+	if isBlob && pull.refusal == nil && p.forwarder.mayForward(resp.r) {
+		err = p.relayUploaded(resp, err)
 	}
 	err = p.refuseIfNothingImported(resp, err)
 	if isStoreInDoubt(err) {
@@ -66,6 +65,29 @@ func (p *pushHandler) afterFailedPull(ctx context.Context, resp *response, err e
 		err = fmt.Errorf("%w, treated as %w", err, content.ErrNotFound)
 	}
 	return p.awaitBucket(ctx, resp, err)
+}
+
+// relayUploaded serves a blob that another member has as an upload, or else returns the pull's error. Uploads go to the first candidate
+// that accepts pushes, whatever the others say about the blob.
+func (p *pushHandler) relayUploaded(resp *response, pullErr error) error {
+	failed, refs := resp.parsed.ref, resp.parsed.allRefs()
+	i := slices.IndexFunc(refs, p.accepts)
+	if i < 0 || resp.headerSent {
+		return pullErr
+	}
+	isMissing := errors.Is(pullErr, content.ErrNotFound)
+	isOthersError := failed != refs[i] && (errors.Is(pullErr, content.ErrDenied) || content.IsUnreachable(pullErr))
+	if !isMissing && !isOthersError {
+		return pullErr
+	}
+	resp.parsed.ref = refs[i]
+	err := p.replicationFor(refs[i].Registry).ReadUploaded(p.relayed(resp, func() error { return content.ErrNotFound }))
+	isInDoubt := isMissing && !errors.Is(err, content.ErrNotFound)
+	if err == nil || resp.headerSent || isInDoubt {
+		return err
+	}
+	resp.parsed.ref = failed
+	return pullErr
 }
 
 // shouldReportMissing reports whether an upstream's error must become a 404 to let a push continue. An upstream may be down or rate

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -67,4 +68,43 @@ func TestPushToVirtualUpstream(t *testing.T) {
 			w.get("/v2/apps.test/acme/app/blobs/"+content.Sum(layer).String()).is(t, map[int]int{201: 200, 400: 404}[status])
 		})
 	}
+}
+
+// With a bucket, an uploaded blob stays at one member until its manifest is pushed. Docker checks each blob after it has uploaded it.
+func TestUploadToAVirtualUpstreamIsFoundAtEveryMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		hub := origintest.New()
+		f := startFleet(t, hub, 3, fleetSetup{hasBucket: true, upstreams: "all.test: {type: virtual, of: [docker.io, " + apps + "]}"})
+		for _, status := range []int{http.StatusNotFound, http.StatusForbidden, http.StatusServiceUnavailable} {
+			hub.Heal()
+			hub.When().Status(status)
+			name := fmt.Sprint("all.test/acme/app", status)
+			for i, w := range f.members {
+				layer := fmt.Appendf(nil, "layer %d of %s", i, name)
+				path := "/v2/" + name + "/blobs/" + content.Sum(layer).String()
+				w.head(path).is(t, http.StatusNotFound)
+				w.blob(name, layer)
+				for _, other := range f.members {
+					if a := other.head(path); a.status != http.StatusOK {
+						t.Errorf("with %d from the first upstream, %s responds with %v, want 200", status, other.cluster.Self(), a)
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestConditionalPullKeepsATag(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		w := hosting(t, "push: {rules: [{on: apps.test/**, keep: 2d}]}\n")
+		etag := `"` + content.Sum(w.image("a", "prod", "layer")).String() + `"`
+		w.image("a", "unused", "another layer")
+		for range 5 {
+			time.Sleep(18 * time.Hour)
+			w.get("/v2/a/manifests/prod", "If-None-Match", etag).is(t, http.StatusNotModified)
+		}
+		w.hasTags("a", "prod")
+	})
 }

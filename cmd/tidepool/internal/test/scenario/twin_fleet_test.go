@@ -24,12 +24,14 @@ type fleetSetup struct {
 	hasBucket    bool
 	takesPushes  bool // under the name docker.io
 	isFull       bool
-	disk         string          // if it is not full from the start
-	clockOffsets []time.Duration // by member
-	access       string          // the section's keys, if access is not open
-	tagRule      string          // the keys of the rule for Docker Hub's tags, in place of fleetTTL
-	keep         time.Duration   // the retention period of hosted tags; 0: forever
-	fetches      int             // of docker.io
+	disk         string           // if it is not full from the start
+	clockOffsets []time.Duration  // by member
+	now          func() time.Time // of all other members; optional
+	access       string           // the section's keys, if access is not open
+	tagRule      string           // the keys of the rule for Docker Hub's tags, in place of fleetTTL
+	keep         time.Duration    // the retention period of hosted tags; 0: forever
+	fetches      int              // of docker.io
+	upstreams    string           // further keys of that section
 }
 
 // fleet is a cluster in virtual time whose members can be added, restarted and replaced. With one member it is a single server.
@@ -85,8 +87,8 @@ func (f *fleet) addOn(dir string) *pool {
 	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true"))
 	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
 	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)
-	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}}\n",
-		apps, f.takesPushes, cmp.Or(f.fetches, 64), offlineRegistry)
+	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}, %s}\n",
+		apps, f.takesPushes, cmp.Or(f.fetches, 64), offlineRegistry, f.upstreams)
 	if f.keep > 0 { // a short period for untagged content makes retention run often
 		p.file += fmt.Sprintf("push: {untagged: 10m, rules: [{on: '%s/**', keep: %v}]}\n", apps, f.keep)
 	} else {
@@ -102,6 +104,7 @@ func (f *fleet) addOn(dir string) *pool {
 			f.keyFile() + "}\n"
 		p = withBucket(f.storage, p)
 	}
+	p.environment.Now = f.now
 	if n < len(f.clockOffsets) {
 		p.environment.Now = func() time.Time { return time.Now().Add(f.clockOffsets[n]) }
 	}
