@@ -195,6 +195,28 @@ func TestRemoveKeepsListedImagesAvailable(t *testing.T) {
 	}
 }
 
+func TestRemoveDeletesOldVersionsThatAMovingTagHadToo(t *testing.T) {
+	s := newVendorSource(t)
+	for _, product := range []string{"ECR", "zot"} {
+		m := vendors[product].start(t)
+		digestAt := func(reference string) string { return m.digestAt("/v2/mirror/" + vendorApp + "/manifests/" + reference) }
+		var needed []string // the first version stays on the list by its digest
+		for i, version := range []string{"1.1", "1.2", "1.3", "1.4"} {
+			image := s.origin.PutImage(vendorApp, version, origintest.Spec{Seed: uint64(100 + i)})
+			s.origin.Tag(vendorApp, "latest", image.Top.Digest)
+			s.deliver(t, m, append(needed, "app:"+version, "app:latest")...)
+			if i == 0 {
+				needed = []string{"app@" + image.Top.Digest.String()}
+			}
+		}
+		for reference, want := range map[string]bool{strings.TrimPrefix(needed[0], "app@"): true, "1.2": false, "1.3": false, "1.4": true, "latest": true} {
+			if exists := digestAt(reference) != ""; exists != want {
+				t.Errorf("%s: %s exists: %t, want %t", product, reference, exists, want)
+			}
+		}
+	}
+}
+
 func TestRemoveKeepsAListedReferrerOfAnUnlistedImage(t *testing.T) {
 	s := newVendorSource(t)
 	site := running(t, "http://127.0.0.1:1", "offline: true")

@@ -170,7 +170,10 @@ func (x *importing) planUnlisted(ctx context.Context, r *removal, staysByDigest 
 		hasListedAttachment := slices.ContainsFunc(d.Attachments, x.lists.Names) // it would be collected with its untagged subject
 		isNeeded := staysByDigest[d.Ref] || listed[d.Ref] || hasListedAttachment
 		if x.lists.Names(d.Ref) || isNeeded && len(d.Kept) == 0 {
-			if (isOther || hasListedAttachment) && len(d.Kept) == 0 && len(d.Tags) > 0 {
+			// Only what a list needs is worth a tag. A replaced image is kept as a courtesy, and its tag would stay forever.
+			isListed := x.lists.Names(d.Ref) || listed[d.Ref]
+			needsTag := isOther && isListed || hasListedAttachment
+			if needsTag && len(d.Kept) == 0 && len(d.Tags) > 0 {
 				r.spared = append(r.spared, d.Names()...)
 				d.Tags = nil
 			}
