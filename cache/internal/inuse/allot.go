@@ -13,6 +13,9 @@ type allotment struct {
 	protectedSize int64
 	ordinarySize  int64
 	free          int64
+
+	// The highest classes of the images, and of the artifacts, that have no room to be protected.
+	shortImage, shortArtifact class
 }
 
 // need is what an image adds to those before it, at this member.
@@ -41,7 +44,9 @@ func (a *allotment) allot(c *claim) {
 		}
 	}
 	if c.class > ordinary {
-		a.plan.isShort = a.plan.isShort || v == noRoom
+		if v == noRoom {
+			a.recordShortage(c)
+		}
 		for _, d := range c.stored.currentParts() {
 			if _, known := a.plan.wanted[d.Short()]; !known {
 				a.plan.wanted[d.Short()] = wish{class: c.class}
@@ -59,6 +64,25 @@ func (a *allotment) allot(c *claim) {
 	}
 }
 
+func (a *allotment) recordShortage(c *claim) {
+	a.plan.isShort = true
+	if c.isArtifact {
+		a.shortArtifact = max(a.shortArtifact, c.class)
+	} else {
+		a.shortImage = max(a.shortImage, c.class)
+	}
+}
+
+// mayEvictItsEqual reports whether making room for a second copy could evict the only copy of something that is at least as important, and
+// has no room to be protected. An artifact is less important than the images that nodes run.
+func (a *allotment) mayEvictItsEqual(c *claim) bool {
+	short := a.shortImage
+	if c.isArtifact {
+		short = max(short, a.shortArtifact)
+	}
+	return short > ordinary && short >= c.class
+}
+
 // allotSecondCopy decides about the parts for which this member is the standby. Those of ordinary images displace nothing, and leave
 // some free space, so that they do not take turns in the last bytes.
 func (a *allotment) allotSecondCopy(c *claim) {
@@ -68,7 +92,7 @@ func (a *allotment) allotSecondCopy(c *claim) {
 	}
 	switch n := a.needOf(c, standby); {
 	case len(n.parts) == 0:
-	case a.plan.isShort && n.missingSize > a.free: // it could evict the only copy of an image that has no room to be protected
+	case n.missingSize > a.free && a.mayEvictItsEqual(c):
 	case c.class > ordinary && a.judge(regular, n) != noRoom:
 		a.grant(n, disk.Yielding)
 	case c.class == ordinary && n.missingSize <= spare:
