@@ -117,7 +117,7 @@ func (f *fallback) checkParts(ctx context.Context, req Request, a store.Found) e
 		return nil
 	}
 	x := subject{target: target{req.Ref.At(a.Digest), f.audienceFor(req, req.Platform)}}
-	if record := f.records.Find(req.Ref); record.isArtifact() {
+	if record := f.records.Find(req.Ref); record.isArtifact() && !record.isRetired() { // a retired record has forgotten its files
 		x.record = record
 		x.audience = everyone
 	} else if f.owns(req.Ref) {

@@ -2,11 +2,15 @@ package scenario
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -135,5 +139,75 @@ func TestDailyArtifactsDoNotCrowdOutImages(t *testing.T) {
 		}
 		o.When().Status(http.StatusServiceUnavailable)
 		w.runs("app", image)
+	})
+}
+
+func TestOversizedModelDoesNotCostListedImagesTheirSecondCopies(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		hub := origintest.New()
+		var clock atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(clock.Load())) }
+		f := startFleet(t, hub, 3, fleetSetup{isFull: true, tagRule: "fresh: 24h", now: now})
+		var models []testArtifact
+		for i := range 6 { // some have their large file at each member
+			models = append(models, putFiles(hub, fmt.Sprint("model", i), uint64(i), 1700<<10))
+		}
+		for range 2 {
+			for i, model := range models {
+				f.members[0].takes(fmt.Sprint("model", i), model, model.files[0])
+			}
+			clock.Add(int64(13 * time.Hour)) // members that wait so long would cost minutes
+			time.Sleep(time.Minute)
+		}
+		f.fillDisks(1)
+		images := map[string]*origintest.Image{}
+		var names []string
+		for i := range 8 {
+			spec := origintest.Spec{Seed: uint64(100 + i), Layers: []origintest.Layer{{Size: 100 << 10, Form: origintest.Raw}}}
+			images[fmt.Sprint(i)] = hub.PutImage(repo, fmt.Sprint(i), spec)
+			names = append(names, fmt.Sprint("app:", i))
+		}
+		f.members[0].replacesList(listOf(names...))
+		time.Sleep(3 * time.Minute)
+
+		hub.When().Status(http.StatusServiceUnavailable)
+		f.stopWithoutHandover(f.members[2])
+		f.members[2].close()
+		f.settle()
+		for tag, image := range images {
+			f.members[0].runs(tag, image)
+		}
+	})
+}
+
+func TestWhyNamesOnlyTheMissingFilesThatClientsOfAnArtifactNeed(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		hub := origintest.New()
+		f := startFleet(t, hub, 1, fleetSetup{isFull: true})
+		w := f.members[0]
+		chart := putFiles(hub, "1", 0, 200<<10)
+		w.takes("1", chart, chart.config)
+		w.takes("1", chart, chart.files[0])
+		time.Sleep(time.Hour)
+		hub.When().Status(http.StatusServiceUnavailable)
+		w.why("app:1", nil, http.StatusOK, chart.Digest.String())
+		if page := w.why("app:1", nil, http.StatusOK); strings.Contains(page, "is not cached") {
+			t.Errorf("want no complaint about the file that no client takes:\n%s", page)
+		}
+
+		hub.Heal()
+		time.Sleep(time.Hour)
+		for seed := 1; w.host.Store.Holds(chart.files[0].Digest()) && seed < 10; seed++ {
+			f.fillDisks(seed)
+			f.fillDisks(seed) // what is requested only once displaces nothing that is in use
+		}
+		time.Sleep(time.Hour)
+		f.restart(false, w) // the file is small enough to stay in memory
+		hub.When().Status(http.StatusServiceUnavailable)
+		w.get(blobPath(chart.files[0].Digest())).is(t, http.StatusBadGateway)
+		w.why("app:1", nil, http.StatusOK, chart.files[0].Digest().String()+", which is not cached")
 	})
 }
