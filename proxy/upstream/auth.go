@@ -42,6 +42,8 @@ type loginRequest struct {
 	renewal renewalKey    // of that token
 	tries   int           // requests made
 	verdict verdict       // on the last 401 or 403
+
+	hasTrial bool // see awaitTrial
 }
 
 // ask makes the request q to e and returns the answer if it is content.
@@ -89,7 +91,7 @@ func (c *registryClient) sendWithLogins(ctx context.Context, e *endpoint, q quer
 			return nil, none
 		}
 		d := loginRequest{registryClient: c, e: e, q: q, in: in}
-		r, err = d.runSparingly(ctx)
+		r, err = d.run(ctx)
 		another := errors.Is(err, errReplaced)
 		isExhausted := err == nil && r.isLimit() && c.scopeOf(r) == chain.Account
 		if isExhausted && c.conf.CredentialsTogether && !in.login.anonymous() {
@@ -113,8 +115,12 @@ func (c *registryClient) sendWithLogins(ctx context.Context, e *endpoint, q quer
 
 // run makes the request until the endpoint has accepted or refused the login. An answer of another server is final.
 func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
+	defer d.endTrial()
 	if d.asked = d.e.knows().login; d.asked.scheme != open {
 		d.state = loginChallenged
+		if err := d.awaitTrial(ctx, nil); err != nil {
+			return nil, err
+		}
 	}
 	for {
 		began := time.Now()
@@ -130,7 +136,16 @@ func (d *loginRequest) run(ctx context.Context) (r *response, err error) {
 			if d.refused != "" {
 				d.e.renewals.end(d.renewal, r)
 			}
-			if r.foreign || !d.next(ctx, r) {
+			if r.foreign {
+				return r, nil
+			}
+			if isDenial(r.StatusCode) || r.StatusCode == http.StatusNotFound { // next may answer these with the credentials
+				if err := d.awaitTrial(ctx, r); err != nil {
+					r.drop()
+					return nil, err
+				}
+			}
+			if !d.next(ctx, r) {
 				return r, nil
 			}
 		case loginChallenged:

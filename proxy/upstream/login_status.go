@@ -71,26 +71,37 @@ func (w wiring) SpareAccounts() {
 	}
 }
 
-// runSparingly is run, but lets no two requests try credentials that may turn out to be wrong.
-func (d *loginRequest) runSparingly(ctx context.Context) (*response, error) {
+// awaitTrial is called before a request may send credentials, and lets no two requests try those that may turn out to be wrong. The turn
+// lasts until endTrial. pending is the response that calls for them, or nil.
+func (d *loginRequest) awaitTrial(ctx context.Context, pending *response) error {
 	isUntried := func() bool { return !d.in.login.anonymous() && !d.logins.accepted(d.in.login) }
-	if d.logins.trial == nil || isControl(ctx) || !isUntried() {
-		return d.run(ctx)
+	if d.logins.trial == nil || d.hasTrial || isControl(ctx) || !isUntried() {
+		return nil
+	}
+	if pending != nil { // the request whose turn it is may need the connection or the slot
+		pending.buffer()
+		pending.releaseSlot()
 	}
 	select {
 	case d.logins.trial <- struct{}{}:
+		d.hasTrial = true
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
-	release := d.logins.trial.releaser()
-	defer release()
 	if err := d.logins.suspended(d.in.login); err != nil {
-		return nil, asRefusal(refused(content.ErrUnavailable, "%v", err))
+		return asRefusal(refused(content.ErrUnavailable, "%v", err))
 	}
 	if !isUntried() {
-		release()
+		d.endTrial()
 	}
-	return d.run(ctx)
+	return nil
+}
+
+func (d *loginRequest) endTrial() {
+	if d.hasTrial {
+		d.hasTrial = false
+		d.logins.trial.release()
+	}
 }
 
 // wasRejected reports whether l was rejected the last time. Its next request will probably end in an anonymous retry, which has its own

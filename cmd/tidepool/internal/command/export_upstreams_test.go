@@ -1,11 +1,13 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -149,6 +151,35 @@ func TestStaleDockerLoginDoesNotLockTheAccount(t *testing.T) {
 				t.Errorf("exit code %d after %d logins, want success: %t, after %d to %d; %s", code, n, c.succeeds, c.minLogins, c.maxLogins, errs)
 			}
 		})
+	}
+}
+
+func TestUnusedDockerLoginDoesNotSerializeAnExport(t *testing.T) {
+	o := origintest.New()
+	url := origintest.Serve(t, o).URL
+	dir := directoryWith(t, map[string]string{"config.json": dockerLoginFor(url, "secret"),
+		"config.yaml": fmt.Sprintf("upstreams: {r.test: {endpoints: [%q]}}", url)})
+	t.Chdir(dir)
+	t.Setenv("HOME", dir)
+	t.Setenv("DOCKER_CONFIG", dir)
+	args := strings.Fields("export --from upstreams --config config.yaml -o site.tar")
+	for i := range 3 {
+		o.PutImage(fmt.Sprint("team/app", i), "1", origintest.Spec{Seed: uint64(i)})
+		args = append(args, fmt.Sprintf("r.test/team/app%d:1", i))
+	}
+	hanging := o.When(origintest.Manifest).Hang()
+	overlapped := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // sooner than a hanging request is repeated
+		defer cancel()
+		overlapped <- o.Await(ctx, 2, origintest.Manifest)
+		hanging.Release()
+	}()
+	if code, _, errs := typed(t, args...); code != 0 {
+		t.Errorf("exit code %d, want 0; %s", code, errs)
+	}
+	if err := <-overlapped; err != nil {
+		t.Errorf("want a second request while the first one hangs: %v", err)
 	}
 }
 
