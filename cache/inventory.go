@@ -41,7 +41,7 @@ func (c *Cache) inventory(skip, n int, include func(ref Ref, confirmed time.Time
 		names[e.Digest] = nil
 	}
 	c.permissions.Access.Each(Ref{}, func(x permission.Confirmation) bool {
-		if known, isListed := names[x.Ref.Digest]; isListed && store.IsContent(x.Ref) && x.IsShared() {
+		if known, isListed := names[x.Ref.Digest]; isListed && c.isMovable(x) {
 			names[x.Ref.Digest] = append(known, StoredObject{Ref: x.Ref, Size: x.Size, Confirmed: x.At})
 		}
 		return true
@@ -60,6 +60,15 @@ func (c *Cache) inventory(skip, n int, include func(ref Ref, confirmed time.Time
 		}
 	}
 	return objects, more
+}
+
+// isMovable reports whether another member could fetch content under the name of a confirmation. A hosted registry serves only what is
+// pinned, so the files that a deleted image leaves behind would be offered in vain.
+func (c *Cache) isMovable(x permission.Confirmation) bool {
+	if !store.IsContent(x.Ref) || !x.IsShared() {
+		return false
+	}
+	return !c.policy.Hosted(x.Ref.Registry) || c.permissions.IsGranted(Request{Ref: x.Ref})
 }
 
 // Room returns the share of the disk budget that is free or used by unprotected copies of other members' content, between 0 and 1.

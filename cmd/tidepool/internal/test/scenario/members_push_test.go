@@ -1,9 +1,12 @@
 package scenario
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
+	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -17,4 +20,36 @@ func TestDeleteAtOnlyMember(t *testing.T) {
 	w.image(apps+"/app", "1", "a layer")
 	w.send("DELETE", "/v2/"+apps+"/app/manifests/1", nil).is(t, http.StatusAccepted)
 	w.has(apps+"/app/manifests/1", nil)
+}
+
+// A member that returns fetches its replicas from the others, and keeps the files for a while after their images were deleted.
+func TestLeftoversOfDeletedImagesDoNotDelayAHandover(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		f := startFleet(t, origintest.New(), 3, fleetSetup{keep: day})
+		w, killed := f.members[0], f.members[2]
+		name := func(i int) string { return fmt.Sprint(apps, "/app", i) }
+		for i := range 9 {
+			w.pushImage(name(i), "1", smallImage(i))
+		}
+		f.kill(killed)
+		f.settle()
+		f.gossip.Heal()
+		f.connect(&killed.plan)
+		killed.open()
+		f.awaitReady(killed)
+		f.settle()
+		for i := range 9 {
+			w.send(http.MethodDelete, at(name(i), smallImage(i).Top.Digest.String()), nil).is(t, http.StatusAccepted)
+		}
+		time.Sleep(15 * time.Minute) // until they are collected
+		for _, m := range f.members[1:] {
+			began := time.Now()
+			m.close()
+			if took := time.Since(began); took > 10*time.Second {
+				t.Errorf("%s took %v of virtual time to stop, want a few seconds", m.plan.flags["cluster-name"], took)
+			}
+		}
+	})
 }
