@@ -17,6 +17,7 @@ func (r *Resolver) named(ctx context.Context, req Request) (store.Result, error)
 		}
 	}
 	a, err := r.tags.Latest(ctx, req)
+	r.tags.Vanished.RecordDenial(req, err)
 	return a, r.tags.Vanished.MentionCopy(req, err)
 }
 

@@ -3,9 +3,11 @@ package tags
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/vanished"
@@ -22,7 +24,7 @@ type Pulls struct {
 	catalog   *catalog.Catalog
 	elsewhere func(ctx context.Context, tags []Ref) ([]time.Time, error)
 
-	waiting chan struct{} // signals that unsaved is not empty
+	waiting chan struct{} // signals that there are new pulls or denials to record
 	mu      sync.Mutex
 	unsaved map[Ref]Pull
 }
@@ -45,14 +47,18 @@ func (p *Pulls) Anywhere(ctx context.Context, tags []Ref) (at []time.Time, err e
 	return at, nil
 }
 
+func (p *Pulls) signal() {
+	select {
+	case p.waiting <- struct{}{}:
+	default:
+	}
+}
+
 func (p *Pulls) add(tag Ref, pull Pull) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.unsaved) == 0 {
-		select {
-		case p.waiting <- struct{}{}:
-		default:
-		}
+		p.signal()
 	}
 	if _, isKnown := p.unsaved[tag]; isKnown || len(p.unsaved) < bounded.DefaultSize {
 		p.unsaved[tag] = pull
@@ -93,5 +99,20 @@ func (v *Vanished) RecordPull(ref Ref, pull Pull) {
 		if tag.Repository() == ref.Repository() {
 			v.pulls.add(tag, pull)
 		}
+	}
+}
+
+// RecordDenial records that a runtime has failed to pull a tag, if err says that the tag is gone. It does so for any tag, because another
+// member's record of the deletion may arrive only a moment later.
+func (v *Vanished) RecordDenial(req Request, err error) {
+	isRuntimePull := req.Runtime && req.DryRun == 0 && req.Client != ""
+	if !isRuntimePull || !content.IsAbsent(err) || !v.canVanish(req) {
+		return
+	}
+	earlier, _ := v.denied.Peek(req.Ref)
+	denial := Pull{At: v.policy.Now().UTC(), Address: strings.TrimSpace(req.Client + " " + req.Node)}
+	v.denied.Add(req.Ref, vanished.LatestDenials(earlier, []Pull{denial}))
+	if v.Has(req.Ref) {
+		v.pulls.signal()
 	}
 }

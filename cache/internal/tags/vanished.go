@@ -10,9 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
@@ -48,6 +50,8 @@ type Vanished struct {
 	rules       Rules
 	log         *zap.Logger
 
+	denied simplelru.LRUCache[Ref, []Pull] // see RecordDenial
+
 	view    atomic.Pointer[vanishedView]
 	changes atomic.Uint64 // of view
 	mu      sync.Mutex    // held while view is replaced
@@ -61,6 +65,7 @@ func openVanished(o Options, pulls *Pulls) *Vanished {
 	v := &Vanished{
 		List: list, policy: o.Policy, store: o.Store, disk: o.Store.Disk, catalog: o.Store.Catalog, permissions: o.Permissions,
 		records: o.Permissions.Tags, fetcher: o.Fetcher, planner: o.Planner, inUse: o.InUse, pulls: pulls, log: o.Log,
+		denied: bounded.NewLRU[Ref, []Pull](maxVanished),
 	}
 	v.view.Store(&vanishedView{})
 	return v

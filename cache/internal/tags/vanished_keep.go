@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
+	"github.com/tidepool-oci/tidepool/cache/internal/vanished"
 	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
@@ -21,7 +22,9 @@ type VanishedTag struct {
 	State VanishedState
 	Until time.Time // when it is forgotten; zero: not while it is pinned
 
-	Served bool // clients get it by its tag; only All says that
+	// Only All sets these.
+	Served   bool // clients get it by its tag
+	IsWanted bool // several runtimes have lately failed to pull it
 }
 
 // VanishedState says whether the image of a vanished tag is safe from eviction.
@@ -39,9 +42,10 @@ const (
 	pinnedEvery = time.Minute
 )
 
-// All returns the vanished tags of which a copy is stored, the most important first.
-func (v *Vanished) All() (all []VanishedTag) {
+// All returns the vanished tags of which a copy is stored: those that runtimes want, and then the most important first.
+func (v *Vanished) All() []VanishedTag {
 	v.update()
+	var wanted, others []VanishedTag
 	for tag, x := range v.view.Load().tags {
 		if v.hasCopy(x.VanishedRecord) && v.rules.Recalled(tag.At(x.Digest)) == nil {
 			if v.planner.KeepsDeleted(tag) {
@@ -49,11 +53,18 @@ func (v *Vanished) All() (all []VanishedTag) {
 			}
 			rule := v.policy.Aging(tag)
 			x.Served = x.Pinned || (rule.Keep || rule.Fresh == policy.Forever) && v.policy.Unexpired(tag.Registry, x.Confirmed)
-			all = append(all, x)
+			x.IsWanted = vanished.IsWanted(x.VanishedRecord, v.policy.Now())
+			if x.IsWanted {
+				wanted = append(wanted, x)
+			} else {
+				others = append(others, x)
+			}
 		}
 	}
-	content.SortBy(all, func(a, b VanishedTag) int { return byImportance(a.VanishedRecord, b.VanishedRecord) })
-	return all
+	for _, group := range [][]VanishedTag{wanted, others} {
+		content.SortBy(group, func(a, b VanishedTag) int { return byImportance(a.VanishedRecord, b.VanishedRecord) })
+	}
+	return append(wanted, others...)
 }
 
 // hasCopy reports whether all of a platform is still stored. In a cluster, a member knows only of its own evictions.
@@ -141,6 +152,8 @@ func (v *Vanished) withOwnFacts(rec VanishedRecord) VanishedRecord {
 	stored := rec.Stored
 	rec.Stored = slices.DeleteFunc(rec.Parts(), func(d Digest) bool { return !slices.Contains(stored, d) && !v.disk.Holds(d) })
 	rec.Pull = rec.Pull.Later(v.pulls.last(req.Ref))
+	denied, _ := v.denied.Peek(req.Ref)
+	rec.Denied = vanished.LatestDenials(rec.Denied, denied)
 	if _, pinned := v.records.Pinned(req); pinned != rec.Pinned && v.policy.Owns(req.Ref) && now.Sub(rec.PinnedAt) >= pinnedEvery {
 		rec.Pinned, rec.PinnedAt = pinned, now
 	}

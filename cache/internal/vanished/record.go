@@ -29,6 +29,7 @@ type Record struct {
 
 	Stored   []content.Digest `json:"stored,omitempty"` // by any member
 	Pull     Pull             `json:"pull,omitzero"`    // the last one
+	Denied   []Pull           `json:"denied,omitempty"` // the last failed pulls of runtimes; see LatestDenials
 	Pinned   bool             `json:"pinned,omitempty"`
 	PinnedAt time.Time        `json:"pinned_at,omitzero"` // when Pinned last changed
 }
@@ -48,6 +49,30 @@ func (p Pull) Later(o Pull) Pull {
 		return o
 	}
 	return p
+}
+
+const (
+	// severalRuntimes is how many must fail to pull a tag to show that it is still wanted. One alone may be a CI job that was run again.
+	severalRuntimes = 2
+	// deniedFor is how long a failed pull counts. Kubernetes retries at least every five minutes.
+	deniedFor = 15 * time.Minute
+)
+
+// LatestDenials returns the last failed pull of each address, the latest first, and no more of them than IsWanted needs.
+func LatestDenials(lists ...[]Pull) (latest []Pull) {
+	all := slices.Concat(lists...)
+	content.SortBy(all, func(a, b Pull) int { return cmp.Or(b.At.Compare(a.At), strings.Compare(a.Address, b.Address)) })
+	for _, p := range all {
+		if len(latest) < severalRuntimes && !slices.ContainsFunc(latest, func(later Pull) bool { return later.Address == p.Address }) {
+			latest = append(latest, p)
+		}
+	}
+	return latest
+}
+
+// IsWanted reports whether several runtimes have lately failed to pull the tag.
+func IsWanted(r Record, now time.Time) bool {
+	return len(r.Denied) >= severalRuntimes && now.Sub(r.Denied[severalRuntimes-1].At) < deniedFor
 }
 
 // Ref returns the tag.
@@ -82,6 +107,7 @@ func (r Record) Merge(o Record) Record {
 		return r.End()
 	}
 	r.Stored, r.Pull, r.Regular = sorted(r.Stored, o.Stored), r.Pull.Later(o.Pull), r.Regular || o.Regular
+	r.Denied = LatestDenials(r.Denied, o.Denied)
 	if o.PinnedAt.After(r.PinnedAt) || o.PinnedAt.Equal(r.PinnedAt) && o.Pinned {
 		r.Pinned, r.PinnedAt = o.Pinned, o.PinnedAt
 	}

@@ -173,7 +173,13 @@ func (f *finder) members() {
 	}
 	for _, m := range f.Cluster.Lost {
 		isAwaited := slices.ContainsFunc(f.symptoms, func(s symptom) bool { return s.kind == MemberLost && s.subject == m.Name })
-		if !isAwaited {
+		switch {
+		case isAwaited:
+		case f.mayHaveLostPushes(m):
+			s := f.add(MemberLost, m.Name, "pushed images whose replicas were all on the lost members are not found")
+			s.since = m.Since
+			s.remedy = "restart the lost members; if their disks are gone, restore a backup, and declare each of them lost"
+		default:
 			f.add(MemberGone, m.Name, "the other members have taken over, and fetch again what they lack").since = m.Since
 		}
 	}
@@ -198,6 +204,20 @@ func (f *finder) members() {
 			f.add(ClusterDegraded, m.Name, "the clock of %s differs by %+d s from that of %s: check NTP", m.Name, m.ClockAhead, f.Cluster.Self)
 		}
 	}
+}
+
+// repairTime is how long the others are assumed to need to notice a lost member and replace its replicas.
+const repairTime = time.Minute
+
+// mayHaveLostPushes reports whether so many members were lost together with one that they may have had all replicas of a pushed image.
+func (f *finder) mayHaveLostPushes(m members.LostStatus) bool {
+	together := 0
+	for _, other := range f.Cluster.Lost {
+		if other.Since.Sub(m.Since).Abs() <= repairTime {
+			together++
+		}
+	}
+	return f.Cluster.Pushes != nil && together >= f.Cluster.Pushes.Replicas
 }
 
 // heldImages reports the images that are kept from clients, or should be.
@@ -239,8 +259,9 @@ func (f *finder) deletedImages() {
 	for _, x := range f.Vanished.Images {
 		kind := LastCopy
 		switch {
-		case !upstreams.IsImportant(x):
+		case !upstreams.IsImportant(x) && !upstreams.IsBeingDenied(x):
 			continue
+		case !upstreams.IsImportant(x): // it may be only a CI job's, so it is never critical
 		case !x.Served && f.Now.Sub(x.Pulled) < 24*time.Hour:
 			kind = LastCopyNeeded
 		case x.Served && x.State == string(cache.VanishedPinned):
@@ -252,6 +273,9 @@ func (f *finder) deletedImages() {
 		}
 		if !x.Pulled.IsZero() {
 			detail += ", and last pulled at " + timestamp(x.Pulled) + " by " + cmp.Or(strings.TrimSpace(x.Login+" "+x.Client), "a client")
+		}
+		if upstreams.IsBeingDenied(x) {
+			detail += "; several nodes are failing to pull it"
 		}
 		f.add(kind, x.Image, "%s %s", x.Image, detail).since = x.Since
 	}

@@ -44,7 +44,7 @@ func (s *vanishedService) Serve(_ *feature.Live, r *feature.Routes) error {
 
 // recordPull records who has got a manifest. A command may only look at a tag.
 func (s *vanishedService) recordPull(x *feature.Use) {
-	if x.Pull.Result != feature.Sent || x.Pull.IsRevalidation {
+	if !x.Pull.IsResolved() || x.Pull.IsRevalidation {
 		return
 	}
 	p := cache.Pull{At: x.At, Address: x.Client}
@@ -74,7 +74,11 @@ type VanishedImage struct {
 	Client  string    `json:"client,omitempty"` // its address, or only its network
 
 	isRegular bool // it was listed or in regular use, even if there is no room to keep it
+	isDenied  bool // to several runtimes lately
 }
+
+// IsBeingDenied reports whether several runtimes have just failed to pull an image.
+func IsBeingDenied(x VanishedImage) bool { return x.isDenied && !x.Served }
 
 // IsImportant reports whether an image was listed, regularly used or pinned. Registries delete others, such as those of CI jobs, all the time.
 func IsImportant(x VanishedImage) bool {
@@ -93,7 +97,8 @@ func (s *vanishedService) Status(ctx context.Context) any {
 	doc := &VanishedImages{Count: len(all)}
 	for _, x := range all[:min(len(all), maxVanishedImages)] {
 		one := VanishedImage{Image: x.Key(), Digest: x.Digest.String(), Since: x.Since, Refused: x.Refused, State: string(x.State), Until: x.Until,
-			Served: x.Served, Pulled: x.Pull.At, Login: content.OneLine(x.Pull.Login), Client: x.Pull.Address, isRegular: x.Regular}
+			Served: x.Served, Pulled: x.Pull.At, Login: content.OneLine(x.Pull.Login), Client: x.Pull.Address, isRegular: x.Regular,
+			isDenied: x.IsWanted}
 		if !feature.MayShowClients(ctx) && one.Client != "" {
 			one.Client = metrics.Network(one.Client)
 		}
