@@ -199,7 +199,9 @@ func TestRemoveDeletesOldVersionsThatAMovingTagHadToo(t *testing.T) {
 	s := newVendorSource(t)
 	for _, product := range []string{"ECR", "zot"} {
 		m := vendors[product].start(t)
-		digestAt := func(reference string) string { return m.digestAt("/v2/mirror/" + vendorApp + "/manifests/" + reference) }
+		digestAt := func(reference string) string {
+			return m.digestAt("/v2/mirror/" + vendorApp + "/manifests/" + reference)
+		}
 		var needed []string // the first version stays on the list by its digest
 		for i, version := range []string{"1.1", "1.2", "1.3", "1.4"} {
 			image := s.origin.PutImage(vendorApp, version, origintest.Spec{Seed: uint64(100 + i)})

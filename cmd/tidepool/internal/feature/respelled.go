@@ -63,4 +63,6 @@ func (s respelled) errNotStored(ref content.Ref) error {
 	return fmt.Errorf("%s: new content is downloaded only as %s/%s: %w", ref, s.registry, ref.Repo, content.ErrNotHeld)
 }
 
-func isList(ref content.Ref) bool { return ref.Kind == content.KindTags || ref.Kind == content.KindReferrers }
+func isList(ref content.Ref) bool {
+	return ref.Kind == content.KindTags || ref.Kind == content.KindReferrers
+}
