@@ -131,6 +131,7 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 		}
 		return err
 	case a.check:
+		cli.Warn(cmd, t.installedTableWarnings())
 		return checkClient(cmd, a.root, t.client)
 	}
 	to, warnings, err := t.server(cmd.Context())
