@@ -154,9 +154,9 @@ func TestOversizedModelDoesNotCostListedImagesTheirSecondCopies(t *testing.T) {
 		for i := range 6 { // some have their large file at each member
 			models = append(models, putFiles(hub, fmt.Sprint("model", i), uint64(i), 1700<<10))
 		}
-		for range 2 {
+		for _, w := range f.members[:2] { // a member ignores a client's repeated request for an hour
 			for i, model := range models {
-				f.members[0].takes(fmt.Sprint("model", i), model, model.files[0])
+				w.takes(fmt.Sprint("model", i), model, model.files[0])
 			}
 			clock.Add(int64(13 * time.Hour)) // members that wait so long would cost minutes
 			time.Sleep(time.Minute)
@@ -200,9 +200,11 @@ func TestWhyNamesOnlyTheMissingFilesThatClientsOfAnArtifactNeed(t *testing.T) {
 
 		hub.Heal()
 		time.Sleep(time.Hour)
-		for seed := 1; w.host.Store.Holds(chart.files[0].Digest()) && seed < 10; seed++ {
-			f.fillDisks(seed)
-			f.fillDisks(seed) // what is requested only once displaces nothing that is in use
+		for i := 1; w.store.Holds(chart.files[0].Digest()) && i < 50; i++ {
+			image := hub.PutImage(repo, "build", origintest.Spec{Seed: uint64(i), Layers: []origintest.Layer{{Size: 400 << 10, Form: origintest.Raw}}})
+			w.runs("build", image)
+			w.runs("build", image)
+			time.Sleep(time.Minute)
 		}
 		time.Sleep(time.Hour)
 		f.restart(false, w) // the file is small enough to stay in memory
