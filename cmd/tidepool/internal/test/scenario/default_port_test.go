@@ -185,6 +185,21 @@ func TestOtherSpellingDoesNotEvadeAShare(t *testing.T) {
 	})
 }
 
+func TestOtherSpellingDownloadsNothingAtAnyMember(t *testing.T) {
+	const limited = "public.test: {endpoints: ['http://hub.test'], shares: [{who: 'network:127.0.0.0/8', share: 0%}]}"
+	fleetTest(t, 3, fleetSetup{anyUpstream: true, upstreams: limited}, func(t *testing.T, f *fleet) {
+		f.hub.RateLimit(hubLimit, hubWindow, "192.0.2.7")
+		image := f.hub.PutImage(repo, "1", origintest.Spec{})
+		f.members[0].head(at("public.test/"+repo, "1")).is(t, http.StatusOK) // reveals the limit
+		time.Sleep(10 * time.Second)
+		for _, w := range f.members {
+			w.get(at("public.test:443/"+repo, "1")).is(t, http.StatusTooManyRequests)
+			w.get(at("public.test:443/"+repo, image.Top.Digest.String())).is(t, http.StatusTooManyRequests)
+			w.get(at("public.test:443/"+repo, "missing")).is(t, http.StatusNotFound)
+		}
+	})
+}
+
 // While the 404 for a tag is cached, the other spelling would see the repository for the first time, and serve its first image immediately.
 func TestOtherSpellingDoesNotEvadeQuarantineWhileA404IsCached(t *testing.T) {
 	t.Parallel()

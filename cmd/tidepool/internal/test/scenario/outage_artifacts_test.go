@@ -210,6 +210,6 @@ func TestWhyNamesOnlyTheMissingFilesThatClientsOfAnArtifactNeed(t *testing.T) {
 		f.restart(false, w) // the file is small enough to stay in memory
 		hub.When().Status(http.StatusServiceUnavailable)
 		w.get(blobPath(chart.files[0].Digest())).is(t, http.StatusBadGateway)
-		w.why("app:1", nil, http.StatusOK, chart.files[0].Digest().String()+", which is not cached")
+		w.why("app:1", nil, http.StatusBadGateway, chart.files[0].Digest().String()+", which is not cached")
 	})
 }

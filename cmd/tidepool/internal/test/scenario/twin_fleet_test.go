@@ -32,6 +32,7 @@ type fleetSetup struct {
 	keep         time.Duration    // the retention period of hosted tags; 0: forever
 	fetches      int              // of docker.io
 	upstreams    string           // further keys of that section
+	anyUpstream  bool
 }
 
 // fleet is a cluster in virtual time whose members can be added, restarted and replaced. With one member it is a single server.
@@ -89,6 +90,7 @@ func (f *fleet) addOn(dir string) *pool {
 	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)
 	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}, %s}\n",
 		apps, f.takesPushes, cmp.Or(f.fetches, 64), offlineRegistry, f.upstreams)
+	p.file += fmt.Sprintf("any_upstream: %t\n", f.anyUpstream)
 	if f.keep > 0 { // a short period for untagged content makes retention run often
 		p.file += fmt.Sprintf("push: {untagged: 10m, rules: [{on: '%s/**', keep: %v}]}\n", apps, f.keep)
 	} else {
