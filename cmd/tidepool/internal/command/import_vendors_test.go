@@ -211,7 +211,8 @@ func TestRemoveDeletesOldVersionsThatAMovingTagHadToo(t *testing.T) {
 				needed = []string{"app@" + image.Top.Digest.String()}
 			}
 		}
-		for reference, want := range map[string]bool{strings.TrimPrefix(needed[0], "app@"): true, "1.2": false, "1.3": false, "1.4": true, "latest": true} {
+		first := strings.TrimPrefix(needed[0], "app@")
+		for reference, want := range map[string]bool{first: true, "1.2": false, "1.3": false, "1.4": true, "latest": true} {
 			if exists := digestAt(reference) != ""; exists != want {
 				t.Errorf("%s: %s exists: %t, want %t", product, reference, exists, want)
 			}
