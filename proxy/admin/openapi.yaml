@@ -782,7 +782,7 @@ components:
         silent: {$ref: "#/components/schemas/Silent"}
     LostMember:
       type: object
-      description: A member that disappeared without leaving within the last day, and that no operator has declared lost.
+      description: A member that disappeared without leaving, and that no operator has declared lost. The cluster lists it for a day.
       additionalProperties: false
       required: [name, since]
       properties:
@@ -811,6 +811,10 @@ components:
               since: {type: string, format: date-time}
               until: {type: string, format: date-time, description: When the member will count as lost.}
               replaced: {type: boolean, description: "A member with this name is running, but with another data directory."}
+        lost:
+          type: array
+          description: Lost members that may have had all replicas of a pushed image, for 30 days or until an operator declares them lost.
+          items: {$ref: "#/components/schemas/LostMember"}
         conflicts:
           type: array
           description: Tags to which members pushed different images during a partition within the last week, newest first.

@@ -29,6 +29,9 @@ type holding struct {
 	copies   int             // how many members store each change
 	draining bool            // this member is none of them
 	holders  []member        // that had entries, and so may have layers
+
+	lost [][]roster.Keeper // see placement
+
 	// guarded means that nobody else can claim the repository without one of the keepers. It is false for a repository without entries,
 	// whose keepers are recorded only with the first change. Until then the replicas alone cannot renew the lease.
 	guarded atomic.Bool

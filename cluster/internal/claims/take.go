@@ -84,6 +84,7 @@ func (a *attempt) run(ctx context.Context) (*holding, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.lost = a.lostKeepersOf(a.placed)
 	// Members of an earlier version record no placements. While one runs, every missing member counts as a keeper.
 	h.guarded.Store(!a.roster.AllPlace())
 	if a.placed.Number != 0 || len(a.own.versions) > 0 {

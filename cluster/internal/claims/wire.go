@@ -66,6 +66,8 @@ type claimRequest struct {
 	Sum     uint64          `json:"sum,omitempty"`    // of the sender's versions
 	Keepers []roster.Keeper `json:"keepers,omitempty"`
 	Final   bool            `json:"final,omitempty"` // see repairOrder
+
+	Lost [][]roster.Keeper `json:"lost,omitempty"` // see placement
 }
 
 func requestOf(repo content.Ref, number uint64) claimRequest {

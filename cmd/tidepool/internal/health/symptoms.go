@@ -48,7 +48,11 @@ func Problems(facts Facts) []Problem {
 		f.seenBy = f.Cluster.Self // what follows may differ between members
 	}
 	for _, x := range f.Lost {
-		f.add(ImagesLost, x.Image, "%s: %s", x.Image, x.Reason).remedy = x.Remedy
+		s := f.add(ImagesLost, x.Image, "%s: %s", x.Image, x.Reason)
+		s.remedy = x.Remedy
+		if f.Cluster != nil && len(f.Cluster.Lost) > 0 { // they may have the missing files
+			s.remedy = "restart the lost members, or else " + x.Remedy
+		}
 	}
 	for _, rule := range f.Paused {
 		f.add(RetentionPaused, rule.On, "%s: until %s", rule.On, timestamp(rule.Until))
@@ -164,6 +168,11 @@ func (f *finder) members() {
 		for _, m := range p.Missing {
 			f.add(MemberLost, m.Name, "%s counts as lost at %s", m.Name, timestamp(m.Until)).since = m.Since
 		}
+		for _, m := range p.Lost {
+			s := f.add(MemberLost, m.Name, "pushed images whose replicas were all on the lost members are not found")
+			s.since = m.Since
+			s.remedy = "restart the lost members; if their disks are gone, restore a backup, and declare each of them lost"
+		}
 		for _, c := range p.Conflicts {
 			f.add(PushesDegraded, c.Tag, "%s was pushed on both sides of a partition, and points to %s", c.Tag, c.Kept).since = c.At
 		}
@@ -172,14 +181,8 @@ func (f *finder) members() {
 		}
 	}
 	for _, m := range f.Cluster.Lost {
-		isAwaited := slices.ContainsFunc(f.symptoms, func(s symptom) bool { return s.kind == MemberLost && s.subject == m.Name })
-		switch {
-		case isAwaited:
-		case f.mayHaveLostPushes(m):
-			s := f.add(MemberLost, m.Name, "pushed images whose replicas were all on the lost members are not found")
-			s.since = m.Since
-			s.remedy = "restart the lost members; if their disks are gone, restore a backup, and declare each of them lost"
-		default:
+		isCritical := slices.ContainsFunc(f.symptoms, func(s symptom) bool { return s.kind == MemberLost && s.subject == m.Name })
+		if !isCritical {
 			f.add(MemberGone, m.Name, "the other members have taken over, and fetch again what they lack").since = m.Since
 		}
 	}
@@ -204,20 +207,6 @@ func (f *finder) members() {
 			f.add(ClusterDegraded, m.Name, "the clock of %s differs by %+d s from that of %s: check NTP", m.Name, m.ClockAhead, f.Cluster.Self)
 		}
 	}
-}
-
-// repairTime is how long the others are assumed to need to notice a lost member and replace its replicas.
-const repairTime = time.Minute
-
-// mayHaveLostPushes reports whether so many members were lost together with one that they may have had all replicas of a pushed image.
-func (f *finder) mayHaveLostPushes(m members.LostStatus) bool {
-	together := 0
-	for _, other := range f.Cluster.Lost {
-		if other.Since.Sub(m.Since).Abs() <= repairTime {
-			together++
-		}
-	}
-	return f.Cluster.Pushes != nil && together >= f.Cluster.Pushes.Replicas
 }
 
 // heldImages reports the images that are kept from clients, or should be.

@@ -38,6 +38,16 @@ func (s *service) applyLost() {
 	}
 }
 
+// lostKeepers returns the lost members that may have had all replicas of a pushed image, unless an operator has given them up.
+func (s *service) lostKeepers() []cluster.MissingMember {
+	return slices.DeleteFunc(s.Cluster.Claims.LostKeepers(), func(x cluster.MissingMember) bool {
+		declared, ok := s.lost.Value(lostKey(x))
+		return ok && declared.Version >= x.Version
+	})
+}
+
+func lostKey(x cluster.MissingMember) string { return x.Name + "/" + x.Disk }
+
 // lose has all members go on without a missing one. Those that have not confirmed it hear of it later.
 func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	if s.Cluster == nil {
@@ -45,7 +55,7 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	}
 	s.Cluster.Claims.Refresh(ctx) // it may have died a moment ago
 	status, _ := s.Cluster.Claims.Status()
-	lost := slices.DeleteFunc(status.Missing, func(x cluster.MissingMember) bool { return x.Name != name })
+	lost := slices.DeleteFunc(append(status.Missing, s.lostKeepers()...), func(x cluster.MissingMember) bool { return x.Name != name })
 	if len(lost) == 0 && slices.Contains(s.Cluster.Down(), name) {
 		lost = []cluster.MissingMember{{Name: name}} // no pushed image waits for it, but the views still report it
 	}
@@ -55,7 +65,7 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	}
 	var silent []string
 	for _, x := range lost {
-		silent, err = s.lost.Set(ctx, x.Name+"/"+x.Disk, lostMember{x.Name, x.Disk, x.Version})
+		silent, err = s.lost.Set(ctx, lostKey(x), lostMember{x.Name, x.Disk, x.Version})
 		s.applyLost() // it counts even if it is not saved
 		if err != nil {
 			return doc, err
@@ -74,6 +84,7 @@ type PushStatus struct {
 	Upgrading bool            `json:"upgrading"`          // members of an earlier version run, so repositories are not claimed
 	Refused   string          `json:"refused,omitempty"`  // why pushes, deletions and pulls by a tag that may have moved are refused
 	Missing   []MissingMember `json:"missing,omitempty"`
+	Lost      []LostStatus    `json:"lost,omitempty"`      // members that may have had all replicas of an image
 	Conflicts []Conflict      `json:"conflicts,omitempty"` // the latest first
 }
 

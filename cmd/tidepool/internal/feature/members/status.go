@@ -110,7 +110,11 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 			Hot: s.Store.Stats().HotCopyBytes,
 		},
 	}
-	doc.Pushes = s.pushStatus()
+	if doc.Pushes = s.pushStatus(); doc.Pushes != nil {
+		for _, x := range s.lostKeepers() { // too costly for probes and metrics
+			doc.Pushes.Lost = append(doc.Pushes.Lost, LostStatus{x.Name, x.Since.UTC()})
+		}
+	}
 	if err := s.Cluster.Gossip.Trouble(); err != nil {
 		doc.Trouble = err.Error()
 	}

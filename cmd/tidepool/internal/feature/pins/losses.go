@@ -45,14 +45,22 @@ const (
 var errNoCopy = errors.New("its file is missing or was corrupt, and there is no other copy")
 
 // watchFiles looks for missing files of pinned and pushed images after the start, after the cache has found a corrupt file, and daily.
+// It also looks after the members have changed: one may have died before a repair had copied its layers here.
 func (k *keeper) watchFiles(ctx context.Context) {
 	var corrupt uint64
 	var scanned time.Time
 	period := time.Duration(0)
+	membersChanged := k.Cluster.Changed()
 	for system.Sleep(ctx, feature.StateEvery) == nil {
 		stats := k.Store.Stats()
 		if stats.Corrupt != corrupt {
 			period = min(period, rescanAfter)
+		}
+		select {
+		case <-membersChanged:
+			membersChanged = k.Cluster.Changed()
+			period = min(period, rescanAfter)
+		default:
 		}
 		if !stats.Scanned || time.Since(scanned) < period {
 			continue
