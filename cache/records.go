@@ -91,7 +91,8 @@ func (c *Cache) Learn(ref Ref, d Desc, asOf time.Time) { c.tags.Learn(ref, d, as
 
 // Outdate records that the registry told another member at a time that a tag has the digest d, or was deleted if d is
 // zero. This is only a hint. The next request for the tag asks the source, and uses the known digest only if the source
-// cannot be asked. Outdate reports whether the known digest is older and different.
+// cannot be asked. A deleted tag is forgotten, unless the registry has confirmed its manifest to this cache. Outdate reports whether
+// the known digest is older and different.
 func (c *Cache) Outdate(ref Ref, d Digest, asOf time.Time) bool { return c.tags.Outdate(ref, d, asOf) }
 
 // Hint returns the text for key, or "" if there is none. A hint is a short text that another package stores here for its own later

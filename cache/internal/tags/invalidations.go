@@ -53,10 +53,16 @@ func (m *invalidations) add(ref Ref, next invalidation) {
 // Outdate implements cache.Cache.Outdate.
 func (t *Tags) Outdate(tag Ref, d Digest, asOf time.Time) bool {
 	req := Request{Ref: tag}
+	if polled, ok := t.polled.Peek(req.Key()); ok && polled.Digest != d && polled.AsOf.Before(asOf) {
+		t.polled.Remove(req.Key())
+	}
 	known := t.records.Known(req)
 	isOutdated := known.Exists() && known.Digest != d && known.AsOf.Before(asOf)
 	if !isOutdated || !t.policy.IsSharedTag(req) {
 		return false
+	}
+	if d.IsZero() && !t.permissions.Access.IsConfirmed(req.At(known.Digest)) {
+		t.records.Forget(req) // it may be of a push, which must neither return in an outage nor be kept as deleted upstream
 	}
 	t.invalidations.add(tag, invalidation{changed: t.notAfterNow(asOf)})
 	return true

@@ -9,8 +9,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cluster"
 )
 
-// Members cache what was pushed under an upstream's name like any image of that upstream, which cannot tell them when it is gone. So the
-// members that held it do. A hosted registry needs none of this, because only a repository's holder answers for it.
+// Members keep copies of what was pushed under an upstream's name, and that upstream cannot tell them when it is gone. So the members
+// that held it do. A hosted registry needs none of this, because only a repository's holder answers for it.
 
 // tellDeleted tells the other members that pushed content was deleted.
 func (s *service) tellDeleted(p cache.Pin) {
@@ -20,10 +20,15 @@ func (s *service) tellDeleted(p cache.Pin) {
 	if !s.Cluster.Claims.Decides(p.Ref.Registry) { // otherwise the members that keep it have deleted it already
 		s.Cluster.Tell(cluster.Event{Kind: cluster.Unpinned, Ref: p.Ref, Of: p.Owner})
 	}
-	if l := s.Live(); !l.Hosted(p.Ref.Registry) && l.Registries.IsOffline(p.Ref.Registry) && p.Ref.Tag != "" { // its TTL never expires
+	switch l := s.Live(); {
+	case l.Hosted(p.Ref.Registry) || p.Ref.Tag == "":
+	case l.Registries.IsOffline(p.Ref.Registry): // the tag cannot be revalidated
 		e := cluster.Event{Kind: cluster.Purged, Ref: p.Ref, AsOf: s.Now()}
 		s.Cluster.Tell(e)
 		s.drops.add(func() { s.drops.tags = append(s.drops.tags, e) })
+	default:
+		s.Cluster.Tell(cluster.Event{Kind: cluster.Moved, Ref: p.Ref, AsOf: s.Now()})
+		s.Store.Outdate(p.Ref, content.Digest{}, s.Now())
 	}
 	if s.noteDiscarded(p) {
 		s.dropDiscarded(s.Ends)
