@@ -67,7 +67,12 @@ func (in *inspector) hasPart(part Ref) bool {
 
 // isCached reports whether a digest that a name resolves to is an image of another registry. Pushed ones need no registry.
 func (in *inspector) isCached(name Ref, d Digest) bool {
-	return in.isUpstreamImage(name, d) && !in.pins.IsFromHere(name.At(d))
+	return in.isUpstreamImage(name, d) && !in.isLocal(name.At(d))
+}
+
+// isLocal reports whether an image was pushed to this member, or has come from another as its local copy.
+func (in *inspector) isLocal(image Ref) bool {
+	return in.pins.IsFromHere(image) || in.permissions.IsLocalElsewhere(Request{Ref: image})
 }
 
 // isTracked is isCached for a record. A tag stays tracked after a rollback, which holds only the platforms that were stored.

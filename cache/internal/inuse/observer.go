@@ -71,6 +71,8 @@ func (o *observer) served(req Request, a store.Found) {
 	case req.Ref.Tag != "" && (req.Runtime || req.Builder):
 		o.recordUse(req, a, "", false)
 		o.recordKind(req.Ref, req.Builder, req.Attests)
+	case req.Ref.Tag != "" && o.isLocal(req.Ref.At(a.Digest)): // it may be deleted, and so look cached, by the time of its layers
+		o.lastTags.Remove(clientRepo{req.Client, req.Ref.Repository()})
 	case req.Ref.Tag != "":
 		o.lastTags.Add(clientRepo{req.Client, req.Ref.Repository()}, tagUse{tag: req.Ref, Found: a})
 	case req.Runtime || req.Builder:

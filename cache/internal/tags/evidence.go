@@ -113,8 +113,10 @@ func (e *Evidence) witnessesOf(registry string) []witness {
 	})
 	if len(byRepo) <= maxControls { // this member may own few repositories
 		for _, x := range e.inUse.ClusterRecords() {
-			if v := x.Newest(); x.Registry == registry && v.Named.After(byRepo[x.Repo].at) {
-				byRepo[x.Repo] = witness{x.Ref().At(v.Digest), v.Named, byRepo[x.Repo].oldest}
+			v := x.Newest()
+			image := x.Ref().At(v.Digest)
+			if x.Registry == registry && v.Named.After(byRepo[x.Repo].at) && !e.permissions.IsLocal(image) {
+				byRepo[x.Repo] = witness{image, v.Named, byRepo[x.Repo].oldest}
 			}
 			searched++
 		}

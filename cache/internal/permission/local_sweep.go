@@ -1,0 +1,62 @@
+package permission
+
+import "github.com/tidepool-oci/tidepool/cache/content"
+
+// Versions up to 1.5.0 record another member's pushed content as the registry's, and make later versions do so too. These records look like
+// any other, so the only way to find them is to compare them with what is pushed.
+
+// ForgetPushed deletes the confirmations of what is pushed to some repositories, here or at another member, and then the proofs of their
+// registries that have no confirmation left. The layers of an image that is still confirmed keep their records.
+func (p *Permissions) ForgetPushed(repos []Ref, isPushedElsewhere func(Ref) bool) {
+	p.pins.Wait()
+	isPushed := func(ref Ref) bool { return p.pins.IsFromHere(ref) || isPushedElsewhere(ref) }
+	registries := map[string]bool{}
+	for _, repo := range repos {
+		registries[repo.Registry] = true
+		p.forgetConfirmations(repo, content.KindManifest, isPushed) // first, because the remaining ones vouch for their layers
+		p.forgetConfirmations(repo, content.KindBlob, func(blob Ref) bool { return !p.isInConfirmedImage(blob) && isPushed(blob) })
+	}
+	for registry := range registries {
+		p.Access.forgetUnconfirmedProofs(registry)
+	}
+}
+
+func (p *Permissions) isInConfirmedImage(blob Ref) bool {
+	isConfirmed := func(image Digest) bool { return p.Access.IsConfirmed(Request{Ref: blob.Repository().At(image)}) }
+	_, isListed := p.store.Catalog.SizeOf(blob.Digest, isConfirmed)
+	return isListed
+}
+
+// forgetConfirmations finishes its scan before it calls isWrong, which may wait for another member.
+func (p *Permissions) forgetConfirmations(repo Ref, kind content.Kind, isWrong func(Ref) bool) {
+	var all []Confirmation
+	p.Access.Each(repo, func(c Confirmation) bool {
+		if c.Caller == "" && c.Ref.Kind == kind {
+			all = append(all, c)
+		}
+		return true
+	})
+	for _, c := range all {
+		if isWrong(c.Ref) {
+			p.Access.Delete(c)
+		}
+	}
+}
+
+// forgetUnconfirmedProofs reads the proofs first, because a new one is written after its confirmation.
+func (a *Access) forgetUnconfirmedProofs(registry string) {
+	unconfirmed := map[Digest]bool{}
+	a.db.Scan(prefixOf(Ref{Registry: registry})+"\x00", func(key string, value []byte) bool { // a proof has no repository
+		if proof, ok := ParseConfirmation(key, value); ok {
+			unconfirmed[proof.Ref.Digest] = true
+		}
+		return true
+	})
+	a.Each(Ref{Registry: registry}, func(c Confirmation) bool {
+		delete(unconfirmed, c.Ref.Digest)
+		return len(unconfirmed) > 0
+	})
+	for d := range unconfirmed {
+		a.ForgetProof(registry, d)
+	}
+}
