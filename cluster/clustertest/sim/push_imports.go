@@ -79,10 +79,17 @@ func (s *Sim) importAndKill() error {
 		time.Sleep(2 * notice)
 		for _, tag := range tags {
 			isLiving := slices.ContainsFunc(s.live(), func(r *running) bool { _, has := r.store.FindPin(cache.PushOwner, tag); return has })
-			switch w := s.request(http.MethodGet, tag, "manifests/"+tag.Tag, nil); {
+			w := s.request(http.MethodGet, tag, "manifests/"+tag.Tag, nil)
+			mayBeOutdated := isLiving && len(s.live()) == 1 && s.pushCopies > 1 // a sole replica cannot be
+			if mayBeOutdated && s.live()[0].claims.Blocked(tag.Repository()) == nil {
+				// Within its TTL, a tag is served without contacting anybody, so the warning begins when gossip reports the deaths.
+				time.Sleep(5 * notice)
+				w = s.request(http.MethodGet, tag, "manifests/"+tag.Tag, nil)
+			}
+			switch {
 			case w.Code != http.StatusOK && (isLiving || w.Code != http.StatusServiceUnavailable):
 				s.fail("%s gets %d with %d members; a living one has it: %t: %s", tag, w.Code, len(s.live()), isLiving, w.Body)
-			case isLiving && len(s.live()) == 1 && s.pushCopies > 1 && w.Header().Get("Warning") == "": // a sole replica cannot be outdated
+			case mayBeOutdated && w.Header().Get("Warning") == "":
 				s.fail("the last member serves %s without a warning", tag)
 			}
 		}
