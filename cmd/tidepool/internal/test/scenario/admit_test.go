@@ -94,7 +94,7 @@ func TestOnlyApprovedImages(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		image := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
-		w := inBubble(t, o, plan{file: policies(t)[2] + "\naccess: {open: true}\n"})
+		w := inBubble(t, o, plan{file: policies(t)[2] + "\naccess: {open: true}\nupstreams: {apps.corp: {type: hosted}}\n"})
 		admit := func(more string) (doc server.Admitted) {
 			t.Helper()
 			a := w.order("POST", "/api/v1/admit", `{"image":"app:1"`+more+`}`)
@@ -106,7 +106,7 @@ func TestOnlyApprovedImages(t *testing.T) {
 		}
 		refused := []string{manifestPath("1"), digestPath(image.Top.Digest), digestPath(image.Variants[0].Manifest.Digest)}
 		w.isRefused(t, "not approved here", refused...)
-		if doc := admit(`,"dry_run":true`); doc.Admitted || doc.Served != "" || !strings.Contains(doc.Refused, "not approved") || doc.Rule != "admit.rules[1]" {
+		if doc := admit(`,"dry_run":true`); doc.Admitted || doc.Served != "" || !strings.Contains(doc.Refused, "not approved") || doc.Rule != "admit.rules[0]" {
 			t.Errorf("%+v", doc)
 		}
 		w.isRefused(t, "not approved here", refused...)
