@@ -73,6 +73,8 @@ func TestEgress(t *testing.T) {
 		"Azure":           {`config: {upstreams: {r.corp: {credentials: [{azure: {authority: "https://login.corp:8446"}}]}}}`, []string{google + ":80", "8446"}, nil},
 		"a bucket":        {`config: {upstreams: {r.corp: {type: hosted}}, bucket: {url: "s3://a", endpoint: "https://s3.corp:9000", access_key: a, secret_key_file: b}}`, []string{"9000"}, []string{google + ":80"}},
 		"Amazon's bucket": {`config: {upstreams: {r.corp: {type: hosted}}, bucket: {url: "s3://a", region: b, aws: {}}}`, []string{"443", google + ":80"}, nil},
+		"traces":          {`config: {traces: {url: "http://collector.corp:4318/v1/traces"}}`, []string{"4318"}, []string{"80"}},
+		"webhooks":        {`config: {webhooks: [{url: "https://a.corp:8447/hook"}, {url: "http://b.corp"}]}`, []string{"8447", "80"}, nil},
 		"by hand alone":   {"config: {upstreams: {r.corp: {endpoints: ['http://r1.corp:5000']}}}\nnetworkPolicy: {egressPorts: []}", nil, []string{"443", "5000"}},
 	} {
 		t.Run(what, func(t *testing.T) {

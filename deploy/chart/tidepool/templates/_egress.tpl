@@ -15,6 +15,9 @@
 {{- with .Values.config.bucket }}
 {{ default "https://storage" .endpoint }}
 {{- end }}
+{{- range append (default list .Values.config.webhooks) .Values.config.traces | compact }}
+{{ include "tidepool.lines" .url }}
+{{- end }}
 {{- range list .Values.config.access .Values.config.door }}{{- /* door is the old name of access */}}
 {{- range (default dict .).issuers }}
 {{ include "tidepool.lines" .keys_url }}
