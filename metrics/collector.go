@@ -9,64 +9,62 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 )
 
-// collector reads the counters of all components at each scrape.
-type collector struct{ Sources }
-
 var tiers = []cache.Tier{cache.FromMemory, cache.FromDisk, cache.FromFlight, cache.FromPeer, cache.FromUpstream}
 
 var circuits = []string{"closed", "half-open", "open"}
+
+// collector reads the counters of one component at each scrape.
+type collector func(sink)
 
 // Describe sends nothing, because the series depend on the configuration. They are checked when they are collected.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect reads the counters and sends them.
-func (r collector) Collect(out chan<- prometheus.Metric) {
-	to := sink{out: out}
-	to.store(r.Cache())
-	var dropped uint64
-	if r.Dropped != nil {
-		dropped = r.Dropped()
+func (c collector) Collect(out chan<- prometheus.Metric) { c(sink{out: out}) }
+
+// collectorsOf returns a collector for each source, so that one that panics hides only its own metrics.
+func collectorsOf(s Sources) []prometheus.Collector {
+	return []prometheus.Collector{
+		optional(s.Cache, sink.store),
+		optional(s.Upstreams, sink.upstreams),
+		optional(s.Cluster, sink.cluster),
+		optional(s.Warmed, sink.warm),
+		optional(s.BucketCached, sink.bucketCached),
+		optional(s.HeldBack, sink.heldBack),
+		optional(s.InUse, sink.inUse),
+		optional(s.Vanished, sink.vanished),
+		optional(s.Deltas, sink.deltas),
+		optional(s.Logins, sink.logins),
+		collector(func(to sink) {
+			to.counter("log_dropped_total", "Log lines dropped because the log's reader was too slow.", valueOrZero(s.Dropped))
+		}),
+		collector(func(to sink) {
+			to.gauge("config_refused", "1 while a changed configuration is rejected and the previous one stays in effect.",
+				boolToFloat(valueOrZero(s.Refused)))
+		}),
+		collector(func(to sink) {
+			to.gauge("lost_images", "Pinned and pushed images that are incomplete and cannot be fetched again.", float64(valueOrZero(s.LostImages)))
+		}),
+		collector(func(to sink) {
+			to.gauge("bucket_down", "1 while the bucket is unavailable.", boolToFloat(valueOrZero(s.BucketDown)))
+		}),
 	}
-	to.counter("log_dropped_total", "Log lines dropped because the log's reader was too slow.", dropped)
-	if r.Cluster != nil {
-		to.cluster(r.Cluster())
-	}
-	if r.Warmed != nil {
-		to.warm(r.Warmed())
-	}
-	to.gauge("config_refused", "1 while a changed configuration is rejected and the previous one stays in effect.",
-		boolToFloat(r.Refused != nil && r.Refused()))
-	lost := 0
-	if r.LostImages != nil {
-		lost = r.LostImages()
-	}
-	to.gauge("lost_images", "Pinned and pushed images that are incomplete and cannot be fetched again.", float64(lost))
-	to.gauge("bucket_down", "1 while the bucket is unavailable.", boolToFloat(r.BucketDown != nil && r.BucketDown()))
-	if r.BucketCached != nil {
-		to.counters("bucket_cached_total", "Upstream blobs and manifests in the bucket: found, missing, uploaded, or dropped because the bucket was "+
-			"slow or down.",
-			"outcome", r.BucketCached())
-	}
-	if r.HeldBack != nil {
-		to.gauge("tags_held_back", "Moved tags whose older images clients got in the last 30 minutes, in order to save pulls.", float64(r.HeldBack()))
-	}
-	if r.InUse != nil {
-		to.inUse(r.InUse())
-	}
-	if r.Vanished != nil {
-		for state, n := range r.Vanished() {
-			to.with("state", state).gauge("vanished_images", "Images that were deleted upstream and of which this cache has a copy.", float64(n))
+}
+
+// optional returns a collector that sends nothing if source is nil.
+func optional[T any](source func() T, send func(sink, T)) collector {
+	return func(to sink) {
+		if source != nil {
+			send(to, source())
 		}
 	}
-	if r.Deltas != nil {
-		to.deltas(r.Deltas())
+}
+
+func valueOrZero[T any](source func() T) (value T) {
+	if source != nil {
+		value = source()
 	}
-	if r.Logins != nil {
-		to.logins(r.Logins())
-	}
-	for _, u := range r.Upstreams() {
-		to.upstream(u)
-	}
+	return value
 }
 
 // sink receives the samples. All of them have its labels.
@@ -80,7 +78,12 @@ func (to sink) with(label, value string) sink {
 }
 
 func (to sink) send(kind prometheus.ValueType, name, help string, v float64) {
-	to.out <- prometheus.MustNewConstMetric(prometheus.NewDesc("tidepool_"+name, help, to.names, nil), kind, v, to.values...)
+	desc := prometheus.NewDesc("tidepool_"+name, help, to.names, nil)
+	sample, err := prometheus.NewConstMetric(desc, kind, v, to.values...)
+	if err != nil {
+		sample = prometheus.NewInvalidMetric(desc, err)
+	}
+	to.out <- sample
 }
 
 func (to sink) counter(name, help string, v uint64) {
@@ -173,6 +176,22 @@ func (to sink) cluster(c *Cluster) {
 		"outcome", c.Events)
 }
 
+func (to sink) bucketCached(byOutcome map[string]uint64) {
+	to.counters("bucket_cached_total", "Upstream blobs and manifests in the bucket: found, missing, uploaded, or dropped because the bucket was "+
+		"slow or down.",
+		"outcome", byOutcome)
+}
+
+func (to sink) heldBack(tags int) {
+	to.gauge("tags_held_back", "Moved tags whose older images clients got in the last 30 minutes, in order to save pulls.", float64(tags))
+}
+
+func (to sink) vanished(byState map[string]int) {
+	for state, n := range byState {
+		to.with("state", state).gauge("vanished_images", "Images that were deleted upstream and of which this cache has a copy.", float64(n))
+	}
+}
+
 func (to sink) warm(w Warmed) {
 	to.counters("warm_images_total", "Prefetched images, by result.",
 		"outcome", map[string]uint64{"fetched": w.Fetched, "unchanged": w.Unchanged, "failed": w.Failed})
@@ -192,7 +211,14 @@ func (to sink) logins(l Logins) {
 	}
 	for _, e := range l.Ends {
 		to.with("kind", e.Kind).with("name", e.Name).gauge("login_expiry_timestamp_seconds",
-			"Unix time at which a token, a certificate or upstream credentials expire, reported from 14 days before.", unix(e.Until))
+			"Unix time at which a token, a certificate or upstream credentials expire. It appears 14 days before, or in the last quarter of "+
+				"their lifetime if that is shorter.", unix(e.Until))
+	}
+}
+
+func (to sink) upstreams(all []Upstream) {
+	for _, u := range all {
+		to.upstream(u)
 	}
 }
 
@@ -200,7 +226,7 @@ func (to sink) upstream(u Upstream) {
 	to = to.with("upstream", u.Name)
 	to.counter("upstream_requests_total", "Requests to an upstream, its token servers and redirects.", u.Requests)
 	to.counter("upstream_pulls_total", "Pulls spent at an upstream, one for each platform of an image.", u.Pulls)
-	to.counter("upstream_failures_total", "Requests that failed because of the upstream.", u.Failures)
+	to.counter("upstream_failures_total", "Requests that failed because of the upstream, including health probes.", u.Failures)
 	to.counters("upstream_limited_total", "Requests rejected by an upstream's rate limit on pulls or on all requests.",
 		"kind", map[string]uint64{"pulls": u.LimitedPulls, "requests": u.LimitedRequests})
 	to.counter("upstream_unasked_total", "Requests not sent because of a known rate limit.", u.Unasked)

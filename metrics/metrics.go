@@ -183,8 +183,9 @@ func New(s Sources) *Metrics {
 		[]string{"client", "fallback"})
 	m.delayed = prometheus.NewCounter(prometheus.CounterOpts{Name: "tidepool_http_held_total",
 		Help: "Requests that waited for an upstream's rate limit to end."})
-	m.registry.MustRegister(m.answers, m.bytes, m.took, m.first, m.refused, m.delayed, collector{s}, buildInfo(s.Version),
+	m.registry.MustRegister(m.answers, m.bytes, m.took, m.first, m.refused, m.delayed, buildInfo(s.Version),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(collectorsOf(s)...)
 	if s.Saved != nil {
 		m.registry.MustRegister(s.Saved)
 	}
@@ -258,9 +259,9 @@ func orNone(s string) string {
 	return s
 }
 
-// Handler serves the metrics.
+// Handler serves the metrics. It leaves out those that cannot be collected, and counts that in promhttp_metric_handler_errors_total.
 func (m *Metrics) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
+	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, Registry: m.registry})
 }
 
 // Gatherer returns the registry that Handler serves.

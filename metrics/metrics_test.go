@@ -143,3 +143,27 @@ func TestSamples(t *testing.T) {
 		t.Error("a limit that was not told is shown")
 	}
 }
+
+func TestOneBadSourceHidesNoOtherMetrics(t *testing.T) {
+	twice := metrics.Endpoint{URL: "https://harbor.test", Up: true}
+	m := metrics.New(metrics.Sources{
+		Cache: func() cache.Stats { panic("a bug") },
+		Upstreams: func() []metrics.Upstream {
+			return []metrics.Upstream{{Name: "not UTF-8: \xff"}, {Name: "docker.io", Endpoints: []metrics.Endpoint{twice, twice}}, {Name: "quay.io"}}
+		},
+	})
+	handler := m.Handler()
+	handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/metrics", nil))
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, line := range []string{
+		`tidepool_upstream_endpoint_up{endpoint="https://harbor.test",upstream="docker.io"} 1`,
+		`tidepool_upstream_requests_total{upstream="quay.io"} 0`,
+		`tidepool_lost_images 0`,
+		`promhttp_metric_handler_errors_total{cause="gathering"} 1`,
+	} {
+		if w.Code != 200 || !strings.Contains(w.Body.String(), "\n"+line+"\n") {
+			t.Errorf("want status 200 and the line %s, got %d and\n%s", line, w.Code, w.Body)
+		}
+	}
+}

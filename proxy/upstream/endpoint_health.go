@@ -57,9 +57,7 @@ func order(all []*endpoint) (ask, skipped []*endpoint) {
 // health combines the breaker's state with the two kinds of trouble that never open the circuit.
 func (e *endpoint) health() EndpointStats {
 	state := e.breaker.State()
-	s := EndpointStats{
-		URL: e.base.String(), Up: state.IsHealthy, Circuit: string(state.Circuit), Until: state.HalfOpenAt, Error: state.Error, Since: state.Since,
-	}
+	s := EndpointStats{Up: state.IsHealthy, Circuit: string(state.Circuit), Until: state.HalfOpenAt, Error: state.Error, Since: state.Since}
 	for _, trouble := range []func() (string, time.Time){e.denials.status, e.blobs.status} {
 		if why, since := trouble(); s.Up && why != "" {
 			s.Up = false

@@ -1,6 +1,8 @@
 package upstream
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,9 +62,21 @@ func (c *registryClient) stats() Stats {
 	}
 	c.count.addTo(&s)
 	for _, e := range c.endpoints {
-		s.Endpoints = append(s.Endpoints, e.stats())
+		one := e.stats()
+		one.URL = c.displayURL(e)
+		s.Endpoints = append(s.Endpoints, one)
 	}
 	return s
+}
+
+// displayURL identifies an endpoint in the status and in metrics. It includes the repository prefix only if that is what tells the endpoint
+// from another, as with two projects of one Harbor.
+func (c *registryClient) displayURL(e *endpoint) string {
+	isSibling := func(other *endpoint) bool { return other.prefix != e.prefix && *other.base == *e.base }
+	if e.prefix == "" || !slices.ContainsFunc(c.endpoints, isSibling) {
+		return e.base.String()
+	}
+	return e.base.String() + "/v2/" + strings.TrimSuffix(e.prefix, "/")
 }
 
 func (e *endpoint) stats() EndpointStats {
