@@ -11,6 +11,7 @@ import (
 	"math"
 	mathrand "math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -70,8 +71,14 @@ func Of(ctx context.Context) *Span {
 	return s
 }
 
-// RoundTrip sends a request by do, and records it as a part of the trace that the request's context belongs to.
+// RoundTrip sends a request by do, and records it as a part of the trace that the request's context belongs to. A challenge to a
+// request without credentials is no error.
 func RoundTrip(req *http.Request, name string, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
+	return RoundTripExpecting(req, name, do)
+}
+
+// RoundTripExpecting is RoundTrip for a protocol in which some error statuses are routine responses.
+func RoundTripExpecting(req *http.Request, name string, do func(*http.Request) (*http.Response, error), routine ...int) (*http.Response, error) {
 	parent := Of(req.Context())
 	if parent == nil {
 		return do(req)
@@ -86,7 +93,13 @@ func RoundTrip(req *http.Request, name string, do func(*http.Request) (*http.Res
 	if err == nil {
 		status = res.StatusCode
 	}
-	s.EndHTTP(status, err)
+	isChallenge := status == http.StatusUnauthorized && req.Header.Get("Authorization") == ""
+	if isChallenge || slices.Contains(routine, status) {
+		s.Set("http.response.status_code", status)
+		s.End(nil)
+	} else {
+		s.EndHTTP(status, err)
+	}
 	return res, err
 }
 

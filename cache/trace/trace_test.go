@@ -68,3 +68,28 @@ func TestErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRoutineResponsesAreNoErrors(t *testing.T) {
+	r := New(Options{Share: 1})
+	for _, c := range []struct {
+		status        int
+		authorization string
+		fails         bool
+	}{
+		{http.StatusUnauthorized, "", false},
+		{http.StatusUnauthorized, "Bearer expired", true},
+		{http.StatusNotFound, "", false},
+		{http.StatusForbidden, "", true},
+	} {
+		req := httptest.NewRequest(http.MethodGet, "/", nil)
+		req.Header.Set("Authorization", c.authorization)
+		ctx, _ := r.Start(req, "client")
+		respond := func(*http.Request) (*http.Response, error) { return &http.Response{StatusCode: c.status}, nil }
+		if _, err := RoundTripExpecting(req.WithContext(ctx), "lookup", respond, http.StatusNotFound); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-r.spans; (got.failure != "") != c.fails || got.attributes["http.response.status_code"] != c.status {
+			t.Errorf("want %+v, got the failure %q and %v", c, got.failure, got.attributes)
+		}
+	}
+}

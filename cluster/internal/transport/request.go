@@ -27,7 +27,8 @@ const (
 
 // Do sends a request. It repeats it once if the connection was authenticated with a removed secret.
 func (x *Client) Do(req *http.Request) (*http.Response, error) {
-	res, err := trace.RoundTrip(req, "ask member", x.client.Do)
+	// With these two statuses, a member reports that it lacks the content, or that a tag has not moved.
+	res, err := trace.RoundTripExpecting(req, "ask member", x.client.Do, http.StatusNotFound, http.StatusPreconditionFailed)
 	if err != nil || !isNonMemberResponse(res) {
 		return res, err
 	}

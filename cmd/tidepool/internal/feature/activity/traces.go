@@ -3,7 +3,9 @@ package activity
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
+	"os"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -62,8 +64,18 @@ func (s *traceService) newRecorder(cfg config.Config) *trace.Recorder {
 	post := func(ctx context.Context, body []byte) error {
 		return webhook.Post(ctx, client, t.URL.String(), t.TokenFile, "application/json", body)
 	}
-	return trace.New(trace.Options{Post: post, Share: t.Part(), Instance: s.ID, Version: s.Build.Version,
+	return trace.New(trace.Options{Post: post, Share: t.Part(), Instance: s.instance(), Version: s.Build.Version,
 		Log: s.Log.Named("trace").With(zap.String("url", t.URL.Scheme+"://"+t.URL.Host))})
+}
+
+// instance returns a name by which operators know this server, and which a restart does not change.
+func (s *traceService) instance() string {
+	if s.Cluster != nil {
+		return s.Cluster.Self()
+	}
+	host, _ := os.Hostname() // without it, the port is left
+	_, port, _ := net.SplitHostPort(s.Addr.String())
+	return net.JoinHostPort(host, port)
 }
 
 // tracedMember records the requests of other members.

@@ -33,6 +33,7 @@ type fleetSetup struct {
 	fetches      int              // of docker.io
 	upstreams    string           // further keys of that section
 	anyUpstream  bool
+	file         string // further sections of the configuration
 }
 
 // fleet is a cluster in virtual time whose members can be added, restarted and replaced. With one member it is a single server.
@@ -85,7 +86,7 @@ func (f *fleet) addOn(dir string) *pool {
 	n := len(f.members)
 	host := fmt.Sprint("127.0.1.", n+1)
 	p := plan{net: f.network, dir: dir, fromLoopback: true, flags: map[string][]string{"listen": {host + ":5000"}, "admin": {host + ":5001"}}}
-	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true"))
+	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true")) + f.file
 	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
 	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)
 	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}, %s}\n",
