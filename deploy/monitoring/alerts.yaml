@@ -32,7 +32,8 @@ groups:
           summary: "{{ $labels.upstream }} rejects tidepool's credentials"
           description: "Uncached private images cannot be pulled. Renew the password file or the credentials of this upstream."
       - alert: TidepoolLoginEnds
-        expr: tidepool_login_expiry_timestamp_seconds - time() < 14 * 86400
+        # The series exists only in the last 14 days, or in the last quarter of the lifetime if that is shorter.
+        expr: tidepool_login_expiry_timestamp_seconds > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.name }} of {{ $labels.instance }} expires soon, or has expired"

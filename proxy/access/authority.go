@@ -75,6 +75,9 @@ func NewAuthority(cert, key []byte) (*Authority, error) {
 	return &Authority{cert: pair.Leaf, key: pair.PrivateKey, certs: map[string]*tls.Certificate{}}, nil
 }
 
+// From returns when the authority's certificate became valid.
+func (a *Authority) From() time.Time { return a.cert.NotBefore }
+
 // Until returns when the authority's certificate expires.
 func (a *Authority) Until() time.Time { return a.cert.NotAfter }
 

@@ -10,6 +10,7 @@ import (
 type End struct {
 	Name  string
 	Until time.Time
+	From  time.Time // when it became valid; zero: unknown
 }
 
 // TokenEnds returns the tokens for programs that end between two times.
@@ -19,7 +20,7 @@ func (g *Guard) TokenEnds(from, to time.Time) (all []End) {
 	}
 	for _, t := range g.files.get().tokens {
 		if t.Expires.After(from) && t.Expires.Before(to) { // one that never ends has the zero time
-			all = append(all, End{t.Name, t.Expires})
+			all = append(all, End{Name: t.Name, From: t.Created, Until: t.Expires})
 		}
 	}
 	return all
@@ -35,11 +36,15 @@ func (d *ListenerTLS) CertificateEnds() (all []End) {
 		return nil
 	}
 	leaf := p.config.Certificates[0].Leaf
-	all = append(all, End{"access.tls_cert " + nameOf(leaf), leaf.NotAfter})
+	all = append(all, endOf("access.tls_cert "+nameOf(leaf), leaf))
 	for _, ca := range p.clientCAs {
-		all = append(all, End{"access.client_ca " + nameOf(ca), ca.NotAfter})
+		all = append(all, endOf("access.client_ca "+nameOf(ca), ca))
 	}
 	return all
+}
+
+func endOf(name string, c *x509.Certificate) End {
+	return End{Name: name, From: c.NotBefore, Until: c.NotAfter}
 }
 
 func nameOf(c *x509.Certificate) string {

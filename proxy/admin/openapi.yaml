@@ -1099,7 +1099,7 @@ components:
               message: {type: string}
         ending:
           type: array
-          description: Credentials that have expired or expire within 14 days, soonest first.
+          description: Credentials that have expired, or expire within both 14 days and a quarter of their lifetime, soonest first.
           items:
             type: object
             additionalProperties: false

@@ -14,6 +14,7 @@ type LoginEnd struct {
 	Registry string
 	Login    string // the user's name, or certificate
 	Until    time.Time
+	From     time.Time // when it became valid; zero: unknown
 }
 
 // LoginEnds returns the ends of all configured logins that say when they end: passwords and tokens that are a JSON Web Token, and
@@ -25,7 +26,11 @@ func (r *Registries) LoginEnds() (all []LoginEnd) {
 			for _, secret := range []Secret{l.password, l.identity, l.bearer} {
 				var claims jwt.RegisteredClaims
 				if _, _, err := jwt.NewParser().ParseUnverified(string(secret), &claims); err == nil && claims.ExpiresAt != nil {
-					all = append(all, LoginEnd{name, cmp.Or(l.username, "token"), claims.ExpiresAt.Time})
+					end := LoginEnd{Registry: name, Login: cmp.Or(l.username, "token"), Until: claims.ExpiresAt.Time}
+					if from := cmp.Or(claims.IssuedAt, claims.NotBefore); from != nil {
+						end.From = from.Time
+					}
+					all = append(all, end)
 				}
 			}
 		}
@@ -33,7 +38,7 @@ func (r *Registries) LoginEnds() (all []LoginEnd) {
 			continue
 		}
 		if pair, err := keyPair(one.conf.CertFile, one.conf.KeyFile); err == nil && pair.Leaf != nil {
-			all = append(all, LoginEnd{name, "certificate", pair.Leaf.NotAfter})
+			all = append(all, LoginEnd{Registry: name, Login: "certificate", From: pair.Leaf.NotBefore, Until: pair.Leaf.NotAfter})
 		}
 	}
 	return all

@@ -27,7 +27,14 @@ func (a *attempt) chooseProbeTarget() {
 }
 
 // probe checks whether e responds. It falls back to the base of the API if no manifest is known, or if its response settles nothing.
-func (c *registryClient) probe(ctx context.Context, e *endpoint) breaker.Result {
+//
+// A failed probe counts as a failed request. While a registry hangs and clients get cached images, no other requests are sent to it.
+func (c *registryClient) probe(ctx context.Context, e *endpoint) (result breaker.Result) {
+	defer func() {
+		if faultOf(result.Err).blame {
+			c.count.failures.Add(1)
+		}
+	}()
 	ctx, cancel := context.WithCancelCause(content.WithUrgency(ctx, content.Revalidation))
 	defer cancel(context.Canceled)
 	ctx = withMonitor(ctx, c.extraMonitor(cancel))

@@ -19,6 +19,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -498,16 +499,22 @@ func (p *patient) tlsRegistry(name string, expired bool) {
 // certificate returns one for a host name or an address, with its key.
 func certificate(t *testing.T, name string, expired bool) (cert, key string) {
 	t.Helper()
+	until := time.Now().Add(720 * time.Hour)
+	if expired {
+		until = time.Now().Add(-time.Hour)
+	}
+	return certificateValid(t, name, time.Now().Add(-48*time.Hour), until)
+}
+
+func certificateValid(t *testing.T, name string, from, until time.Time) (cert, key string) {
+	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().Add(720 * time.Hour),
+		SerialNumber: big.NewInt(1), NotBefore: from, NotAfter: until,
 		IsCA: true, BasicConstraintsValid: true, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	if expired {
-		template.NotAfter = time.Now().Add(-time.Hour)
 	}
 	if ip := net.ParseIP(name); ip != nil {
 		template.IPAddresses = []net.IP{ip}
@@ -523,4 +530,20 @@ func certificate(t *testing.T, name string, expired bool) (cert, key string) {
 		t.Fatal(err)
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}))
+}
+
+func TestShortLivedCertificateIsDueInItsLastQuarter(t *testing.T) {
+	t.Parallel()
+	for left, isDue := range map[time.Duration]bool{7 * time.Hour: false, 5 * time.Hour: true} {
+		p := newPatient(t)
+		p.stopped = true
+		until := time.Now().Add(left)
+		cert, key := certificateValid(t, "127.0.0.1", until.Add(-24*time.Hour), until)
+		p.config += "access: {tls_cert: " + p.write("tls.crt", cert) + ", tls_key: " + p.write("tls.key", key) + "}\n"
+		found := p.examine("")
+		warns := slices.ContainsFunc(found, func(f doctor.Finding) bool { return strings.Contains(f.Problem, "certificate expires at") })
+		if warns != isDue {
+			t.Errorf("%v of 24 hours left: want a warning: %t, got %+v", left, isDue, found)
+		}
+	}
 }

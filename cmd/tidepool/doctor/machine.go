@@ -12,16 +12,13 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
-const (
-	// leastFree is what a few layers need at the same time.
-	leastFree = 1 << 30
-	// expiresSoon is when a certificate should be renewed.
-	expiresSoon = 14 * 24 * time.Hour
-)
+// leastFree is what a few layers need at the same time.
+const leastFree = 1 << 30
 
 // machine looks at this machine's disk and files.
 func (e Examination) machine(context.Context) []Finding {
@@ -85,7 +82,7 @@ func (e Examination) expiry(part string, leaf *x509.Certificate) Finding {
 	case now.Before(leaf.NotBefore):
 		return problem(part, "correct this host's clock", "the server's certificate is not valid before %s, and this host's clock shows %s",
 			leaf.NotBefore.Format(time.RFC3339), now.Format(time.RFC3339))
-	case leaf.NotAfter.Sub(now) < expiresSoon:
+	case logins.ExpiresSoon(leaf.NotBefore, leaf.NotAfter, now):
 		return mild(problem(part, renew, "the server's certificate expires at %s", leaf.NotAfter.Format(time.RFC3339)))
 	}
 	return well(part)

@@ -126,7 +126,8 @@ func TestProtectedStatusNeedsAToken(t *testing.T) {
 	t.Parallel()
 	for hasToken, want := range map[bool]string{false: "some problems may be missing", true: "[warning] Expiring soon: token ops"} {
 		p := newPatient(t)
-		file, secret, err := accounts.AddToken(nil, accounts.Token{Name: "ops", Created: time.Now(), Expires: time.Now().Add(24 * time.Hour)})
+		token := accounts.Token{Name: "ops", Created: time.Now().AddDate(0, -1, 0), Expires: time.Now().Add(24 * time.Hour)}
+		file, secret, err := accounts.AddToken(nil, token)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -43,7 +43,7 @@ func (s *service) Start() error {
 		return fmt.Errorf("the proxy's CA (--forward-proxy): %w", err)
 	}
 	s.tunnels = proxy.NewTunnels(ca.Certificate)
-	s.Certificates = append(s.Certificates, access.End{Name: forwardCert, Until: ca.Until()})
+	s.Certificates = append(s.Certificates, access.End{Name: forwardCert, From: ca.From(), Until: ca.Until()})
 	s.Log.Info("serving as HTTPS_PROXY for clients that trust its CA",
 		zap.String("authority", filepath.Join(s.Config.Data, forwardCert)), zap.Time("until", ca.Until()))
 	return nil

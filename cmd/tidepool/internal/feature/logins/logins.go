@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -51,11 +50,21 @@ type LoginEnd struct {
 }
 
 const (
-	// endsSoon is how long before its end a login is reported, and how long behind it.
+	// endsSoon is the longest notice of an expiry, and how long an expired token is reported.
 	endsSoon = 14 * 24 * time.Hour
 	// maxEnding limits the number of series in the metrics.
 	maxEnding = 100
 )
+
+// ExpiresSoon reports whether a certificate or credentials have expired or are due for renewal. Short-lived ones are due only in the last
+// quarter of their lifetime, because they would otherwise always be. from is zero if it is unknown.
+func ExpiresSoon(from, until, now time.Time) bool {
+	notice := endsSoon
+	if !from.IsZero() && from.Before(until) {
+		notice = min(notice, until.Sub(from)/4)
+	}
+	return until.Sub(now) <= notice
+}
 
 func (s *service) Status(context.Context) any { return s.status(time.Now()) }
 
@@ -66,16 +75,20 @@ func (s *service) status(now time.Time) *LoginStatus {
 	for _, t := range s.troubles() {
 		doc.Faults = append(doc.Faults, LoginFault{Key: t.Key, Lines: t.Lines, Names: t.Names, Message: t.Error()})
 	}
+	add := func(kind, name string, from, until time.Time) {
+		if ExpiresSoon(from, until, now) {
+			doc.Ending = append(doc.Ending, LoginEnd{kind, name, until.UTC()})
+		}
+	}
 	for _, t := range l.Guard.TokenEnds(now.Add(-endsSoon), now.Add(endsSoon)) {
-		doc.Ending = append(doc.Ending, LoginEnd{"token", t.Name, t.Until.UTC()})
+		add("token", t.Name, t.From, t.Until)
 	}
 	for _, c := range append(s.TLS.CertificateEnds(), s.Certificates...) {
-		doc.Ending = append(doc.Ending, LoginEnd{"certificate", c.Name, c.Until.UTC()})
+		add("certificate", c.Name, c.From, c.Until)
 	}
 	for _, u := range l.Registries.LoginEnds() {
-		doc.Ending = append(doc.Ending, LoginEnd{"upstream", u.Registry + " " + u.Login, u.Until.UTC()})
+		add("upstream", u.Registry+" "+u.Login, u.From, u.Until)
 	}
-	doc.Ending = slices.DeleteFunc(doc.Ending, func(e LoginEnd) bool { return e.Until.After(now.Add(endsSoon)) })
 	content.SortBy(doc.Ending, func(a, b LoginEnd) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.Name, b.Name)) })
 	doc.Ending = doc.Ending[:min(len(doc.Ending), maxEnding)]
 	if len(doc.Faults)+len(doc.Ending) == 0 {
