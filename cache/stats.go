@@ -53,6 +53,9 @@ func (wiring) IsDiskFull(err error) bool { return disk.IsFull(err) }
 // DiskRemedy returns what would give the cache more room.
 func (c wiring) DiskRemedy() string { return c.disk.Remedy() }
 
+// PinKinds reports what Stats.PinnedBytes consists of.
+func (c wiring) PinKinds() (hasPushed, hasPinned bool) { return c.hosted.Kinds() }
+
 // lostMetadataTime is how long the loss of the metadata is reported. By then, clients have pulled again what they need.
 const lostMetadataTime = 24 * time.Hour
 

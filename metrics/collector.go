@@ -117,7 +117,7 @@ func (to sink) store(s cache.Stats) {
 	to.gauge("disk_entries", "Objects on disk.", float64(s.DiskEntries))
 	to.gauge("disk_scanned", "1 once the data directory has been scanned after startup, 0 before.", boolToFloat(s.Scanned))
 	to.gauge("disk_failed", "1 while new content is not stored, because the disk is full, read-only or failing.", boolToFloat(s.DiskFailed))
-	to.gauge("disk_pinned_bytes", "Bytes of pinned objects.", float64(s.PinnedBytes))
+	to.gauge("disk_pinned_bytes", "Bytes of pushed and pinned objects, which are never evicted.", float64(s.PinnedBytes))
 	to.gauge("memory_bytes", "Bytes in memory.", float64(s.MemoryBytes))
 	for i, dryRun := range []string{"no", "yes"} {
 		to.with("dry_run", dryRun).counters("admit_refused_total", "Requests denied by a quarantine or signature rule; with dry_run, those that "+

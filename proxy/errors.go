@@ -103,6 +103,7 @@ type httpError struct {
 	key, value string // an additional header; "": none
 	received   string // for an upload: the Range that has arrived; "": none
 	details    []any  // each becomes an entry of its own; none: there is one without details
+	cause      error  // for Exchange.Err, if observers need to recognize it; optional
 }
 
 func refuse(v errorKind, format string, args ...any) *httpError {
@@ -110,6 +111,7 @@ func refuse(v errorKind, format string, args ...any) *httpError {
 }
 
 func (r *httpError) Error() string { return r.message }
+func (r *httpError) Unwrap() error { return r.cause }
 
 // with adds a header to r and returns r.
 func (r *httpError) with(key, value string) *httpError {

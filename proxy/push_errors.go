@@ -46,11 +46,11 @@ func pushError(err error) error {
 		if cause, ok := errors.AsType[syscall.Errno](err); ok && cause != syscall.ENOSPC && cause != syscall.EDQUOT {
 			return refuse(noRoom, "this registry cannot write to its disk (%v), so it accepts no pushes: its log has the path", cause)
 		}
-		remedy := "free space on the data volume or enlarge it"
+		const full = "the disk of this registry is full, so it accepts no pushes: "
 		if budget, ok := errors.AsType[remediableError](err); ok {
-			remedy = "delete images, or " + budget.Remedy()
+			return &httpError{errorKind: noRoom, message: full + "delete images, or " + budget.Remedy(), cause: budget}
 		}
-		return refuse(noRoom, "the disk of this registry is full, so it accepts no pushes: %s", remedy)
+		return refuse(noRoom, full+"free space on the data volume or enlarge it")
 	}
 	return err
 }
@@ -70,7 +70,7 @@ func (p *pushHandler) clientError(resp *response, err error) error {
 	case known.errorKind == noRoom && p.Members != nil:
 		self := p.Members.Self()
 		if _, hasMoved := p.forwarder.remoteOwner(resp.parsed.ref); !hasMoved || resp.r.Method == http.MethodHead {
-			return refuse(noRoom, "at the member %s: %s", self, known.message)
+			return &httpError{errorKind: noRoom, message: "at the member " + self + ": " + known.message, cause: known.cause}
 		}
 		err = fmt.Errorf("the disk of the member %s is full, and another member is taking over: %w", self, content.ErrUnavailable)
 		return askToRetry(resp.r, err)

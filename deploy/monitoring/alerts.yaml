@@ -130,8 +130,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the disk budget of {{ $labels.instance }} is pinned"
-          description: "Little space is left for other images. Unpin some (tidepool pin lists them), or raise disk."
+          summary: "{{ $value | humanizePercentage }} of the disk budget of {{ $labels.instance }} is taken by pushed and pinned images"
+          description: "Little space is left for pushes and cached images. Delete pushed images (tidepool delete), add a retention rule, unpin images (tidepool pin lists them), or raise disk."
       - alert: TidepoolEvictsMuch
         # A full cache evicts as much as it stores. That matters only if clients come back for it.
         expr: rate(tidepool_cache_refetched_bytes_total[1h]) > 0.25 * rate(tidepool_cache_sent_bytes_total[1h])

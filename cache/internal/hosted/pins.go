@@ -393,6 +393,18 @@ func (s *Pins) of(owner string) (list []*stored) {
 	return list
 }
 
+// Kinds reports whether any content was pushed, even if nothing uses it now, and whether any was pinned.
+func (s *Pins) Kinds() (hasPushed, hasPinned bool) {
+	for _, p := range s.list(nil) {
+		if p.IsPushed() || p.IsUnused() {
+			hasPushed = true
+		} else {
+			hasPinned = true
+		}
+	}
+	return hasPushed, hasPinned
+}
+
 // anyOf reports whether an owner has pins.
 func (s *Pins) anyOf(owner string) (found bool) {
 	s.eachOf(owner, func(*stored) bool { found = true; return false })

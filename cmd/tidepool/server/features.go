@@ -7,6 +7,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/audit"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/backup"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/diskspace"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/forwardproxy"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/inuse"
@@ -38,6 +39,7 @@ var features = []feature.New{
 	inuse.New,
 	nodes.New, // after inuse, on whose status it builds
 	pins.New,
+	diskspace.New,
 	images.New,
 	backup.New,
 	tags.New,

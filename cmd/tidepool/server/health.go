@@ -79,7 +79,7 @@ func secretsHealth() admin.Check {
 // storeWarning returns what an operator should know of a store whose disk works.
 func storeWarning(store *cache.Cache) error { return cmp.Or(store.Warning(), pinsFill(store)) }
 
-// pinsFill returns an error if pinned images leave little space for others.
+// pinsFill returns an error if pushed and pinned images leave little space for others.
 func pinsFill(store *cache.Cache) error {
 	s := store.Stats()
 	if s.PinnedBytes < s.DiskBudget/10*9 || s.PinnedBytes == 0 {
@@ -97,7 +97,17 @@ func pinsFill(store *cache.Cache) error {
 			more += fmt.Sprintf("; %s of that are %s", humanize.IBytes(uint64(x.bytes)), x.what)
 		}
 	}
-	return fmt.Errorf("pinned images take %s of %s, which leaves little for others: %s, or unpin some%s",
-		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))),
-		store.Wiring().(feature.StoreWiring).DiskRemedy(), more)
+	wired := store.Wiring().(feature.StoreWiring)
+	kinds := "pinned"
+	remedy := "or unpin some"
+	switch hasPushed, hasPinned := wired.PinKinds(); {
+	case hasPushed && hasPinned:
+		kinds = "pushed and pinned"
+		remedy = "unpin some, delete some with tidepool delete, or add a retention rule"
+	case hasPushed:
+		kinds = "pushed"
+		remedy = "delete some with tidepool delete, or add a retention rule"
+	}
+	return fmt.Errorf("%s images take %s of %s, which leaves little for others: %s, %s%s", kinds,
+		humanize.IBytes(uint64(max(0, s.PinnedBytes))), humanize.IBytes(uint64(max(0, s.DiskBudget))), wired.DiskRemedy(), remedy, more)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/diskspace"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/pins"
@@ -45,6 +46,7 @@ func (r *Server) status(ctx context.Context) Status {
 	rejections := r.rejections(ctx)
 	all.Wait()
 	var failures []Failure
+	var shortages diskspace.Shortages
 	for _, part := range parts {
 		switch part := part.(type) {
 		case reports.Status:
@@ -71,6 +73,8 @@ func (r *Server) status(ctx context.Context) Status {
 			s.Outage = part
 		case []pins.LostImage:
 			s.Lost = part
+		case diskspace.Shortages:
+			shortages = part
 		case nodes.Assessment:
 			s.Nodes = part(s.Outage)
 		case nil: // the feature has nothing to report
@@ -79,7 +83,7 @@ func (r *Server) status(ctx context.Context) Status {
 		}
 	}
 	s.Problems = health.Problems(health.Facts{Status: s, Checks: r.failedChecks(), Failures: failures, Recalls: h.Store.Recalls(),
-		Paused: r.pausedRules(s.Now), Rejections: rejections, IgnoredData: r.environment.IgnoredData()})
+		Paused: r.pausedRules(s.Now), Rejections: rejections, Shortages: shortages, IgnoredData: r.environment.IgnoredData()})
 	return s
 }
 

@@ -27,6 +27,7 @@ type StoreWiring interface {
 	ListDigests(list string, digests []content.Digest, isComplete bool)
 	RepositorySizes() map[string]int64
 	DiskRemedy() string
+	PinKinds() (hasPushed, hasPinned bool)
 	IsDiskFull(err error) bool
 	CheckPeers(peers any) error
 	CheckWarmStore(store any) error

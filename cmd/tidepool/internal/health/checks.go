@@ -3,6 +3,8 @@ package health
 import (
 	"cmp"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/diskspace"
 )
 
 // FailedCheck is a health check that has failed.
@@ -54,6 +56,7 @@ func (c FailedCheck) kind() Kind {
 var kindsOfMildChecks = map[string]Kind{
 	"disk": DiskWarning, "bucket": BucketDown, "cluster": ClusterDegraded, "pushed images": PushesDegraded,
 	"configuration": ConfigRejected, "users and tokens": AccessFileInvalid, "lost images": ImagesLost, "moved tags": TagsHeldBack,
+	diskspace.CheckName: PushesRejected,
 }
 
 // The names of an upstream's checks begin with these.

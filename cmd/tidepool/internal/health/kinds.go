@@ -21,6 +21,7 @@ const (
 	CertificateExpired     Kind = "certificate-expired"
 	DiskFull               Kind = "disk-full"
 	DiskFailed             Kind = "disk-failed"
+	PushesRejected         Kind = "pushes-rejected"
 	ImagesLost             Kind = "images-lost"
 	BucketDown             Kind = "bucket-down"
 	MemberLost             Kind = "member-lost"
@@ -85,6 +86,8 @@ var Definitions = []Definition{
 	{DiskFull, Critical, "disk", "TidepoolDiskFailed", true, "The disk is full",
 		"free some space; until then, new images pass through without being cached, and pushes may be rejected", ""},
 	{DiskFailed, Critical, "disk", "TidepoolDiskFailed", true, "The disk cannot be used", "check the volume and its permissions", "tidepool doctor"},
+	{PushesRejected, Critical, "pushes", "", false, "Pushes are rejected for lack of space",
+		"delete images with tidepool delete, add a retention rule under push.rules, or provide more space; pulls still work", ""},
 	{ImagesLost, Critical, "lost images", "TidepoolImagesLost", false, "Pinned or pushed images are lost", "restore a backup", ""},
 	{BucketDown, Critical, "bucket", "TidepoolBucketDown", false, "The bucket is unavailable", "check the object store and its credentials", ""},
 	{MemberLost, Critical, "cluster", "TidepoolMemberLost", false, "{Member|Members} %s {does|do} not respond",

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/diskspace"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/nodes"
@@ -25,6 +27,7 @@ type Facts struct {
 	Recalls    []cache.Recall
 	Paused     []PausedRule
 	Rejections map[string]string // by member: why it has rejected its changed configuration
+	Shortages  diskspace.Shortages
 
 	IgnoredData string // why the server does not use the data directory in its configuration file
 }
@@ -64,6 +67,7 @@ func Problems(facts Facts) []Problem {
 		f.endpoints(u)
 		f.rateLimits(u)
 	}
+	f.rejectedPushes()
 	f.credentials()
 	f.otherChecks()
 	f.failedRequests()
@@ -137,6 +141,16 @@ func (f *finder) rateLimits(u upstreams.UpstreamStatus) {
 			case a.Limit != nil && a.Remaining != nil && *a.Remaining*10 <= *a.Limit:
 				f.add(kind, u.Name, "%s has %d of %d pulls left", who, *a.Remaining, *a.Limit).remedy = remedy
 			}
+		}
+	}
+}
+
+func (f *finder) rejectedPushes() {
+	for _, member := range slices.Sorted(maps.Keys(f.Shortages)) {
+		if x := f.Shortages[member]; x.Reason != "" {
+			s := f.add(PushesRejected, member, "%s", x.Reason)
+			s.since = x.Since
+			s.seenBy = member
 		}
 	}
 }
