@@ -101,10 +101,11 @@ func (to sink) counters(name, help, label string, by map[string]uint64) {
 
 func (to sink) store(s cache.Stats) {
 	for _, tier := range tiers {
-		to.with("tier", tier.String()).counter("cache_opened_total", "Responses, by the source of their content.", s.Opened[tier])
+		to.with("tier", tier.String()).counter("cache_opened_total",
+			"Responses to clients and to other members, by the source of their content.", s.Opened[tier])
 	}
-	to.counter("cache_sent_bytes_total", "Bytes read by clients.", s.Sent)
-	to.counter("cache_fetched_bytes_total", "Bytes received from upstreams.", s.Fetched)
+	to.counter("cache_sent_bytes_total", "Bytes read by clients and by other members.", s.Sent)
+	to.counter("cache_fetched_bytes_total", "Bytes of content received from upstreams, other members and the bucket.", s.Fetched)
 	to.counter("cache_landed_total", "Objects verified and stored.", s.Landed)
 	to.counter("cache_refetched_bytes_total", "Bytes downloaded again after they were evicted.", s.Refetched)
 	to.counter("cache_evicted_total", "Objects evicted.", s.Evicted)

@@ -196,14 +196,23 @@ func New(s Sources) *Metrics {
 // initSeries creates the usual series, and those of alerts, with the value 0. Otherwise, rate() and increase() would miss the first
 // increment.
 func (m *Metrics) initSeries(refusals []Refused) {
+	create := func(kind, tier, status string) {
+		m.answers.WithLabelValues(orNone(kind), orNone(tier), status)
+		m.bytes.WithLabelValues(orNone(kind), orNone(tier))
+	}
 	for _, kind := range []content.Kind{content.KindBlob, content.KindManifest} {
 		for _, tier := range tiers {
-			m.answers.WithLabelValues(kind.String(), tier.String(), "200")
-			m.bytes.WithLabelValues(kind.String(), tier.String())
+			create(kind.String(), tier.String(), "200")
 		}
 		for _, status := range []string{"401", "403", "404", "429", "500", "502", "503", "504"} {
-			m.answers.WithLabelValues(kind.String(), orNone(""), status)
+			create(kind.String(), "", status)
 		}
+	}
+	for _, tier := range tiers {
+		create(content.KindBlob.String(), tier.String(), "206")
+	}
+	for _, status := range []string{"200", "401"} { // most clients begin a pull with GET /v2/
+		create("", "", status)
 	}
 	for _, r := range refusals {
 		m.refused.WithLabelValues(r.Client, r.Fallback)

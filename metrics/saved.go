@@ -37,12 +37,13 @@ const (
 type Saved struct {
 	now func() time.Time
 
-	mu      sync.Mutex // guards the fields below
-	sums    savings
-	changed bool
-	recent  map[served]*Count // of today, not in sums yet: a request needs only one entry here, and no text for it
-	day     int64             // days since 1970
-	today   string            // as a key of savedOf.Days
+	mu         sync.Mutex // guards the fields below
+	sums       savings
+	sinceStart Sum // not saved
+	changed    bool
+	recent     map[served]*Count // of today, not in sums yet: a request needs only one entry here, and no text for it
+	day        int64             // days since 1970
+	today      string            // as a key of savedOf.Days
 }
 
 // served is who was served what.
@@ -132,6 +133,7 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 	sum.Sent += c.Sent
 	sum.Saved = sum.Saved.plus(c.Saved)
 	sum.Spent += c.Spent
+	s.sinceStart = s.sinceStart.plus(c.Saved)
 	s.changed = true
 }
 
@@ -345,11 +347,21 @@ func largestFirst(a, b SavedRow) int {
 // Describe sends nothing, as that of collector.
 func (s *Saved) Describe(chan<- *prometheus.Desc) {}
 
-// Collect sends the sums by upstream.
+// Collect sends the sums since the start, and the totals by upstream. A crash sets the totals back to when they were last written. Prometheus
+// takes that for a reset to zero, and so counts all that is left as new.
 func (s *Saved) Collect(out chan<- prometheus.Metric) {
+	s.mu.Lock()
+	sinceStart := s.sinceStart
+	s.mu.Unlock()
+	all := sink{out: out}
+	all.counter("saved_pulls_since_start_total", "Pulls served without the upstream since the start, one for each platform of an image.",
+		sinceStart.Pulls)
+	all.counter("saved_bytes_since_start_total", "Bytes served without being fetched from the upstream since the start.", sinceStart.Bytes)
+	const notForRates = " A crash lowers it, so use the counter since the start in rate() and increase()."
 	for _, r := range s.Report().Upstreams {
-		to := sink{out: out}.with("upstream", r.Name)
-		to.counter("saved_pulls_total", "Pulls served without the upstream, one for each platform of an image, kept over restarts.", r.Total.Pulls)
-		to.counter("saved_bytes_total", "Bytes served without being fetched from the upstream, kept over restarts.", r.Total.Bytes)
+		to := all.with("upstream", r.Name)
+		to.counter("saved_pulls_total", "Pulls served without the upstream, one for each platform of an image, kept over restarts."+notForRates,
+			r.Total.Pulls)
+		to.counter("saved_bytes_total", "Bytes served without being fetched from the upstream, kept over restarts."+notForRates, r.Total.Bytes)
 	}
 }

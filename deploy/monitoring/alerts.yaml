@@ -139,7 +139,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} keeps downloading content that it has evicted"
-          description: "This affects more than a quarter of the bytes that clients pull. Raise disk, or add members."
+          description: "This affects more than a quarter of the bytes that it serves to clients and other members. Raise disk, or add members."
       - alert: TidepoolCorruptContent
         expr: increase(tidepool_cache_corrupt_total[1h]) > 0
         labels: {severity: warning}

@@ -76,6 +76,35 @@ func TestMonitoring(t *testing.T) {
 	}
 }
 
+// Grafana's default thresholds turn any value above 80 red.
+func TestDashboardColorsOnlyByItsOwnThresholds(t *testing.T) {
+	b, err := os.ReadFile(repoRoot + "deploy/monitoring/dashboard.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var dashboard struct {
+		Panels []struct {
+			Title, Type string
+			Options     struct{ ColorMode string }
+			FieldConfig struct {
+				Defaults struct {
+					Thresholds any
+					Color      struct{ Mode string }
+				}
+			}
+		}
+	}
+	if err := json.Unmarshal(b, &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range dashboard.Panels {
+		isPlain := p.Options.ColorMode == "none" && p.FieldConfig.Defaults.Color.Mode == "fixed" // the value, and its sparkline
+		if p.Type == "stat" && p.FieldConfig.Defaults.Thresholds == nil && !isPlain {
+			t.Errorf("%q: want thresholds, or no color", p.Title)
+		}
+	}
+}
+
 // dashboardExpressions returns what the panels of the dashboard ask.
 func dashboardExpressions(t *testing.T) (all []string) {
 	t.Helper()
