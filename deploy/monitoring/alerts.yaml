@@ -131,7 +131,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk budget of {{ $labels.instance }} is taken by pushed and pinned images"
-          description: "Little space is left for pushes and cached images. Delete pushed images (tidepool delete), add a retention rule, unpin images (tidepool pin lists them), or raise disk."
+          description: >-
+            Little space is left for pushes and cached images. Delete pushed images (tidepool delete), add a retention rule, unpin images
+            (tidepool pin lists them), or raise disk.
       - alert: TidepoolEvictsMuch
         # A full cache evicts as much as it stores. That matters only if clients come back for it.
         expr: rate(tidepool_cache_refetched_bytes_total[1h]) > 0.25 * rate(tidepool_cache_sent_bytes_total[1h])

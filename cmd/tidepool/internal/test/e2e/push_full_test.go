@@ -44,8 +44,17 @@ func TestPushToFullDisk(t *testing.T) {
 		}
 		t.Logf("%s ended after %v", name, time.Since(began))
 	}
+	if _, out := pool.tells(t, "status"); strings.Contains(out, "critical") {
+		t.Errorf("want no critical problem after a push that could never fit, got\n%s", out)
+	}
 	digest, err := small.Digest()
 	must(t, err)
 	pushed(t, at("small"), digest.String())
 	must(t, crane.Push(k.oci(own(), types.OCILayer, 1, 1<<20), at("small2"), crane.Insecure)) // nothing is left of what was refused
+
+	must(t, crane.Push(k.oci(own(), types.OCILayer, 1, 4<<20), at("medium"), crane.Insecure))
+	if crane.Push(k.oci(own(), types.OCILayer, 1, 4<<20), at("medium2"), crane.Insecure) == nil {
+		t.Fatal("10 MiB were pushed to a disk of 8 MiB, want an error")
+	}
+	pool.says(t, "status", func(out string) bool { return strings.Contains(out, "Pushes are rejected for lack of space") })
 }

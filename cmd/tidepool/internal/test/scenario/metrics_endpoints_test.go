@@ -16,7 +16,8 @@ func TestMetricsTellEndpointsOnOneHostApart(t *testing.T) {
 		a := w.admin("/metrics")
 		a.is(t, http.StatusOK)
 		for _, label := range []string{"http://harbor.test/v2/first", "http://harbor.test/v2/second", "http://harbor.test", "http://alone.test"} {
-			if want := fmt.Sprintf(`tidepool_upstream_endpoint_up{endpoint=%q,upstream="corp.test"} 1`, label); !strings.Contains(string(a.body), want) {
+			want := fmt.Sprintf(`tidepool_upstream_endpoint_up{endpoint=%q,upstream="corp.test"} 1`, label)
+			if !strings.Contains(string(a.body), want) {
 				t.Errorf("want the sample %s", want)
 			}
 		}
