@@ -7,7 +7,9 @@ systemctl daemon-reload
 before_removal=/var/lib/misc/tidepool.removed
 if [ -e $before_removal ]; then
   if grep -qx UnitFileState=enabled $before_removal; then systemctl enable tidepool; fi
-  if grep -qxE 'ActiveState=(active|activating|reloading)' $before_removal; then systemctl start tidepool; fi
+  if grep -qxE 'ActiveState=(active|activating|reloading)' $before_removal; then
+    systemctl start tidepool || true # systemctl has said why, and the package is installed all the same
+  fi
   rm $before_removal
   exit 0
 fi

@@ -79,6 +79,59 @@ func TestDropInForAnotherDirectoryStays(t *testing.T) {
 	})
 }
 
+func TestDynamicUserStaysWithoutItsStateDirectory(t *testing.T) {
+	fromOldInstallation(t, allInstallers, func(m *machine) {
+		m.run("systemctl stop tidepool && cp -a " + stateDir + "/. /srv/tidepool")
+		m.edit("[Service]\nEnvironment=TIDEPOOL_DATA=/srv/tidepool\nReadWritePaths=/srv/tidepool")
+		m.run("systemctl start tidepool && rm -r " + stateDir + " " + privateDir)
+		m.survivesUpgrades("/srv/tidepool")
+	})
+}
+
+func TestDynamicUserStaysOnAVolumeThatSystemdDoesNotManage(t *testing.T) {
+	long(t)
+	withEach(t, allInstallers, func(m *machine) {
+		m.mountVolume(stateDir)
+		m.run("chmod 777 " + stateDir)
+		m.edit("[Service]\nStateDirectory=\nReadWritePaths=" + stateDir)
+		m.installOld()
+		m.push()
+		m.survivesUpgrades(volume)
+		m.run("test -L /var/log/tidepool") // an audit log may be on a volume behind it
+	})
+}
+
+func TestOwnAssertionsStay(t *testing.T) {
+	fromOldInstallation(t, []installer{deb}, func(m *machine) {
+		m.run(`touch /srv/mounted && sed '/^\[Unit]/a AssertPathExists=/srv/mounted' "$(systemctl show -P FragmentPath tidepool)" >own.service`)
+		m.run("mv own.service /etc/systemd/system/tidepool.service && systemctl daemon-reload")
+		m.replaceWith(deb.installNew, privateDir)
+		m.fails("rm /srv/mounted && systemctl restart tidepool", "Assertion failed")
+	})
+}
+
+func TestSiteInstallationCanBeRepeatedAfterAnInvalidConfiguration(t *testing.T) {
+	long(t)
+	withEach(t, []installer{site}, func(m *machine) {
+		m.run("mkdir -p /etc/tidepool && echo 'bogus: 1' >/etc/tidepool/config.yaml")
+		m.fails(site.installNew, "Job for tidepool.service failed")
+		m.run("echo 'offline: true' >/etc/tidepool/config.yaml")
+		m.installNew()
+		m.hasState("enabled", "active")
+	})
+}
+
+func TestPackageIsReinstalledEvenIfItsServiceCannotStart(t *testing.T) {
+	long(t)
+	withEach(t, []installer{deb}, func(m *machine) {
+		m.installNew()
+		m.run(deb.remove)
+		m.configure("bogus: 1")
+		m.installNew()
+		m.hasState("enabled", "failed")
+	})
+}
+
 // installOldWithStaticUser installs 1.5.0 as an operator did who turned DynamicUser= off.
 func (m *machine) installOldWithStaticUser(moreSettings string) {
 	m.Helper()
