@@ -40,7 +40,8 @@ type observation struct {
 }
 
 func (o observation) String() string {
-	return fmt.Sprintf("after event %d, %s: %s %s in %s for %s: %d %.150s", o.event, o.member, o.method, o.what, o.repo, o.who, o.status, bytes.TrimSpace(o.text))
+	return fmt.Sprintf("after event %d, %s: %s %s in %s for %s: %d %.150s",
+		o.event, o.member, o.method, o.what, o.repo, o.who, o.status, bytes.TrimSpace(o.text))
 }
 
 // reads returns the requests for an image's tag and parts, and those of a stranger who knows their digests.
