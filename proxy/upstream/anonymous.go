@@ -75,14 +75,19 @@ func (c *registryClient) retryAnonymously(ctx context.Context, e *endpoint, q qu
 		c.logins.reportRejected(e, faultOf(rejection).login)
 		return r, nil
 	}
-	if errors.Is(err, content.ErrDenied) {
-		e.notePrivate(path)
-	}
 	if errors.Is(err, content.ErrLimited) {
 		both := *faultOf(rejection)
 		both.text += "; without credentials, " + err.Error()
 		both.mayBeExempt = faultOf(err).mayBeExempt
 		return nil, &both
+	}
+	if q.method == http.MethodHead && q.isForManifest() && e.isInconclusiveManifestHead(err) {
+		undecided := *faultOf(rejection)
+		undecided.needsGET = true // That costs a pull, so it is left to statManifest, which keeps the body.
+		return nil, &undecided
+	}
+	if errors.Is(err, content.ErrDenied) {
+		e.notePrivate(path)
 	}
 	return nil, rejection
 }

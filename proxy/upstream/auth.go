@@ -65,6 +65,9 @@ func (c *registryClient) ask(ctx context.Context, e *endpoint, q query) (*respon
 // send makes the request q to e. Every request to an endpoint is made here, so that all secrets are treated alike.
 func (c *registryClient) send(ctx context.Context, e *endpoint, q query) (*response, error) {
 	send := func(ctx context.Context) (*response, error) {
+		if q.rejection != nil {
+			return c.retryAnonymously(ctx, e, q, q.rejection)
+		}
 		r, err := c.sendWithLogins(ctx, e, q)
 		if err != nil {
 			return c.retryAnonymously(ctx, e, q, err)

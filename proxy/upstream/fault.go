@@ -24,7 +24,7 @@ type upstreamError struct {
 	slow     bool   // see tooSlow
 	foreign  bool   // a server that the endpoint has redirected to did not respond
 	unsure   bool   // see meaning
-	needsGET bool   // a shortcut has failed, so a plain GET has to decide: see extras.go
+	needsGET bool   // a shortcut (extras.go) or the anonymous retry of a HEAD request has failed, so a plain GET has to decide
 	refusing bool   // see asRefusal
 	page     bool   // the answer is a web page or plain text, which registries seldom send
 	offline  bool   // the answer is that of another tidepool in offline mode

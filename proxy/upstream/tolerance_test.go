@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -194,6 +195,53 @@ func TestPublicImagesOutliveARejectedBasicPassword(t *testing.T) {
 			t.Errorf("got %v, want the public image without credentials", err)
 		}
 	})
+}
+
+func TestPublicImagesOutliveRejectedCredentialsWithoutHEAD(t *testing.T) {
+	// A 401 from the token server suspends the credentials. A 403 does not, so any further request would send them again.
+	for _, tokenStatus := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		for name, c := range map[string]struct {
+			headStatus, getStatus int // 0: the registry responds normally
+			wantGETs              int
+		}{
+			"HEAD works":           {},
+			"HEAD gets 403":        {headStatus: http.StatusForbidden, wantGETs: 1},
+			"HEAD gets 404":        {headStatus: http.StatusNotFound, wantGETs: 1},
+			"HEAD gets 405":        {headStatus: http.StatusMethodNotAllowed, wantGETs: 1},
+			"HEAD gets 501":        {headStatus: http.StatusNotImplemented, wantGETs: 1},
+			"GET hides the image":  {headStatus: http.StatusMethodNotAllowed, getStatus: http.StatusNotFound, wantGETs: 1},
+			"GET denies the image": {headStatus: http.StatusMethodNotAllowed, getStatus: http.StatusForbidden, wantGETs: 2}, // one with a renewed token
+		} {
+			inVirtualTime(t, fmt.Sprint(tokenStatus, "/", name), func(t *testing.T) {
+				o := origintest.New()
+				img := o.PutImage(repo, "latest", origintest.Spec{})
+				o.RequireToken(origintest.TokenServer{})
+				authorized := origintest.Where((*origintest.Request).Authorized)
+				o.When(origintest.Token, authorized).Status(tokenStatus)
+				if c.headStatus != 0 {
+					o.When(origintest.Manifest, origintest.HEAD, authorized).Status(c.headStatus)
+				}
+				if c.getStatus != 0 {
+					o.When(origintest.Manifest, origintest.GET, authorized).Status(c.getStatus)
+				}
+				options := upstream.Options{Dial: rawInMemory(t, "hub.test:80", o.ServeHTTP)}
+				h := registries(t, options, acme(upstream.Config{Endpoints: []string{"http://hub.test"}}))
+
+				a, err := h.Resolve(asCache(t.Context()), tagRef("latest"), cache.Whole)
+				if c.getStatus != 0 {
+					wantErr(t, err, cache.ErrUnavailable, "credential")
+				} else if err != nil || a.Digest != img.Top.Digest || !a.Anonymous {
+					t.Errorf("got %+v, %v; want the public image without credentials", a, err)
+				}
+				if n := o.Count(origintest.Manifest, origintest.GET); n != c.wantGETs {
+					t.Errorf("%d GET requests for the manifest, want %d", n, c.wantGETs)
+				}
+				if n := o.Count(origintest.Token, authorized); n != 1 {
+					t.Errorf("the credentials were sent %d times, want once", n)
+				}
+			})
+		}
+	}
 }
 
 func TestOnlyHarborsPolicyMakesA412ADenial(t *testing.T) {
