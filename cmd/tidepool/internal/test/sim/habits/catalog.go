@@ -115,8 +115,10 @@ var responses = []Habit{
 		r.When(origintest.Manifest, authorized).Once().Status(http.StatusTooManyRequests)
 	}},
 	{Name: "hangs-up-once", Apply: func(r *Registry) { r.When(origintest.Manifest).Once().Drop() }},
-	{Name: "no-head-requests", Apply: func(r *Registry) { r.When(origintest.HEAD, authorized).Status(http.StatusMethodNotAllowed) }},
-	{Name: "no-digest-header", Apply: func(r *Registry) { r.When().Header("Docker-Content-Digest", "") }},
+	{Name: "no-head-requests", RejectsHeads: true, Apply: func(r *Registry) {
+		r.When(origintest.HEAD, authorized).Status(http.StatusMethodNotAllowed)
+	}},
+	{Name: "no-digest-header", OmitsDigest: true, Apply: func(r *Registry) { r.When().Header("Docker-Content-Digest", "") }},
 	{Name: "no-content-length", Apply: func(r *Registry) { r.When(origintest.GET).NoLength() }},
 	{Name: "layer-500-once", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Blob).Once().Status(http.StatusInternalServerError) }},
 	{Name: "layer-breaks-off-once", IsSlow: true, Apply: func(r *Registry) { r.When(origintest.Blob).Nth(2).CutAt(2000) }},

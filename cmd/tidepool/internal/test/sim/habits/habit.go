@@ -25,6 +25,9 @@ type Habit struct {
 	// ExceedsHeaderTimeout is set if a header takes over 30 seconds. Only clients other than current containerd pull directly then.
 	ExceedsHeaderTimeout bool
 
+	RejectsHeads bool // clients repeat a manifest's HEAD request as a GET
+	OmitsDigest  bool // clients follow a tag's HEAD request with a GET, to compute the digest
+
 	// MovesAuthentication is set if another host authenticates, which never gets the credentials. A habit with an Exception shows that.
 	MovesAuthentication bool
 

@@ -20,7 +20,7 @@ import (
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167, 184) // those from 40 on found bugs, or a gap in the exceptions
+	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167, 184, 208, 243) // those from 40 on found bugs, or a gap in the exceptions
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
@@ -106,7 +106,13 @@ func (w *world) violate(format string, args ...any) {
 	}
 }
 
+// wouldServe reports whether a client would get the same result directly. Where a HEAD request cannot resolve an image, the client needs a
+// GET, which the pull rate limit may reject although HEAD requests are free.
 func (w *world) wouldServe(method, path string) bool {
+	isByTag := !strings.Contains(path, "/sha256:")
+	if w.quirk.RejectsHeads || w.quirk.OmitsDigest && isByTag {
+		method = http.MethodGet
+	}
 	return !w.isDown && !w.blocked[path] && w.hub.WouldServe(method, path, w.user)
 }
 
