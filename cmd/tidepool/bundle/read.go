@@ -90,7 +90,7 @@ func (b *Bundle) open(trusted []ed25519.PublicKey) error {
 	}
 	faults, extra := b.files.check(b.Size)
 	if extra > 0 {
-		return fmt.Errorf("it is %d bytes longer than its table of contents specifies", extra)
+		return fmt.Errorf("it is at least %d bytes longer than its table of contents specifies", extra)
 	}
 	b.Faults = faults
 	for _, e := range b.entries {

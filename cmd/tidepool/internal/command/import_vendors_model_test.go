@@ -39,6 +39,7 @@ type vendor struct {
 	noDeleteScope bool
 	dropsUntagged bool // it deletes a manifest with its last tag
 	keepsTags     bool // it deletes only by digest
+	onlyDigests   bool // it also takes the tag in a deletion for a malformed digest
 	onlyOCI       bool // it calls Docker's media types invalid, and also an index that lacks a manifest
 }
 
@@ -128,6 +129,8 @@ func (m *vendorRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(m.blobs[r.URL.Path]))
 	case putsTag && m.immutable != "" && m.digestAt(r.URL.Path) != "":
 		vendorError(w, http.StatusConflict, m.immutable)
+	case deletesTag && m.onlyDigests:
+		vendorError(w, http.StatusBadRequest, "DIGEST_INVALID")
 	case deletesTag && m.keepsTags:
 		vendorError(w, http.StatusMethodNotAllowed, "UNSUPPORTED")
 	case deletesTag && m.dropsUntagged: // no test gives an image two tags here

@@ -253,6 +253,16 @@ func TestImportTellsANewTagFromOneThatWasPresent(t *testing.T) {
 	}
 }
 
+func TestImportWarnsThatDistribution2KeepsATag(t *testing.T) {
+	s := newVendorSource(t)
+	s.origin.Tag(vendorWeb, "2", s.web.Top.Digest)
+	m := vendor{keepsTags: true, onlyDigests: true}.start(t)
+	s.deliver(t, m, "web:1")
+	if out := s.deliver(t, m, "web:2"); !strings.Contains(out, "cannot delete a tag") {
+		t.Errorf("want a warning about the old tag:\n%s", out)
+	}
+}
+
 func TestImportExplainsAnInvalidManifest(t *testing.T) {
 	s := newVendorSource(t)
 	s.origin.PutImage(vendorApp, "all", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})

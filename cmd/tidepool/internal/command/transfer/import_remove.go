@@ -225,7 +225,9 @@ func (x *importing) follow(cmd *cobra.Command, r *Imported) error {
 	if deletes {
 		err = x.carryOut(ctx, plan)
 		plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d remote.Deletion) bool {
-			keepsTags := len(d.Kept) > 0 && strings.Contains(d.Error, "UNSUPPORTED")
+			// distribution 2 takes the tag in a DELETE request for a malformed digest.
+			isUnsupported := strings.Contains(d.Error, "UNSUPPORTED") || strings.Contains(d.Error, "DIGEST_INVALID")
+			keepsTags := len(d.Kept) > 0 && isUnsupported
 			if keepsTags {
 				cli.Warn(cmd, []string{cli.Printable("the registry cannot delete a tag without its image, which is still needed: " + d.Error)})
 			}
