@@ -172,6 +172,8 @@ type purge struct {
 	// going has the content to delete, and whether the purge was called with its digest.
 	going    map[Digest]bool
 	unpinned map[Digest]int // how many pins would go before, if this is only a question
+	// unconfirmed has the content of a completely purged repository that its registry has confirmed in no other.
+	unconfirmed map[Digest]bool
 }
 
 func (c *Cleaner) plan(scope Ref, upTo time.Time) *purge {
@@ -226,8 +228,10 @@ func (c *Cleaner) findContent(p *purge) {
 	if !p.whole() {
 		return
 	}
+	p.unconfirmed = map[Digest]bool{}
 	c.access.Each(p.scope, func(x permission.Confirmation) bool {
 		p.add(x.Ref.Digest, false)
+		p.unconfirmed[x.Ref.Digest] = true
 		return true
 	})
 }
@@ -245,6 +249,7 @@ func (c *Cleaner) execute(ctx context.Context, p *purge, dry bool) (done Purged,
 	}
 	if !dry {
 		c.forgetNames(p)
+		c.forgetProofs(p)
 	}
 	done.Names = len(p.tagKeys)
 	for _, d := range p.found {
@@ -305,8 +310,11 @@ func (c *Cleaner) keepAccessible(p *purge) {
 		isOwn := slices.Contains(p.repos(x.Ref.Digest), x.Ref.Repository())
 		if isOwn && p.covers(x.At) {
 			p.confirmations = append(p.confirmations, x)
-		} else {
-			c.keep(p, x.Ref.Digest, isOwn)
+			return true
+		}
+		c.keep(p, x.Ref.Digest, isOwn)
+		if x.Ref.Registry == p.scope.Registry {
+			delete(p.unconfirmed, x.Ref.Digest)
 		}
 		return true
 	})
@@ -340,6 +348,17 @@ func (c *Cleaner) forgetNames(p *purge) {
 		isDeleted := p.isPushed && x.Ref.Kind == content.KindManifest
 		if _, goes := p.going[x.Ref.Digest]; goes || p.whole() || isDeleted {
 			c.access.Delete(x)
+		}
+	}
+}
+
+// forgetProofs ends the registry's proofs that only a purged repository has supported. If the bytes stay, as pushed ones do, a proof would
+// keep them available under any name in an outage.
+func (c *Cleaner) forgetProofs(p *purge) {
+	isStillProven := func(image Digest) bool { return !p.unconfirmed[image] && c.access.IsProven(p.scope.Registry, image) }
+	for d := range p.unconfirmed {
+		if !slices.ContainsFunc(c.catalog.ParentsOf(d), isStillProven) {
+			c.access.ForgetProof(p.scope.Registry, d)
 		}
 	}
 }
