@@ -33,28 +33,12 @@ func (c *Claims) openPushed(ctx context.Context, q peerRequest) (a content.Answe
 	return a, hosted || err == nil, err
 }
 
-// askKeepers looks for a digest among what was pushed or imported under an upstream's name. As on a single server, that comes before the
-// registry. Only the digest's owner asks, so that relaying and zones work as for any other content.
-func (c *Claims) askKeepers(ctx context.Context, q peerRequest) (a content.Answer, ok bool) {
-	if q.ref.Mutable() || !c.HasPushes(q.ref) {
-		return a, false
-	}
-	a, err := c.findPart(ctx, q, false)
-	isBackgroundCheck := q.resolve && q.urgency != content.Interactive
-	if err != nil || a.Local || !isBackgroundCheck {
-		return a, err == nil
-	}
-	if a.Body != nil { // it is the registry's content, whose permission only the registry can renew
-		_ = a.Body.Close()
-	}
-	return content.Answer{}, false
-}
-
 // openUnconfirmed answers a request that a registry has failed, if missing members may have the answer among what was pushed or imported
 // under that registry's name. What a living member has is served as stale. The rest must not be called absent.
 func (c *Claims) openUnconfirmed(ctx context.Context, q peerRequest, said content.Answer, failure error) (content.Answer, error) {
 	mayExist := content.IsUnreachable(failure) || content.IsAbsent(failure) && c != nil && c.protocol.IsPlaced(q.ref)
-	if !mayExist || q.want.HeldOnly || !c.mayHavePushes(q.ref.Registry) || content.CallerOf(ctx) != "" {
+	mayBePushed := c.mayHavePushes(q.ref.Registry) || !q.ref.Mutable() && c.HasPushes(q.ref)
+	if !mayExist || !mayBePushed || q.want.HeldOnly || content.CallerOf(ctx) != "" {
 		return said, failure
 	}
 	blocked := c.protocol.Blocked(q.ref)

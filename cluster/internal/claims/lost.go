@@ -3,6 +3,7 @@ package claims
 import (
 	"slices"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/roster"
 )
 
@@ -24,6 +25,11 @@ func (c *Claims) LostKeepers() []roster.Record {
 		}
 	}
 	return slices.DeleteFunc(lost, func(r roster.Record) bool { return !wasKeeper[r.ID] })
+}
+
+// HasLostKeepers reports whether a repository may have lost images together with all its keepers.
+func (c *Claims) HasLostKeepers(repo content.Ref) bool {
+	return len(c.lostKeepersOf(c.placementOf(repo))) > 0
 }
 
 // lostKeepersOf returns the sets of a repository's present and earlier keepers of which none remains.

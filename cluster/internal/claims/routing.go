@@ -38,6 +38,17 @@ func (c *Claims) keepersOf(repo content.Ref) (names []string) {
 	return names
 }
 
+// Keepers returns the other members that keep a repository and are not missing.
+func (c *Claims) Keepers(repo content.Ref) (members []member) {
+	v := c.o.View()
+	for _, name := range c.keepersOf(repo) {
+		if m, runs := v.Members[name]; runs && name != v.Self {
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
 // Order returns the members that answer for a repository, the one that should do so first: the keepers, then the owners on the ring, and
 // last the members whose disks are full.
 func (c *Claims) Order(repo content.Ref) (names []string) {

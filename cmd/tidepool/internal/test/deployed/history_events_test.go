@@ -77,12 +77,7 @@ func (h *history) publish() bool {
 	}
 	img := h.putIntoRegistry(registry, pick(h.random, sharedRepositories))
 	h.note("%s:%s is published and pulled", img.repo, img.tag)
-	m := h.member(h.random.IntN(h.members))
-	for _, r := range h.reads(img) {
-		if !r.isStrangers {
-			h.observeAt(m, r)
-		}
-	}
+	h.pull(h.member(h.random.IntN(h.members)), img)
 	return true
 }
 

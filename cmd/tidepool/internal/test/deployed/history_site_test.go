@@ -37,6 +37,7 @@ type history struct {
 
 	isSlow         atomic.Bool  // members send each other the header of a blob at once, and its body late
 	isEarlier      atomic.Bool  // see unmarked
+	heldDelay      atomic.Int64 // of responses to requests for stored content only
 	betweenMembers atomic.Int64 // requests for content
 
 	images           []*storedImage
@@ -109,6 +110,9 @@ func (h *history) interfere(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/open" || r.URL.Path == "/v1/resolve" {
 			h.betweenMembers.Add(1)
+		}
+		if r.URL.Query().Has("held") {
+			time.Sleep(time.Duration(h.heldDelay.Load()))
 		}
 		if h.isEarlier.Load() {
 			w = unmarked{w}

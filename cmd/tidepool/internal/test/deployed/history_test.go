@@ -18,7 +18,7 @@ import (
 // Independently of that, a stranger must get nothing secret, and a permitted client every pushed image that has a running keeper.
 func TestClusterKeepsAnsweringAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 41, 42) {
+	for i, seed := range tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i < 3)
 			t.Parallel()
