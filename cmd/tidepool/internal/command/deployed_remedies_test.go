@@ -43,7 +43,7 @@ const troubledImage = "docker.io/library/app:1"
 
 var remedyCases = map[health.Kind]remedyCase{
 	health.CertificateExpired:  {cause: certificateValidFor(-time.Minute), shows: `CA .* kept.*new, expires .* for tidepool.corp, apps.*127.0.0.1`},
-	health.CertificateExpiring: {cause: certificateValidFor(time.Hour), shows: `CA .* kept.*new, expires`},
+	health.CertificateExpiring: {cause: certificateValidFor(10 * time.Minute), shows: `CA .* kept.*new, expires`}, // and backdated by an hour
 	health.DiskFailed:          {cause: breakDisk(0), shows: `ERROR +disk.*read-only file system`},
 	health.ClusterDegraded:     {members: 2, cause: breakDisk(1), shows: `m1 stores nothing new.*read-only file system`},
 	health.PushesDegraded: {members: 2, isLong: true, shows: `m1 .* 4.0 MiB.*replicas`, cause: func(s *troubledSite) func() {

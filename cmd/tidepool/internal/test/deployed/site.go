@@ -156,7 +156,7 @@ func (s *Site) Add() *Instance {
 		{"on": Hosted + "/**", "newest": 10, "keep": "90d"},
 	}
 	m.Settings.In("admit")["rules"] = []Settings{
-		{"on": []string{Hub + "/new/**", Hosted + "/new/**"}, "age": "3d", "if_none": "refuse", "except": "token:" + Scanner},
+		{"on": Hub + "/new/**", "age": "3d", "if_none": "refuse", "except": "token:" + Scanner},
 	}
 	if s.Members = append(s.Members, m); len(s.Members) > 1 {
 		s.Cluster(s.Members...)

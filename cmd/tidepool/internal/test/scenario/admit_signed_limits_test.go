@@ -18,8 +18,8 @@ func unsignedImage(t *testing.T) (*pool, *origintest.Origin, content.Digest) {
 	return w, o, o.PutImage(repo, "1", origintest.Spec{}).Top.Digest
 }
 
-// attach lists manifests as the referrers of an image, under the tag for registries without the referrers API.
-func attach(o *origintest.Origin, image content.Digest, manifests ...[]byte) {
+// attachLayers lists manifests as the referrers of an image, under the tag for registries without the referrers API.
+func attachLayers(o *origintest.Origin, image content.Digest, manifests ...[]byte) {
 	var list []desc
 	for _, m := range manifests {
 		o.PutManifest(repo, "", imageType, origintest.Bytes(m))
@@ -46,7 +46,7 @@ func TestSearchForASignatureEnds(t *testing.T) {
 				}
 				manifests = append(manifests, manifestOf(desc{"layers": layers, "annotations": desc{"number": fmt.Sprint(m)}}))
 			}
-			attach(o, image, manifests...)
+			attachLayers(o, image, manifests...)
 			w.get(manifestPath("1")).refuses(t, http.StatusForbidden, "UNSUPPORTED")
 			if n := o.Count(origintest.Manifest, origintest.GET); n > 1010 {
 				t.Errorf("the search requested %d manifests, want at most about 1000", n)
@@ -71,7 +71,7 @@ func TestHugeSignaturesAreNotDownloaded(t *testing.T) {
 				layer := desc{"mediaType": signature.TypeBundlePrefix, "digest": huge.Digest(), "size": claimedSize}
 				manifests = append(manifests, manifestOf(desc{"layers": []desc{layer}}))
 			}
-			attach(o, image, manifests...)
+			attachLayers(o, image, manifests...)
 			w.get(manifestPath("1")).refuses(t, http.StatusForbidden, "UNSUPPORTED")
 			w.settled()
 			if got := o.Count(origintest.Blob, origintest.GET); got != want {

@@ -191,6 +191,8 @@ func TestSupportedExtraRequestsAreSentOnce(t *testing.T) {
 	for _, mode := range accessModes {
 		bubble(t, mode, func(t *testing.T) {
 			s := startLayerSharing(t, mode)
+			// The pull must find the background request running. If that is just ending, a second one is harmless.
+			s.corp.When(origintest.HEAD, origintest.Of(s.base.Digest())).Delay(100 * time.Millisecond)
 			s.wantPulls("at first", "api", "web", "api", "web")
 			var got []string
 			for _, r := range s.corp.Requests(origintest.Of(s.base.Digest())) {
