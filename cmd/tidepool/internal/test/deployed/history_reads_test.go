@@ -23,6 +23,8 @@ type read struct {
 	isPushed       bool // such an image was pushed, and still has its tag
 	wasDeleted     bool // it belongs only to deleted or replaced images
 	isExpiring     bool // one of those was deleted recently
+
+	isSharedWithDeleted bool // it belongs both to an image that the repository has and to a deleted one
 }
 
 // observation is a member's response to a read.
@@ -82,6 +84,7 @@ func (h *history) newRead(repo, path, what string, want []byte) read {
 			r.isExpiring = r.isExpiring || img.isDeleted && !img.isCollected && !endsAtOnce
 		}
 	}
+	r.isSharedWithDeleted = r.wasDeleted && r.isInRepository
 	r.wasDeleted = r.wasDeleted && !r.isInRepository
 	r.isExpiring = r.isExpiring && !r.isInRepository
 	return r

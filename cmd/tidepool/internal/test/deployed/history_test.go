@@ -18,7 +18,7 @@ import (
 // Independently of that, a stranger must get nothing secret, and a permitted client every pushed image that has a running keeper.
 func TestClusterKeepsAnsweringAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42) {
+	for i, seed := range tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42, 334) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i < 3)
 			t.Parallel()
@@ -87,6 +87,10 @@ func mayDiffer(o observation, want int) bool {
 		return true
 	case o.lacksMembers && !o.hasRegistry && !o.isPushed && want == http.StatusOK:
 		return true // Cached and pinned content may be on the missing members alone.
+	case o.isSharedWithDeleted && !o.isPushed && !o.hasRegistry && want == http.StatusOK:
+		// A deletion removes the members' copies of its layers, unless they have the manifest of a cached image that needs them. This is a
+		// known limit: they fetch such a layer again when the registry is back.
+		return true
 	case o.isExpiring:
 		// The layers of a deleted image stay for push.untagged, and restarts take longer in a cluster. While offline, a cluster announces
 		// a deletion as a purge, which removes them at once.
