@@ -267,7 +267,7 @@ func (c *registryClient) authorizationFor(ctx context.Context, e *endpoint, who 
 	case who.bearer != "":
 		return authorization{header: "Bearer " + who.bearer, answer: asked, fresh: true}, nil
 	}
-	t, fresh, err := c.token(ctx, e, tokenKey{c.name, asked.realm, asked.service, e.scope(q), who}, refused)
+	t, fresh, err := c.token(ctx, e, tokenKey{c.name, c.realmToAsk(e, asked), asked.service, e.scope(q), who}, refused)
 	return authorization{header: t, answer: asked, fresh: fresh}, err
 }
 

@@ -3,9 +3,22 @@ package upstream
 import (
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
+
+// realmToAsk returns the realm of a challenge. A tidepool names its clients' URL there, but issues tokens at each of its addresses. So a
+// command that has reached it at another address stays there: that URL may not resolve on its host, or still lead to another registry.
+func (c *registryClient) realmToAsk(e *endpoint, asked challenge) string {
+	const tokenPath = "/v2/token"
+	named, err := webURL(asked.realm)
+	isTidepool := err == nil && asked.service == "tidepool" && strings.HasSuffix(named.Path, tokenPath)
+	if !c.shared.NoProxy || !isTidepool || c.trustsRealm(e, originOf(named), credential{username: "any"}) {
+		return asked.realm
+	}
+	return e.base.String() + tokenPath
+}
 
 // realm returns the URL of the token server in e's challenge, if it may be asked.
 func (c *registryClient) realm(e *endpoint, s string, who credential, refusedPass Secret) (*url.URL, error) {

@@ -64,7 +64,7 @@ func ListenerFlags(cmd *cobra.Command, listener func(config.Config) config.Addre
 // ListenerFlagsWith is ListenerFlags for a command that needs the configuration too. load must have the setting admin.
 func ListenerFlagsWith(cmd *cobra.Command, load func() (config.Loaded, error), listener func(config.Config) config.Address) AdminFinder {
 	flag := cmd.Flags().String("server", "", "`URL` of the admin listener (default: $TIDEPOOL_SERVER, or taken from the configuration)")
-	tokenFile := cmd.Flags().String("token-file", "", "`FILE` with a token for the admin API, needed if the server has access.rules (default: "+
+	cmd.Flags().String("token-file", "", "`FILE` with a token for the admin API, needed if the server has access.rules (default: "+
 		"$TIDEPOOL_TOKEN_FILE)")
 	GroupFlags(cmd, ConnectionFlags, "server", "token-file")
 	find := func() (*AdminClient, error) {
@@ -85,10 +85,15 @@ func ListenerFlagsWith(cmd *cobra.Command, load func() (config.Loaded, error), l
 	return sync.OnceValues(func() (*AdminClient, error) {
 		t, err := find()
 		if err == nil {
-			t.Token, err = ReadToken(cmp.Or(*tokenFile, os.Getenv("TIDEPOOL_TOKEN_FILE")))
+			t.Token, err = TokenOf(cmd)
 		}
 		return t, err
 	})
+}
+
+// TokenOf returns the token of a command that has ListenerFlags; "" if it was given none.
+func TokenOf(cmd *cobra.Command) (string, error) {
+	return ReadToken(cmp.Or(cmd.Flag("token-file").Value.String(), os.Getenv("TIDEPOOL_TOKEN_FILE")))
 }
 
 // ReadToken returns the token in a file; "" if there is no file.

@@ -54,7 +54,7 @@ var deployedRows = []commandRow{
 	{line: "doctor registry.corp/db:1", want: `pull registry.corp/db:1: its manifest is denied without credentials`, lacks: `ERROR`},
 	{line: "doctor --request $REQUEST", want: `library/none.*404`, settles: true},
 	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: |the site's password`},
-	{line: "setup podman", want: `curl .*https://tidepool.corp:\d+/setup/podman.*leaves out registry.corp, because`},
+	{line: "setup podman", want: `curl .*https://localhost:\d+/setup/podman.*leaves out registry.corp, because`},
 	{line: "debug --log-level debug", want: `the log level is debug`},
 	{line: "reload", want: `^configuration reloaded\n$`, inCluster: `^(m\d: configuration reloaded\n){3}$`},
 

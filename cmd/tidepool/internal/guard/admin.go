@@ -20,14 +20,17 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
-// AdminOnly returns h for clients that the rules allow to use the admin API. Monitoring needs no rights. Without rules,
-// everybody who reaches the listener may use it.
+// ListenerPath is where commands ask for the address of the client listener.
+const ListenerPath = "/api/v1/listener"
+
+// AdminOnly returns h for clients that the rules allow to use the admin API. Monitoring and ListenerPath need no permission. Without
+// rules, everybody who reaches the listener may use it.
 func AdminOnly(g *access.Guard, h http.Handler) http.Handler {
 	if !g.HasRules() {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if admin.ForMonitoring(r) {
+		if admin.ForMonitoring(r) || r.Method == http.MethodGet && r.URL.Path == ListenerPath {
 			h.ServeHTTP(w, r)
 			return
 		}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -34,7 +33,12 @@ type Flags struct {
 	// Set by AddAdminFlags.
 	findAdmin    cli.AdminFinder
 	isAdminNamed func() bool
-	isFollowed   bool // address is the one that the admin listener has given
+	token        func() (string, error)
+
+	// Set by Locate.
+	isFollowed   bool   // Address is the one that the admin listener has given
+	followedCert string // the certificate file of that server, if it runs on this host
+	isForeign    bool   // the registry is not tidepool, so it must not get the token
 }
 
 // FromUpstreams is the value of --from for contacting the registries directly.
@@ -68,8 +72,8 @@ func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*Client
 	if err != nil {
 		return nil, err
 	}
-	serverCert := ""
-	if files, ok := cfg.Files(); ok && r.Address == "" {
+	serverCert := r.followedCert
+	if files, ok := cfg.Files(); ok && r.Address == "" && (r.caFile == "" || isReadable(files.Cert)) {
 		serverCert = files.Cert // it need not be for 127.0.0.1
 	}
 	token, takesToken := r.tokenFor(base)
@@ -92,7 +96,7 @@ func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*Client
 
 // base returns the URL before the registries' names.
 func (r *Flags) base(cfg config.Loaded) (string, error) {
-	address := cmp.Or(r.Address, server.SchemeOf(cfg.Config)+"://"+server.Reachable(string(cfg.Listen)))
+	address := cmp.Or(r.Address, listenerURL(cfg.Config))
 	base, err := registryURL(address)
 	if err != nil {
 		return "", cli.Misuse(fmt.Errorf("--%s: %q %w", r.Flag, address, err))

@@ -17,7 +17,11 @@ func (r *Flags) Pins(ctx context.Context, cfg config.Loaded) map[string]bool {
 		return all
 	}
 	var doc server.Pins
-	if _, err := cli.LocalAdmin(cfg.Config).Call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
+	local := cli.LocalAdmin(cfg.Config)
+	if t, err := r.Admin(); err == nil && t.URL == local.URL {
+		local = t // with the token
+	}
+	if _, err := local.Call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
 		return all
 	}
 	for _, p := range doc.Pins {

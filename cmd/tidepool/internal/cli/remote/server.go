@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +24,12 @@ import (
 // AddAdminFlags adds the flags for the admin listener of the registry's server. The command must have the setting admin.
 func (r *Flags) AddAdminFlags(cmd *cobra.Command) {
 	r.findAdmin = cli.ListenerFlagsWith(cmd, r.Load, func(cfg config.Config) config.Address { return cfg.Admin })
+	r.token = sync.OnceValues(func() (string, error) { // the file may be a pipe
+		if t, err := r.findAdmin(); err == nil {
+			return t.Token, nil
+		}
+		return cli.TokenOf(cmd) // the registry takes it even if the admin listener is off
+	})
 	r.isAdminNamed = func() bool {
 		return cmd.Flags().Changed("server") || os.Getenv("TIDEPOOL_SERVER") != "" && !cmd.Flags().Changed("admin")
 	}
@@ -36,20 +43,69 @@ func (r *Flags) Admin() (*cli.AdminClient, error) {
 	return r.findAdmin()
 }
 
-// FollowAdmin chooses the registry of the server whose admin listener is named, if no registry is.
-func (r *Flags) FollowAdmin(ctx context.Context, cfg config.Loaded) error {
-	if r.Address != "" || !r.isAdminNamed() {
-		return nil
+// Locate loads the configuration and, unless the user has named a registry, chooses one: that of --server, or else this host's server.
+// $TIDEPOOL_SERVER counts as --server only with needsAdmin, for commands that combine both listeners. It is often set for monitoring a
+// central server, which must not redirect a site's imports and deletions.
+func (r *Flags) Locate(ctx context.Context, needsAdmin bool) (config.Loaded, error) {
+	cfg, err := r.Load()
+	if err != nil {
+		return cfg, err
 	}
-	t, err := r.findAdmin()
-	if err != nil || t.URL == "http://"+server.Reachable(string(cfg.Admin)) {
-		return err
+	if r.Address != "" {
+		r.isForeign = r.isOtherProduct(ctx, cfg)
+		return cfg, nil
+	}
+	if r.cmd.Flags().Changed("server") || needsAdmin && r.isAdminNamed() {
+		t, err := r.findAdmin()
+		if err != nil {
+			return cfg, err
+		}
+		if t.URL != cli.LocalAdmin(cfg.Config).URL {
+			return cfg, r.follow(ctx, t)
+		}
+	}
+	local := FindLocal(ctx, cfg)
+	if local.Mismatch != nil {
+		advice := fmt.Errorf("%w: specify tidepool's address with --listen ADDR, or any registry with --%s URL", local.Mismatch, r.Flag)
+		if local.IsExpected {
+			return cfg, advice
+		}
+		r.isForeign = true
+		cli.Warn(r.cmd, []string{advice.Error()})
+	}
+	return local.Loaded, nil
+}
+
+// isOtherProduct reports whether a named registry that would get the token, for being on the admin listener's host, is not tidepool.
+func (r *Flags) isOtherProduct(ctx context.Context, cfg config.Loaded) bool {
+	base, err := r.base(cfg)
+	if err != nil || r.Address == FromUpstreams {
+		return false
+	}
+	token, _ := r.tokenFor(base)
+	root, _, _ := strings.Cut(base+"/", "/v2/")
+	return token != "" && identify(ctx, root).status == http.StatusNotFound // a proxy in front of tidepool may deny the request
+}
+
+// follow chooses the registry of the server with an admin listener: its client listener if it runs on this host, or else its clients' URL.
+func (r *Flags) follow(ctx context.Context, t *cli.AdminClient) (err error) {
+	r.isFollowed = true
+	actual, isHere := listeningHere(ctx, config.Loaded{}, askListener(ctx, t))
+	cert := actual.Door.TLSCert
+	if isHere && (cert == "" || isReadable(cert)) {
+		r.Address = listenerURL(actual.Config)
+		r.followedCert = cert
+		return nil
 	}
 	if r.Address, err = ClientURL(ctx, t); err != nil {
 		return fmt.Errorf("%w; or specify its registry with --%s URL", err, r.Flag)
 	}
-	r.isFollowed = true
 	return nil
+}
+
+func isReadable(file string) bool {
+	_, err := os.ReadFile(file)
+	return err == nil
 }
 
 // ClientURL asks a server for the address that its clients use.
@@ -71,21 +127,25 @@ func ClientURL(ctx context.Context, t *cli.AdminClient) (string, error) {
 // tokenFor returns the token of --token-file, and whether the registry at base takes that token too: it belongs to the server with that
 // admin listener, and docker login has stored nothing for it, which may have more permissions.
 func (r *Flags) tokenFor(base string) (token string, takesToken bool) {
-	if r.findAdmin == nil {
+	if r.findAdmin == nil || r.isForeign {
 		return "", false
 	}
-	t, err := r.Admin()
-	if err != nil {
-		return "", false
+	registry, _ := url.Parse(base) // it has been checked
+	if r.Address != "" && !r.isFollowed {
+		t, err := r.Admin()
+		if err != nil {
+			return "", false
+		}
+		if listener, _ := url.Parse(t.URL); registry.Hostname() != listener.Hostname() {
+			return "", false
+		}
 	}
-	registry, _ := url.Parse(base) // both have been checked
-	listener, _ := url.Parse(t.URL)
-	isSameServer := r.Address == "" || r.isFollowed || registry.Hostname() == listener.Hostname()
 	logins, _ := os.ReadFile(r.logins()) // there may be none
-	if !isSameServer || bytes.Contains(logins, []byte(registry.Host)) {
+	token, err := r.token()
+	if err != nil || bytes.Contains(logins, []byte(registry.Host)) {
 		return "", false
 	}
-	return t.Token, true
+	return token, true
 }
 
 // SplitCached separates the images of repositories that the server only caches from the others.

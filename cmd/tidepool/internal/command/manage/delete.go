@@ -37,10 +37,7 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		if err != nil {
 			return cli.Misuse(err)
 		}
-		cfg, err := registry.Load()
-		if err == nil && cmd.Flags().Changed("server") {
-			err = registry.FollowAdmin(cmd.Context(), cfg)
-		}
+		cfg, err := registry.Locate(cmd.Context(), false)
 		if err != nil {
 			return err
 		}

@@ -48,10 +48,7 @@ access to the admin API.`,
 	sbom := cmd.Flags().Bool("sbom", false, "print the image's SBOM")
 	platform := cmd.Flags().String("platform", "linux/"+runtime.GOARCH, "`OS/ARCH` of the SBOM")
 	cmd.RunE = cli.WithShortDigests(registry.Admin, func(cmd *cobra.Command, args []string) error {
-		cfg, err := registry.Load()
-		if err == nil {
-			err = registry.FollowAdmin(cmd.Context(), cfg)
-		}
+		cfg, err := registry.Locate(cmd.Context(), true)
 		if err != nil {
 			return err
 		}

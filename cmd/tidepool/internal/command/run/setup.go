@@ -134,6 +134,9 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 		cli.Warn(cmd, t.installedTableWarnings())
 		return checkClient(cmd, a.root, t.client)
 	}
+	if t.address == "" {
+		t.load = withRunningServer(cmd, t.load)
+	}
 	to, warnings, err := t.server(cmd.Context())
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
@@ -29,6 +30,19 @@ type setupTarget struct {
 	registries, hosted   []string
 	anyUpstream, anySaid bool
 	fallback, noFallback bool
+}
+
+// withRunningServer loads the configuration, and returns a replacement for load whose result has the running server's addresses.
+func withRunningServer(cmd *cobra.Command, load func() (config.Loaded, error)) func() (config.Loaded, error) {
+	cfg, err := load()
+	if err == nil {
+		local := remote.FindLocal(cmd.Context(), cfg)
+		cfg = local.Loaded
+		if local.Mismatch != nil && cfg.Door.URL.Host == "" {
+			cli.Warn(cmd, []string{local.Mismatch.Error() + ": specify tidepool's address with --address HOST:PORT"})
+		}
+	}
+	return func() (config.Loaded, error) { return cfg, err }
 }
 
 // server returns the server, by the flags or else by this machine's configuration.

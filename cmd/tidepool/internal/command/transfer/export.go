@@ -132,9 +132,11 @@ func (x *exporting) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return cli.Misuse(err)
 	}
-	cfg, err := x.registry.Load()
-	if err == nil && cmd.Flags().Changed("server") {
-		err = x.registry.FollowAdmin(cmd.Context(), cfg)
+	var cfg config.Loaded
+	if x.backup && !cmd.Flags().Changed("server") { // it uses only the admin listener
+		cfg, err = x.registry.Load()
+	} else {
+		cfg, err = x.registry.Locate(cmd.Context(), x.pushed) // the list and the content of --pushed must come from the same server
 	}
 	if err != nil {
 		return err

@@ -46,9 +46,6 @@ func (x *exporting) checkBackup(cmd *cobra.Command, images []string) error {
 
 // everythingPushed returns the request for --pushed.
 func (x *exporting) everythingPushed(cmd *cobra.Command, cfg config.Loaded) (r bundle.Request, err error) {
-	if err := x.registry.FollowAdmin(cmd.Context(), cfg); err != nil { // the list and the content must come from the same server
-		return r, err
-	}
 	t, err := x.registry.Admin()
 	if err != nil {
 		return r, err

@@ -22,13 +22,8 @@ import (
 
 // open reads the configuration and the files, and opens the registry.
 func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
-	if x.cfg, err = x.registry.Load(); err != nil {
+	if x.cfg, err = x.registry.Locate(cmd.Context(), x.decisions); err != nil {
 		return err
-	}
-	if cmd.Flags().Changed("server") || x.decisions {
-		if err := x.registry.FollowAdmin(cmd.Context(), x.cfg); err != nil {
-			return err
-		}
 	}
 	x.names.Registry = strings.Trim(x.names.Registry, "/")
 	if x.registry.Address == "" && x.cfg.Hosted(x.cfg.DefaultUpstream) {

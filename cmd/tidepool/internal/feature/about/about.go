@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/guard"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -32,6 +33,7 @@ const adminPath = "/api/v1/about"
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Handle("GET "+adminPath, feature.Merged(s.Host, feature.AllMembers, func(*http.Request) (About, error) { return s.about(l), nil }, mergeAbout))
+	r.Handle("GET "+guard.ListenerPath, admin.Answered(0, func(req *http.Request) (Listener, error) { return s.listener(req, l), nil }))
 	r.Admin.Setup = func() any { return setupLines(l.Config, s.aboutCluster(s.Ends, l).Imported) }
 	r.Handle("GET /api/v1/session", admin.Answered(0, func(req *http.Request) (session, error) { return s.session(req, l), nil }))
 	r.Handle("GET /api/v1/setup/clients", admin.Answered(http.StatusBadRequest, func(req *http.Request) (clientConfigs, error) {

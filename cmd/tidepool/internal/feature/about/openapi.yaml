@@ -8,6 +8,14 @@ paths:
         "200":
           description: Every authenticated client may request this.
           content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+  /api/v1/listener:
+    get:
+      operationId: listener
+      summary: Where the client listener really is, for commands on the server's host
+      responses:
+        "200":
+          description: This needs no authentication. Requests from other hosts get only the ID.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Listener"}}}
   /api/v1/setup/clients:
     get:
       operationId: clientConfigurations
@@ -33,6 +41,15 @@ components:
         version: {type: string}
         url: {type: string, description: Of the client listener. It has no host if that is the host of the admin listener.}
         sample_data: {type: boolean, description: The server was started by `tidepool demo --serve`.}
+    Listener:
+      type: object
+      additionalProperties: false
+      required: [schema, ids]
+      properties:
+        schema: {$ref: "#/components/schemas/Schema"}
+        ids: {type: array, items: {type: string}, description: This server's ID.}
+        listen: {type: string, description: "The address that the listener is bound to, regardless of `access.url`."}
+        tls_cert: {type: string, description: "The path of its certificate, if it has TLS."}
     ClientConfigurations:
       type: object
       additionalProperties: false

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -76,7 +77,7 @@ func NewSite(l *Launcher, members int) *Site {
 	s.Private.Private()
 	s.writeAccounts()
 	var err error
-	s.Certificate, err = localca.Issue(filepath.Join(l.Dir, "tls"), []string{Name, HostedName, VirtualName, "127.0.0.1"}, false)
+	s.Certificate, err = localca.Issue(filepath.Join(l.Dir, "tls"), []string{Name, HostedName, VirtualName, "localhost", "127.0.0.1"}, false)
 	l.Must(err)
 	for range members {
 		s.Add()
@@ -128,8 +129,12 @@ func (s *Site) writeAccounts() {
 func (s *Site) Add() *Instance {
 	number := len(s.Members) + 1
 	m := s.NewInstance(number)
+	url := "https://" + Name
+	if s.Network == nil { // Doctor resolves it. It still differs from the listener's address.
+		url = "https://" + strings.Replace(m.Settings["listen"].(string), "127.0.0.1", "localhost", 1)
+	}
 	m.Settings["access"] = Settings{
-		"tls_cert": s.Certificate.Server.Cert, "tls_key": s.Certificate.Server.Key, "forward_proxy": true,
+		"tls_cert": s.Certificate.Server.Cert, "tls_key": s.Certificate.Server.Key, "forward_proxy": true, "url": url,
 		"htpasswd": s.users, "groups": s.groups, "tokens": s.tokens, "audit": filepath.Join(s.Dir, fmt.Sprint("audit", number)),
 		"rules": []Settings{
 			{"who": "token:" + Operator, "may": []string{"pull", "push", "delete", "admin"}},

@@ -140,7 +140,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		w.pulls("latest", img)
 		w.pulls("latest", img)
 		d := describedBy(t, w)
-		for _, path := range []string{"/livez", "/readyz", "/healthz", "/healthz?verbose", "/metrics", "/api/openapi.yaml",
+		for _, path := range []string{"/livez", "/readyz", "/healthz", "/healthz?verbose", "/metrics", "/api/openapi.yaml", "/api/v1/listener",
 			"/api/v1/status/buildinfo", "/api/v1/status", "/api/v1/saved", "/api/v1/inventory", "/api/v1/offline"} {
 			d.check(t, "GET", path, "")
 		}
