@@ -291,15 +291,16 @@ func TestManualSiteFromThePackage(t *testing.T) {
 	long(t)
 	withEach(t, []installer{deb}, func(m *machine) {
 		steps := manualSection(m.T, "air-gap.md", "A site without the installer")
-		blocks := steps.exactly(3, "sh")
+		blocks := steps.exactly(2, "sh")
+		signed := manualSection(m.T, "air-gap.md", "Export a signed bundle").exactly(2, "sh")
 		m.installNew()
 		m.push()
-		m.run("mkdir -p /media/usb && echo apps.corp/team/app:1 >images.txt\n" + blocks[0])
+		m.run("mkdir -p /media/usb && echo apps.corp/team/app:1 >images.txt\n" + signed[0] + "\n" + signed[1])
 		m.run("dpkg --purge tidepool")
 
 		m.installNew()
-		m.run(strings.Replace(blocks[1], "tidepool serve &", steps.command("systemctl"), 1))
-		m.run(blocks[2])
+		m.run(strings.Replace(blocks[0], "tidepool serve &", steps.command("systemctl"), 1))
+		m.run(blocks[1])
 		m.servesFrom(m.run("sed -n 's/^data: //p' " + configFile))
 	})
 }

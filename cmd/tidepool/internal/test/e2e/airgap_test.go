@@ -143,10 +143,9 @@ func TestAirGapManual(t *testing.T) {
 	steps := []string{"set -e", "trap 'kill $(jobs -p) || true' EXIT",
 		online, first[0], "unset TIDEPOOL_CONFIG", first[1], ready, first[2], fmt.Sprintf(pull, "docker.io/library/alpine:3"), "kill $!; wait",
 		online, "tidepool serve &", ready}
-	for n, block := range airGapCommands(t, "A site without the installer", 3) {
-		if n == 1 { // the way to the site
-			steps = append(steps, "kill $!; wait; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
-		}
+	signed := airGapCommands(t, "Export a signed bundle", 3)
+	steps = append(steps, signed[0], signed[1], "kill $!; wait; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
+	for _, block := range airGapCommands(t, "A site without the installer", 2) {
 		steps = append(steps, block)
 		if strings.Contains(block, "tidepool serve") {
 			steps = append(steps, ready)
@@ -154,7 +153,7 @@ func TestAirGapManual(t *testing.T) {
 	}
 	steps = append(steps, fmt.Sprintf(pull, "docker.io/library/alpine:3"), fmt.Sprintf(pull, "ghcr.io/org/app:1.4.2"))
 	script := strings.Join(steps, "\n")
-	for _, place := range []string{"/media/usb", "/etc/tidepool", "/srv/tidepool"} {
+	for _, place := range []string{"/media/usb", "/etc/tidepool", "/var/lib/tidepool"} {
 		must(t, os.MkdirAll(dir+place, 0o700))
 		script = strings.ReplaceAll(script, place, dir+place)
 	}

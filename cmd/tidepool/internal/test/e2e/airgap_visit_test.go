@@ -24,23 +24,13 @@ import (
 // months. Only one side runs at a time, so nothing but the medium connects them. Then two disks come in the wrong order.
 func TestAirGapVisits(t *testing.T) {
 	testenv.Extended(t)
-	text, err := os.ReadFile("../../../../../docs/air-gap.md") // here, so that the test runs again when the page has changed
-	must(t, err)
-	_, section, _ := strings.Cut(string(text), "\n## The monthly visit\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	var blocks []string
-	for _, block := range strings.Split(section, "```sh\n")[1:] {
-		block, _, _ = strings.Cut(block, "```")
-		blocks = append(blocks, block)
-	}
-	if len(blocks) != 4 {
-		t.Fatalf("the page has %d blocks of commands, not a key, an export, an import and the next export", len(blocks))
-	}
+	export := airGapCommands(t, "Export a signed bundle", 3)[1]
+	blocks := airGapCommands(t, "The monthly visit", 3)
 	if !testenv.InNetwork(t, "docker-registry", "openssl", "bash") {
 		return
 	}
 	v := newVisits(t, 4)
-	export, visit, next := blocks[1], blocks[2], blocks[3]
+	visit, next := blocks[1], blocks[2]
 
 	v.run(v.site, blocks[0])
 	v.online("app:1\n", export)
