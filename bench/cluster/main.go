@@ -5,7 +5,7 @@
 //	go run ./bench/cluster -short                     # fewer members and pulls, under 40 seconds
 //	go run ./bench/cluster -trace FILE                # with a trace of requests, a path a line, zstd or plain
 //	go run ./bench/cluster -trace FILE -earlier BINARY  # also on full disks, beside an earlier release
-//	go run ./bench/cluster -write bench/CLUSTER.md
+//	go run ./bench/cluster -write FILE                # also write the table to a file
 //
 // Two subcommands have flags of their own, which -h lists:
 //
