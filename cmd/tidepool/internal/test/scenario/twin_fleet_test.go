@@ -51,7 +51,6 @@ type fleet struct {
 const (
 	fleetTTL    = 10 * time.Second
 	firstSecret = "the first secret of this test\n"
-	maxFleet    = 5
 
 	winningRepo     = "moving/winner" // in repositories with this prefix, a push wins over the registry's image
 	offlineRegistry = "quay.io"       // has only what is pushed under its name, as at an air-gapped site
