@@ -1,8 +1,14 @@
 package proxy
 
-import "strings"
+import (
+	"cmp"
+	"strings"
 
-// Names maps the names in requests to upstream registries.
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Names maps the names in requests to upstream registries. Unless Any is set, Hosts["*"] stands in for all registries that are not
+// configured.
 type Names struct {
 	Upstreams map[string]Upstream // by configured name in lower case: "docker.io", "registry.corp:5000", "all"
 	Default   string              // upstream for names without a host; "": such names are refused
@@ -29,6 +35,9 @@ type place struct {
 	byHost string // the upstream that the request's host maps to; "": none
 	outer  string // the path component before /v2/; "": none
 	name   string // the path between /v2/ and the verb
+
+	// isResolved is set for another member's request. Its registry is the one that stores the content, so nothing stands in for it.
+	isResolved bool
 }
 
 // resolve returns the registry and the repository that a request names. The registry comes from the ns parameter, then
@@ -41,7 +50,7 @@ func (n *Names) resolve(p place) (registry, repo string, err error) {
 	case err != nil:
 		return "", "", err
 	case registry == "":
-		registry, repo, err = n.byPath(p.name)
+		registry, repo, err = n.byPath(p)
 	default:
 		repo = n.trimRegistry(registry, p.name)
 	}
@@ -50,14 +59,15 @@ func (n *Names) resolve(p place) (registry, repo string, err error) {
 
 // outside returns the registry that a request names outside of the repository's name; "": none.
 func (n *Names) outside(p place) (string, error) {
-	outer, err := n.byOuter(p.outer)
+	outer, err := n.byOuter(p)
 	switch {
 	case err != nil:
 		return "", err
 	case p.ns.given && p.ns.text == "":
 		return "", refuse(nameInvalid, "the parameter ns is empty: name a registry, as in ns=docker.io, or leave it out")
 	case p.ns.given:
-		return n.named(strings.ToLower(p.ns.text))
+		ns := strings.ToLower(p.ns.text)
+		return n.named(cmp.Or(n.standIn(p, ns), ns))
 	case p.byHost != "":
 		return n.named(p.byHost)
 	}
@@ -66,7 +76,7 @@ func (n *Names) outside(p place) (string, error) {
 
 // Image parses an image name without tag and digest, by the same rules as docker.
 func (n *Names) Image(name string) (registry, repo string, err error) {
-	registry, repo, err = n.byPath(name)
+	registry, repo, err = n.byPath(place{name: name})
 	if err != nil {
 		return "", "", err
 	}
@@ -76,29 +86,43 @@ func (n *Names) Image(name string) (registry, repo string, err error) {
 
 // byPath splits an image name by docker's rules. The first component is the registry if there is a second one, and if
 // it looks like a host or is the name of an upstream with Prefix. Otherwise the name belongs to the default upstream.
-func (n *Names) byPath(name string) (registry, repo string, err error) {
-	first, rest, more := strings.Cut(name, "/")
-	switch {
+func (n *Names) byPath(p place) (registry, repo string, err error) {
+	first, rest, more := strings.Cut(p.name, "/")
+	switch standIn := n.standIn(p, first); {
+	case more && looksLikeHost(first) && standIn != "":
+		return standIn, p.name, nil
 	case more && looksLikeHost(first), more && n.Upstreams[first].Prefix:
 		registry, err = n.named(first)
 		return registry, rest, err
 	case n.Default == "":
 		return "", "", refuse(nameUnknown, "%q does not name a registry, and this instance has no default one: "+
-			"put the registry first, as in ghcr.io/org/image, or set default_upstream", name)
+			"put the registry first, as in ghcr.io/org/image, or set default_upstream", p.name)
 	default:
-		return n.Default, name, nil
+		return n.Default, p.name, nil
 	}
 }
 
-// byOuter returns the upstream that the path component before /v2/ names.
-func (n *Names) byOuter(outer string) (string, error) {
-	if _, ok := n.configured(outer); outer != "" && !ok && !looksLikeHost(outer) {
-		return "", errRoute
+// standIn returns the upstream that answers in place of a registry that is not configured, or "".
+func (n *Names) standIn(p place, registry string) string {
+	upstream := n.Hosts["*"]
+	if upstream == "" || n.Any || p.isResolved {
+		return ""
 	}
-	if outer == "" {
+	if _, ok := n.configured(registry); ok || registry == content.ListsRegistry {
+		return ""
+	}
+	return upstream
+}
+
+// byOuter returns the upstream that the path component before /v2/ names.
+func (n *Names) byOuter(p place) (string, error) {
+	if p.outer == "" {
 		return "", nil
 	}
-	return n.named(outer)
+	if _, ok := n.configured(p.outer); !ok && !looksLikeHost(p.outer) {
+		return "", errRoute
+	}
+	return n.named(cmp.Or(n.standIn(p, p.outer), p.outer))
 }
 
 // byHost returns the upstream that the Host header is configured for, or "".

@@ -49,7 +49,7 @@ func (n *Names) read(r *http.Request) (parsedRequest, error) {
 	switch rest {
 	case "":
 		ask.root = true
-		_, err = n.byOuter(ask.outer)
+		_, err = n.byOuter(ask.place)
 	case "_catalog":
 		err = errCatalog
 	default:
@@ -73,6 +73,7 @@ func (n *Names) begin(r *http.Request) (ask parsedRequest, rest string, err erro
 		return ask, "", errRoute
 	}
 	ask.path, ask.byHost, ask.outer = path, n.byRequestHost(r), outer
+	ask.isResolved = fromMember(r)
 	return ask, rest, ask.readParams(r.URL.RawQuery)
 }
 

@@ -290,10 +290,18 @@ func flat(err error) []error {
 // hostName matches a Host header, with or without a port.
 var hostName = regexp.MustCompile(`^[a-z0-9]+([.-]+[a-z0-9]+)*(:[0-9]{1,5})?$`)
 
+// anyHost is the key of hosts whose hosted registry stands in for all registries that are not upstreams. It is not a name of this server.
+const anyHost = "*"
+
 func (l *loader) checkHost(host, meant string) {
 	key := "hosts." + host
-	if !hostName.MatchString(host) {
+	switch {
+	case host != anyHost && !hostName.MatchString(host):
 		l.wrong(key, "expected a host name in lower case, such as ghcr.mirror.corp")
+	case host == anyHost && l.AnyUpstream:
+		l.wrong(key, "this and any_upstream both take the registries that are not under upstreams: remove one of them")
+	case host == anyHost && l.known(meant) && !l.Hosted(meant):
+		l.wrong(key, "expected an upstream with type: hosted, which %q is not", meant)
 	}
 	if !l.known(meant) {
 		l.wrong(key, "the upstream %q is not configured", meant)

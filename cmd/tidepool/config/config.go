@@ -43,7 +43,7 @@ type Config struct {
 	Upstreams       map[string]*Upstream `yaml:"upstreams" doc:"registries to pull from, under the names that clients use"`
 	Uplink          Uplink               `yaml:"uplink"`
 	Networks        Networks             `yaml:"networks" doc:"names for client networks; tidepool report shows the total for each"`
-	Hosts           map[string]string    `yaml:"hosts" doc:"host names of this server, and the upstream that each maps to"`
+	Hosts           map[string]string    `yaml:"hosts" doc:"this server's host names and their upstreams; * takes all other registries"`
 	Aliases         []Alias              `yaml:"aliases" doc:"alternative names for repositories; the first match applies"`
 	Tags            []TagRule            `yaml:"tags" doc:"TTL rules for tags; the first match applies"`
 	Warm            []WarmRule           `yaml:"warm" doc:"images to prefetch"`

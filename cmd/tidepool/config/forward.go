@@ -18,6 +18,7 @@ func (c Config) Forward() map[string]string {
 	if all == nil {
 		all = map[string]string{}
 	}
+	delete(all, anyHost)
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(c.Upstreams)), c.Aliased()) {
 		all[strings.TrimSuffix(name, ":443")] = name
 	}

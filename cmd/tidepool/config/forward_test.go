@@ -2,6 +2,8 @@ package config_test
 
 import (
 	"maps"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -11,7 +13,7 @@ import (
 func TestForward(t *testing.T) {
 	const file = `
 well_known: false
-hosts: {hub.mirror.corp: docker.io, "local.corp:8443": r.corp}
+hosts: {hub.mirror.corp: docker.io, "local.corp:8443": r.corp, "*": apps}
 aliases: [{from: "k8s.gcr.io/**", to: "r.corp/**"}]
 upstreams:
   docker.io: {}
@@ -19,6 +21,7 @@ upstreams:
   taken.corp: {endpoints: ["https://r.corp"]}
   port.corp:5000: {endpoints: ["https://shared.corp"]}
   other.corp: {endpoints: ["https://shared.corp/", "https://paths.corp/other"]}
+  apps: {type: hosted}
   own: {endpoints: ["https://own.corp"]}
   all: {type: virtual, of: [r.corp, docker.io]}
 `
@@ -26,7 +29,7 @@ upstreams:
 		"docker.io": "docker.io", "index.docker.io": "docker.io", "registry-1.docker.io": "docker.io", "hub.mirror.corp": "docker.io",
 		"r.corp": "r.corp", "one.corp": "r.corp", "two.corp:8443": "r.corp", "three.corp": "r.corp", "four.corp:5000": "r.corp",
 		"local.corp:8443": "r.corp", "k8s.gcr.io": "k8s.gcr.io", "taken.corp": "taken.corp", "port.corp:5000": "port.corp:5000",
-		"other.corp": "other.corp", "own": "own", "own.corp": "own", "all": "all",
+		"other.corp": "other.corp", "own": "own", "own.corp": "own", "all": "all", "apps": "apps",
 	}
 	for on, want := range map[string]map[string]string{"access: {forward_proxy: true}\n": want, "": nil} {
 		l, err := load(t, on+file, config.Inputs{})
@@ -35,6 +38,22 @@ upstreams:
 		}
 		if got := l.Forward(); !maps.Equal(got, want) || (got == nil) != (want == nil) {
 			t.Errorf("%q: %v", on, got)
+		}
+		if names := slices.Concat(l.Guard().Hosts, l.ClientNames()); slices.Contains(names, "*") {
+			t.Errorf("%q: want * to be the name of neither this server nor a registry, got %q", on, names)
+		}
+	}
+}
+
+func TestOnlyAHostedRegistryStandsInForOthers(t *testing.T) {
+	for text, want := range map[string]string{
+		`hosts: {"*": docker.io}`:   "type: hosted",
+		`hosts: {"*": nobody.corp}`: "is not configured",
+		"hosts: {'*': apps.corp}\nupstreams: {apps.corp: {type: hosted}}\nany_upstream: true": "remove one of them",
+		"hosts: {'*.corp': apps.corp}\nupstreams: {apps.corp: {type: hosted}}":                "expected a host name",
+	} {
+		if _, err := load(t, text, config.Inputs{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}
 }

@@ -23,6 +23,7 @@ func (c Config) Guard() access.GuardOptions {
 	d := c.Door
 	o := access.GuardOptions{Users: d.Htpasswd, Groups: d.Groups, Tokens: d.Tokens, Open: d.Open, Loopback: !c.Listen.Public()}
 	o.Hosts = slices.Concat([]string{"localhost"}, slices.Collect(maps.Keys(c.Hosts)), slices.Collect(maps.Keys(c.Forward())))
+	o.Hosts = slices.DeleteFunc(o.Hosts, func(host string) bool { return host == anyHost })
 	o.Distinct = hostname.Ambiguous(slices.Collect(maps.Keys(c.Upstreams)))
 	if d.URL.Host != "" {
 		o.URL = d.URL.String()

@@ -107,7 +107,8 @@ func (r router) route(ctx context.Context, text string) ([]content.Ref, error) {
 		_, places, err = r.find(upstream + "/" + strings.TrimPrefix(path, upstream+"/"))
 		return places, err
 	}
-	if registry, _, _ := r.names.Image(host + "/any"); r.isUpstream(registry) {
+	// The hosted registry of hosts: {"*": NAME} takes any host, but as a part of the repository.
+	if registry, repo, _ := r.names.Image(host + "/any"); r.isUpstream(registry) && repo != host+"/any" {
 		return places, err
 	}
 	_, inner, innerErr := r.find(path)

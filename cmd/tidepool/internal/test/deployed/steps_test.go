@@ -20,6 +20,9 @@ import (
 
 const anonymous = "anonymous"
 
+// unlisted is a registry that is no upstream, so that Hosted stands in for it.
+const unlisted = "cgr.dev"
+
 // identities have an address each.
 var identities = map[string]string{
 	anonymous: "10.0.0.1", Developer: "10.0.0.2", Guest: "10.0.0.3", CI: "10.0.0.4", Scanner: "10.0.0.5", Operator: "10.0.0.6",
@@ -32,6 +35,7 @@ const (
 	release     = Hosted + "/releases/app"
 	payroll     = Hosted + "/payroll/db"
 	newHosted   = Hosted + "/new/app"
+	nested      = Hosted + "/" + unlisted + "/app-WHO"
 	namesake    = Hub + "/team/app"
 	uncached    = Hub + "/acme/uncached-WHO"
 	quarantined = Hub + "/new/tool-WHO"
@@ -40,7 +44,7 @@ const (
 )
 
 var repositories = sync.OnceValue(func() (all []string) {
-	for _, repo := range []string{app, scratch, release, payroll, newHosted, namesake, uncached, quarantined, database, base} {
+	for _, repo := range []string{app, scratch, release, payroll, newHosted, nested, namesake, uncached, quarantined, database, base} {
 		for who := range identities {
 			all = append(all, strings.ReplaceAll(repo, "WHO", who))
 		}
@@ -119,6 +123,7 @@ func spellings(registry, repo string) (plain, misleading []spelling) {
 	switch registry {
 	case Hosted:
 		plain = append(append(plain, virtual...), byPrefix(Renamed, repo), spelling{host: HostedName, base: "/v2/" + repo})
+		plain = append(plain, standInSpellings(repo)...)
 	case Hub:
 		plain = slices.Concat(plain, virtual, virtual, []spelling{{host: Name, base: "/v2/" + repo}})
 	case Private:
@@ -133,6 +138,19 @@ func spellings(registry, repo string) (plain, misleading []spelling) {
 	}
 }
 
+// standInSpellings returns the names that lead to a repository of Hosted only because of hosts: {"*": Hosted}.
+func standInSpellings(repo string) []spelling {
+	names := []spelling{
+		{host: Name, base: "/v2/" + repo, query: "ns=" + unlisted},
+		{host: Name, base: "/" + unlisted + "/v2/" + repo},
+		{host: Hub, base: "/v2/" + repo, query: "ns=" + unlisted, isProxied: true},
+	}
+	if strings.HasPrefix(repo, unlisted+"/") {
+		names = append(names, spelling{host: Name, base: "/v2/" + repo})
+	}
+	return names
+}
+
 // operation is what a client does with some repositories.
 type operation struct {
 	title   string
@@ -142,7 +160,7 @@ type operation struct {
 }
 
 var operations = []operation{
-	{"pull", []string{app, payroll, newHosted, namesake, uncached, quarantined, database, base}, false, func(c *client) { c.pull() }},
+	{"pull", []string{app, payroll, newHosted, nested, namesake, uncached, quarantined, database, base}, false, func(c *client) { c.pull() }},
 	{"read conditionally", []string{app, namesake}, false, func(c *client) {
 		top, layer := imageOf(c.repo).Top.Digest.String(), layerOf(c.repo).Digest.String()
 		c.send(http.MethodGet, "/manifests/1", "", nil, "If-None-Match", `"`+top+`"`)
@@ -174,7 +192,7 @@ var operations = []operation{
 			c.send(http.MethodGet, layer, "", nil)
 		}
 	}},
-	{"push", []string{scratch, release, payroll, database}, true, func(c *client) { c.push(imageOf("pushed by "+c.who), "1-"+c.who) }},
+	{"push", []string{scratch, nested, release, payroll, database}, true, func(c *client) { c.push(imageOf("pushed by "+c.who), "1-"+c.who) }},
 	{"move a tag", []string{scratch, release}, true, func(c *client) {
 		img := imageOf("moved by " + c.who)
 		c.putManifest(img, "2", "") // its layers are missing
@@ -201,7 +219,7 @@ var operations = []operation{
 			}
 		}
 	}},
-	{"delete", []string{scratch, release}, true, func(c *client) {
+	{"delete", []string{scratch, nested, release}, true, func(c *client) {
 		c.send(http.MethodDelete, "/manifests/3", "", nil, "Tidepool-Copy", "NOW")
 		c.send(http.MethodDelete, "/manifests/2", "", nil)
 	}},

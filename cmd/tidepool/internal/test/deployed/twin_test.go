@@ -71,6 +71,7 @@ func newWorld(t *testing.T, members int) *world {
 	w := &world{Site: NewSite(NewLauncher(t, NewNetwork(t)), members), transports: map[route]*http.Transport{}, auditRead: map[*Instance]int{}}
 	for _, m := range w.Members { // The rule must have no effect on hosted images. A Site omits them, because they cause a warning.
 		m.Settings.In("admit")["rules"].([]Settings)[0]["on"] = []string{Hub + "/new/**", Hosted + "/new/**"}
+		m.Settings.In("hosts")["*"] = Hosted
 	}
 	w.Start(w.Members...)
 	w.fill()
