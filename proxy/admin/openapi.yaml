@@ -632,6 +632,7 @@ components:
         url: {type: string, description: The URL of the client listener. The host is omitted if it is the same as the admin listener's.}
         imported: {type: array, items: {type: string}, description: Registries that are not configured and have imported images.}
         hosted: {type: array, items: {type: string}, description: Registries that this server hosts.}
+        stand_in: {type: string, description: The hosted registry that answers for all registries that are not upstreams.}
     Days:
       type: object
       additionalProperties: false

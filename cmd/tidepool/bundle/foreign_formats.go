@@ -285,9 +285,12 @@ var (
 	registryLink = regexp.MustCompile(`(?:^|/)docker/registry/v2/repositories/(.+)/_manifests/(?:tags/([^/]+)/(current|index/.+)|revisions/.+)/link$`)
 )
 
-// readRegistry reads the storage of the distribution registry, which oc-mirror's archives have too.
+// readRegistry reads the storage of the distribution registry, which oc-mirror's archives have too. A takeover keeps whatever the
+// registry still serves by digest, because deployments may have pinned it.
 func (a *Foreign) readRegistry(f *files, n *naming) error {
 	n.used = true // for the registry alone
+	isTakeover := n.isTakeover()
+	n.isExact = isTakeover
 	a.take(f, func(name string) string {
 		if m := registryBlob.FindStringSubmatch(name); m != nil {
 			return m[1] + ":" + m[2]
@@ -301,11 +304,10 @@ func (a *Foreign) readRegistry(f *files, n *naming) error {
 		if m == nil {
 			continue
 		}
-		repo, tag := m[1], m[2]
-		if first, _, _ := strings.Cut(repo, "/"); !strings.ContainsAny(first, ".:") && n.Base != "" {
-			repo = strings.TrimSuffix(n.Base, "/") + "/" + repo // the registry that they came from
+		if m[3] != "" && m[3] != "current" && isTakeover { // a tag's history
+			continue
 		}
-		repo = dockerName(repo)
+		repo, tag := n.storedRepository(m[1]), m[2]
 		d, _ := content.ParseDigest(strings.TrimSpace(string(f.read(name))))
 		if m[3] == "current" {
 			tags[repo+":"+tag] = d
@@ -325,10 +327,16 @@ func (a *Foreign) readRegistry(f *files, n *naming) error {
 			a.claim(name, a.describe(d))
 		}
 	}
-	orphans := a.partsOfDeleted(revisions)
+	var orphans map[content.Digest]bool
+	if !isTakeover {
+		orphans = a.partsOfDeleted(revisions)
+	}
 	for name, d := range revisions {
+		repo, _, _ := strings.Cut(name, "@")
+		subject := a.fields(d).Subject
+		_, hasSubject := revisions[repo+"@"+subject.Digest.String()]
 		switch {
-		case !a.fields(d).Subject.IsZero():
+		case !subject.IsZero() && (hasSubject || !isTakeover): // it is imported with its subject
 			a.name("", a.describe(d))
 		case !covered[name] && !orphans[d] && a.objects[d] != nil: // it was pushed by its digest, or its tag was deleted
 			a.claim(name, a.describe(d))

@@ -171,7 +171,7 @@ func TestEveryManifestIsAccountedFor(t *testing.T) {
 			for seed := range uint64(8) {
 				keepsManifests := name != "docker save"
 				images := randomImages(rand.New(rand.NewPCG(seed, 0)), format.roles, keepsManifests)
-				a := openTree(t, format.write(images))
+				a := openTree(t, format.write(images), bundle.Names{})
 				held, leftOut := map[string]bool{}, map[string]string{}
 				imported := map[content.Digest]bool{}
 				for _, i := range a.Held() {
@@ -203,7 +203,37 @@ func TestEveryManifestIsAccountedFor(t *testing.T) {
 	}
 }
 
-func openTree(t *testing.T, f tree) *bundle.Foreign {
+func TestTakeoverKeepsEveryNameAndDigest(t *testing.T) {
+	for seed := range uint64(16) {
+		images := randomImages(rand.New(rand.NewPCG(seed, 1)), []role{tagged, byDigest, referrer, stray}, true)
+		gone := origintest.Build(origintest.Spec{Seed: seed}).Top.Descriptor
+		images = append(images, archived{Image: origintest.Build(origintest.Spec{Seed: 99, Subject: &gone}), role: referrer})
+		f := storageOf(images)
+		for _, standIn := range []string{"apps.corp", "apps", "localhost"} {
+			served := map[content.Digest]bool{}
+			for _, i := range openTree(t, f, bundle.Names{Base: standIn, StandIn: standIn}).Held() {
+				if !strings.HasPrefix(i.Name, standIn+"/"+archivedRepo) {
+					t.Errorf("seed %d: got %s, want it below %s with its whole name", seed, i.Name, standIn)
+				}
+				for _, m := range i.Manifests {
+					served[m.Digest] = true
+				}
+			}
+			for name, link := range f {
+				if d, _ := content.ParseDigest(string(link)); strings.Contains(name, "/revisions/") && !served[d] {
+					t.Errorf("seed %d: want %s imported, because the registry serves it", seed, d)
+				}
+			}
+		}
+		for _, i := range openTree(t, f, bundle.Names{Base: "old.corp", Own: "old.corp", StandIn: "apps.corp"}).Held() {
+			if !strings.HasPrefix(i.Name, archivedRepo) {
+				t.Errorf("seed %d: got %s, want no takeover by another hosted registry", seed, i.Name)
+			}
+		}
+	}
+}
+
+func openTree(t *testing.T, f tree, names bundle.Names) *bundle.Foreign {
 	t.Helper()
 	var items []item
 	for _, name := range slices.Sorted(maps.Keys(f)) {
@@ -211,7 +241,7 @@ func openTree(t *testing.T, f tree) *bundle.Foreign {
 	}
 	file := filepath.Join(t.TempDir(), "archive.tar")
 	must(t, os.WriteFile(file, pack(t, items), 0o600))
-	a, err := bundle.OpenForeign(t.Context(), file, bundle.Names{})
+	a, err := bundle.OpenForeign(t.Context(), file, names)
 	must(t, err)
 	t.Cleanup(func() { _ = a.Close() })
 	return a

@@ -19,12 +19,14 @@ type Names struct {
 	Base     string // the repository, with or without a tag, of images without one; or another name for a single image
 	Registry string // the registry of all images, in place of their own
 	Own      string // the registry of images that were made here (localhost/app); empty: Registry must be set for them
+	StandIn  string // the hosted registry that answers for all others; a registry's directory that Base puts there keeps every name and digest
 }
 
 // naming gives images of other tools complete names.
 type naming struct {
 	Names
 	used    bool // an image has its name from Base
+	isExact bool // the names are complete, and docker's rules do not apply to them
 	unnamed []string
 	local   []string // images whose registry is this machine
 }
@@ -45,6 +47,9 @@ func (n *naming) err() error {
 
 // complete returns the complete name for what an archive says: a name as docker writes it, only a tag, or nothing.
 func (n *naming) complete(text string) string {
+	if n.isExact {
+		return text
+	}
 	if strings.ContainsAny(text, "/:@") {
 		return n.place(dockerName(text))
 	}
@@ -61,6 +66,22 @@ func (n *naming) complete(text string) string {
 		return ""
 	}
 	return base + ":" + tag
+}
+
+// isTakeover reports whether the clients of the registry that is being imported will come to this server instead.
+func (n *naming) isTakeover() bool {
+	return n.StandIn != "" && n.StandIn == strings.TrimSuffix(n.Base, "/") && n.Registry == ""
+}
+
+// storedRepository returns the complete name of a repository in a registry's directory, which does not record the registry itself.
+func (n *naming) storedRepository(repo string) string {
+	if n.isTakeover() {
+		return n.StandIn + "/" + repo
+	}
+	if first, _, _ := strings.Cut(repo, "/"); !strings.ContainsAny(first, ".:") && n.Base != "" {
+		repo = strings.TrimSuffix(n.Base, "/") + "/" + repo
+	}
+	return dockerName(repo)
 }
 
 // innerRegistry matches a part of a repository's name that is a registry. A dot is not enough: users are named john.doe.

@@ -29,6 +29,10 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.registry.Address == "" && x.cfg.Hosted(x.cfg.DefaultUpstream) {
 		x.names.Own = x.cfg.DefaultUpstream
 	}
+	about := x.registry.About(cmd.Context(), x.cfg, "")
+	x.servers = about.IDs
+	x.keepsOrder = about.Restores
+	x.names.StandIn = about.StandIn
 	cmd.SetContext(scratch.WithFallbacks(cmd.Context(), scratchDirs(x.cfg, files)...))
 	if err = x.openArchives(cmd, files); err != nil {
 		return err
@@ -36,12 +40,10 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	if x.registries, err = registriesOf(x.archives); err != nil {
 		return err
 	}
+	x.warnStandIn(cmd)
 	if err = x.findBackups(); err != nil {
 		return err
 	}
-	about := x.registry.About(cmd.Context(), x.cfg, "")
-	x.servers = about.IDs
-	x.keepsOrder = about.Restores
 	if x.lists, err = x.readLists(cmd.Context()); err != nil {
 		return fmt.Errorf("%w; nothing was imported", err)
 	}
@@ -156,6 +158,20 @@ func (x *importing) warnRegistry(cmd *cobra.Command) {
 	if x.registry.Address == "" && !x.cfg.Offline && len(own) > 0 && slices.ContainsFunc(x.archives, isForeign) &&
 		slices.ContainsFunc(x.registries, takesNone) {
 		cli.Warn(cmd, []string{"--registry " + own[0] + " imports all images into this server's hosted registry, whichever registry their names refer to"})
+	}
+}
+
+// warnStandIn says which images change their names because the server's hosted registry stands in for theirs.
+func (x *importing) warnStandIn(cmd *cobra.Command) {
+	standIn := x.names.StandIn
+	if standIn == "" {
+		return
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(x.registries))) {
+		if name != standIn && strings.HasPrefix(x.registry.About(cmd.Context(), x.cfg, name+"/any/image").Name, standIn+"/"+name+"/") {
+			cli.Warn(cmd, []string{cli.Printable(fmt.Sprintf("%s is not an upstream of this server, so its images go to %s/%[1]s/…; "+
+				"to take over a registry's directory, pass --name %[2]s", name, standIn))})
+		}
 	}
 }
 

@@ -52,6 +52,7 @@ type About struct {
 	Imported []string `json:"imported,omitempty"` // registries that are not configured and have imported images
 	Hosted   []string `json:"hosted,omitempty"`   // registries that this server hosts
 	Restores bool     `json:"restores,omitempty"` // all members can restore the push order of a backup
+	StandIn  string   `json:"stand_in,omitempty"` // the hosted registry that answers for all registries that are not upstreams
 
 	Name      string `json:"name,omitempty"`       // the registry and the repository that ?name= stands for here
 	NameError string `json:"name_error,omitempty"` // why it stands for none
@@ -63,6 +64,7 @@ const AboutPath = "/v2/_tidepool/about"
 
 func (s *service) about(l *feature.Live) About {
 	doc := About{Schema: feature.Schema, IDs: s.IDs(), URL: s.clientsURL(l), Hosted: l.Config.HostedNames(), Restores: true}
+	doc.StandIn = l.Config.Hosts["*"]
 	doc.Imported = slices.DeleteFunc(s.Store.PushedRegistries(), func(name string) bool {
 		return name == content.ListsRegistry || l.Config.Upstreams[name] != nil
 	})
@@ -108,6 +110,7 @@ func (s *service) withAbout(l *feature.Live, next http.Handler) http.Handler {
 			all := s.aboutCluster(req.Context(), l)
 			doc.IDs = all.IDs
 			doc.Restores = all.Restores
+			doc.StandIn = all.StandIn
 		} else if registry, repo, err := s.imageName(req, l, name); err != nil {
 			doc.NameError = err.Error()
 		} else {
