@@ -55,7 +55,7 @@ func (d *document) restrict(r restrictions, actions ...string) {
 		d.Access.Rules = append([]rule{localAdmin}, r.networks...)
 	case slices.Contains(actions, "delete"):
 		d.Access.Open = true
-	case d.Bucket != nil && !d.Bucket.Cached: // a hosted registry, where the defaults would let local clients push and delete
+	case d.Hosts[anyHost] != "", d.Bucket != nil && !d.Bucket.Cached: // the defaults would let local clients push and delete
 		d.Access.Rules = []rule{{Who: "anyone", May: actions}, localAdmin}
 	}
 }

@@ -13,27 +13,26 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/textfile"
 )
 
 // Convert reads a configuration of distribution, nginx or podman and returns the same as tidepool's, with comments for what has no
-// counterpart. file is its name; dir is where relative names in it begin.
+// counterpart. file is its name. The /proc/PID/environ of distribution may precede its configuration.
 func Convert(file string, text []byte) ([]byte, error) {
-	text, err := textfile.Decode(text)
+	env, text, err := cutEnvironment(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	d := document{settings: settings{Hosts: map[string]string{}, Upstreams: map[string]*registry{}}}
 	switch what := string(text); {
-	case registriesSetting.MatchString(what) || filepath.Ext(file) == ".toml":
+	case env == nil && (registriesSetting.MatchString(what) || filepath.Ext(file) == ".toml"):
 		d.from = "registries.conf"
 		err = d.registriesConf(what)
-	case strings.Contains(what, "proxy_pass"):
+	case env == nil && strings.Contains(what, "proxy_pass"):
 		d.from = "nginx"
 		err = d.nginx(what)
 	default:
 		d.from = "distribution"
-		err = d.distribution(text)
+		err = d.distribution(text, env)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
@@ -50,7 +49,8 @@ const adminPort = 5001
 
 // freePort returns the first port, starting at the given one, that no other listener has.
 func (d *document) freePort(port int) int {
-	for slices.ContainsFunc([]string{d.Listen, d.Metrics, oldAddress}, func(a string) bool { return strings.HasSuffix(a, fmt.Sprint(":", port)) }) {
+	taken := append([]string{d.Listen, d.Metrics, oldAddress}, d.occupied...)
+	for slices.ContainsFunc(taken, func(a string) bool { return strings.HasSuffix(a, fmt.Sprint(":", port)) }) {
 		port++
 	}
 	return port
@@ -62,6 +62,7 @@ type document struct {
 	from     string
 	notes    []string // what has no counterpart, or needs a hand
 	unneeded []string // settings that tidepool does without
+	occupied []string // addresses at which the other program listens while both run
 }
 
 // settings are those of tidepool's that others have too, in the order of the manual.
@@ -111,14 +112,20 @@ func (d *document) write(file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.WriteString(strings.Replace(string(text), "well_known: false",
-		"well_known: false # other registries are rejected, as before; without this line docker.io, ghcr.io, quay.io and more are served", 1))
+	isTakeover := d.Hosts[anyHost] != ""
+	wellKnown := "other registries are rejected, as before; without this line docker.io, ghcr.io, quay.io and more are served"
+	if isTakeover {
+		wellKnown = "without this line, requests for docker.io, ghcr.io, quay.io and more go to those registries instead"
+	}
+	out.WriteString(strings.Replace(string(text), "well_known: false", "well_known: false # "+wellKnown, 1))
 	if name := d.DefaultUpstream; d.WellKnown != nil && d.Upstreams["docker.io"] == nil && d.Upstreams[name].Type == "" {
 		d.note("containerd and podman request images by their registry's name, which must be %s here: if that is a mirror of Docker Hub, call it "+
 			"docker.io under upstreams and default_upstream, with endpoints: [%s]", name,
 			cmp.Or(strings.Join(d.Upstreams[name].Endpoints, ", "), "https://"+name))
 	}
-	out.WriteString("\n# A tag is cached for 5 minutes. To revalidate it on every pull, add: tags: [{match: \"**\", fresh: never}]\n")
+	if !isTakeover {
+		out.WriteString("\n# A tag is cached for 5 minutes. To revalidate it on every pull, add: tags: [{match: \"**\", fresh: never}]\n")
+	}
 	if len(d.notes) > 0 {
 		out.WriteString("\n# Manual steps, and settings without an equivalent:\n")
 	}

@@ -59,6 +59,21 @@ auth:
   htpasswd: {realm: corp, path: /etc/registry/users}
 `
 
+// stock is the file in distribution 3's image, after an environment.
+const stock = "PATH=/bin\x00DB_PASSWORD=hunter2\x00REGISTRY_PASSWORD={hunter2\x00NOTE=proxy_pass \xff\x00" + `version: 0.1
+storage: {delete: {enabled: true}, filesystem: {rootdirectory: /var/lib/registry}}
+http: {addr: ":5000", debug: {addr: ":5001"}}
+`
+
+// nginxServers returns a configuration with a server for each "PORT NAME REGISTRY".
+func nginxServers(servers ...string) (text string) {
+	for _, server := range servers {
+		f := strings.Fields(server)
+		text += fmt.Sprintf("server { listen %s; server_name %s; location / { proxy_pass https://%s; } }\n", f[0], f[1], f[2])
+	}
+	return text
+}
+
 const nginx = `
 user nginx;
 http {
@@ -131,6 +146,29 @@ func TestConvert(t *testing.T) {
 			map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, []string{"add hosts:"}},
 		{"debug.yml", "proxy: {remoteurl: https://r.corp}\nhttp: {debug: {addr: ':5001'}}",
 			map[string]string{"metrics": ":5001", "admin": "127.0.0.1:5003"}, []string{"the web UI are at 127.0.0.1:5003"}},
+		{"a directory", stock, map[string]string{
+			"listen": "127.0.0.1:5050", "admin": "127.0.0.1:5003", "metrics": "off", "default_upstream": "registry.local", "well_known": "false",
+			"hosts.*": "registry.local", "upstreams.registry.local.type": "hosted",
+		}, []string{"--name registry.local", "distribution's address: :5000"}},
+		{"variables", "REGISTRY_HTTP_HOST=https://Registry.corp:8443\x00REGISTRY_HTTP_SECRET=hunter2\x00REGISTRY_HTTP_TLS={key: /k, certificate: /c}\x00" +
+			"REGISTRY_STORAGE_FILESYSTEM_MAXTHREADS=50\x00" + stock,
+			map[string]string{"hosts.*": "registry.local", "access.url": "", "access.tls_key": "/k"},
+			[]string{"access.url to https://Registry.corp:8443", "it is the way back", "no setting for: storage.filesystem.maxthreads"}},
+		{"read-only", "REGISTRY_STORAGE_MAINTENANCE_READONLY={enabled: true}\x00" + stock, nil, []string{"for the import, put"}},
+		{"tokens", "REGISTRY_AUTH_TOKEN_REALM=https://auth.corp\x00" + stock, nil, []string{"for the import, put"}},
+		{"a mirror by variables", "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io\x00REGISTRY_PROXY_USERNAME=acme\x00" +
+			"REGISTRY_PROXY_PASSWORD=hunter2\x00" + stock, map[string]string{
+			"listen": "127.0.0.1:5050", "default_upstream": "docker.io", "hosts.*": "", "upstreams.docker.io.credentials[0].username": "acme",
+		}, nil},
+		{"a bucket by variables", "REGISTRY_STORAGE=s3\x00REGISTRY_STORAGE_S3_BUCKET=images\x00REGISTRY_STORAGE_S3_REGION=us-east-1\x00" + stock,
+			map[string]string{"default_upstream": "both.registry.local", "bucket.url": "s3://images/tidepool", "access.open": ""}, nil},
+		{"ports", nginxServers("5000 m.corp docker.io", "5001 m.corp ghcr.io", "5002 m.corp quay.io"),
+			map[string]string{"listen": ":5000", "default_upstream": "docker.io", "hosts.m.corp": ""},
+			[]string{"port 5001 served ghcr.io", "port 5002 served quay.io"}},
+		{"ports without a name", nginxServers("5000 _ docker.io", "5001 _ ghcr.io", "5002 m.corp quay.io"),
+			map[string]string{"hosts.m.corp": ""}, []string{"port 5001 served ghcr.io", "port 5002 served quay.io"}},
+		{"ports and names", nginxServers("5000 m.corp docker.io", "5001 b.corp quay.io", "5000 b.corp ghcr.io", "5002 c.corp gcr.io"),
+			map[string]string{"hosts.b.corp": "ghcr.io", "hosts.c.corp": "gcr.io"}, []string{"port 5001 served quay.io"}},
 		{"path.conf", "server { location /v2/ { proxy_pass https://r.corp/repository/docker/v2/; } }",
 			map[string]string{"upstreams.r.corp.endpoints[0]": "https://r.corp/repository/docker"}, nil},
 		{"paths.conf", "server { location /v2/a/ { proxy_pass https://r.corp/a/v2/; } location / { proxy_pass https://r.corp; } }", nil,
@@ -160,7 +198,8 @@ func TestConvert(t *testing.T) {
 			"registries = ['docker.io']", map[string]string{"default_upstream": "a.corp", "access.rules[0].on[0]": "docker.io/**"}, []string{"b.corp is insecure"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, text := range []string{c.text, "\ufeff" + strings.ReplaceAll(c.text, "\n", "\r\n")} {
+			fileStart := strings.LastIndexByte(c.text, 0) + 1
+			for _, text := range []string{c.text, c.text[:fileStart] + "\ufeff" + strings.ReplaceAll(c.text[fileStart:], "\n", "\r\n")} {
 				out, err := convert.Convert(c.name, []byte(text))
 				if err != nil {
 					t.Fatal(err)
@@ -217,16 +256,25 @@ func TestConvertRefuses(t *testing.T) {
 		"server { location / { proxy_pass https://ghcr.io;":       "",
 		"server { location / { proxy_pass \"https://ghcr.io; } }": "",
 		"\xff\xfe\x00": "",
+
+		"version: 0.1\nstorage: {filesystem: {rootdirectory: /r}}":      "docker exec registry",
+		"REGISTRY_PROXY_REMOTEURL=https://r.corp\x00":                   "does not follow",
+		"Welcome\nREGISTRY_AUTH=silly\x00" + stock:                      "mixed with other text",
+		"\ufeffREGISTRY_AUTH=silly\x00" + stock:                         "mixed with other text",
+		"REGISTRY_HTTP_SECRET=*hunter2\x00" + stock:                     "REGISTRY_HTTP_SECRET is not valid YAML",
+		"REGISTRY_PROXY_REMOTEURL=https://a:hunter2@r corp\x00" + stock: "is not the URL of a registry",
+		"REGISTRY_STORAGE=inmemory\x00" + stock:                         "no proxy.remoteurl",
 	} {
-		if out, err := convert.Convert("file", []byte(text)); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v, %s", text, err, out)
+		out, err := convert.Convert("file", []byte(text))
+		if err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got %v, %s; want an error with %q, and without the password", text, err, out, says)
 		}
 	}
 }
 
 // FuzzConvert looks for text that becomes no configuration, or one with faults in its form.
 func FuzzConvert(f *testing.F) {
-	for _, text := range []string{distribution, nginx, registries, "proxy: {remoteurl: \"http://a:1/\\n- x\"}"} {
+	for _, text := range []string{distribution, stock, nginx, registries, "proxy: {remoteurl: \"http://a:1/\\n- x\"}"} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

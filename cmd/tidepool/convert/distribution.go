@@ -11,20 +11,24 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// distribution reads the configuration of distribution (docker's registry) as a proxy, or as a registry whose images are in a bucket.
-func (d *document) distribution(text []byte) error {
-	var root yaml.Node
-	if err := yaml.Unmarshal(text, &root); err != nil {
+// distribution reads the configuration of distribution (docker's registry) as a proxy, or with its own images in a bucket or a
+// directory. env is nil if the input has no environment.
+func (d *document) distribution(text []byte, env environment) error {
+	s := values{}
+	if err := s.parse("", text); err != nil {
 		return err
 	}
-	s := values{}
-	if len(root.Content) > 0 {
-		s.read("", root.Content[0])
+	if err := env.override(s); err != nil {
+		return err
 	}
 	remote, inBucket := s.take("proxy.remoteurl"), d.storage(s)
-	if remote == "" && !inBucket {
-		return errors.New("this is not the configuration of a caching proxy: " +
-			"neither distribution's (it has no proxy.remoteurl), nor nginx's (no proxy_pass), nor a registries.conf")
+	inDirectory := remote == "" && !inBucket
+	switch {
+	case inDirectory && !s.hasDirectory():
+		return errors.New("this is neither distribution's configuration (it has no proxy.remoteurl, storage.filesystem.rootdirectory or " +
+			"storage.s3), nor nginx's (no proxy_pass), nor a registries.conf")
+	case inDirectory && env == nil: // the stock file has no auth, so the result would be public
+		return errIncomplete("distribution's environment variables are missing, and they may restrict access")
 	}
 	d.Listen = ":5000"
 	for from, to := range map[string]*string{
@@ -39,7 +43,7 @@ func (d *document) distribution(text []byte) error {
 		}
 		name, err := d.upstream(remote)
 		if err != nil {
-			return fmt.Errorf("proxy.remoteurl: %w", err)
+			return errors.New("proxy.remoteurl is not the URL of a registry") // err quotes it, and it may have a password
 		}
 		d.DefaultUpstream, d.WellKnown = name, new(false)
 		if user := s.take("proxy.username"); user != "" {
@@ -54,10 +58,20 @@ func (d *document) distribution(text []byte) error {
 	}
 	actions := []string{"pull"}
 	if remote == "" {
-		d.hosted(d.Access.URL)
+		if inBucket {
+			d.hosted(d.Access.URL)
+		} else {
+			d.takeOverDirectory(s)
+		}
 		actions = d.hostedActions(s)
 	}
 	d.restrict(d.distributionRestrictions(s), actions...)
+	if inDirectory {
+		d.noteImportRule()
+	}
+	if env != nil {
+		d.listenBeside()
+	}
 	if v := s.take("log.level"); slices.Contains([]string{"debug", "info", "warn", "error"}, v) {
 		d.Log.Level = v
 	}
@@ -66,6 +80,21 @@ func (d *document) distribution(text []byte) error {
 	}
 	d.rest(s)
 	return nil
+}
+
+// trialAddress is where tidepool listens until it takes over distribution's address.
+const trialAddress = "127.0.0.1:5050"
+
+// listenBeside leaves distribution its addresses. They may be those of a container that is published only to a reverse proxy, which the
+// same ports on the host would bypass.
+func (d *document) listenBeside() {
+	d.occupied = []string{d.Listen, d.Metrics}
+	d.note("when you switch, set listen to distribution's address: %s, or for a container, exactly where that port is published", d.Listen)
+	if d.Metrics != "" {
+		d.note("http.debug.addr: after the switch, set metrics to the address that Prometheus scrapes")
+	}
+	d.Listen = trialAddress
+	d.Metrics = ""
 }
 
 // distributionRestrictions takes the settings that decide which clients are served.
@@ -149,6 +178,16 @@ func (d *document) rest(s values) {
 
 // values are the values of a YAML document by their paths, as http.tls.key.
 type values map[string]string
+
+// parse reads a YAML document as the value of a path.
+func (s values) parse(path string, text []byte) error {
+	var root yaml.Node
+	err := yaml.Unmarshal(text, &root)
+	if err == nil && len(root.Content) > 0 {
+		s.read(path, root.Content[0])
+	}
+	return err
+}
 
 func (s values) read(path string, n *yaml.Node) {
 	switch n.Kind {

@@ -28,14 +28,8 @@ func (d *document) nginx(text string) (err error) {
 			"tidepool config import -")
 	}
 	d.DefaultUpstream, d.WellKnown = n.cached[0].upstream, new(false)
-	for _, s := range n.cached[1:] {
-		for _, name := range s.names {
-			if strings.Contains(name, ".") && !strings.ContainsAny(name, "*~") {
-				d.Hosts[name] = s.upstream
-			}
-		}
-	}
 	n.listen()
+	n.hosts()
 	n.files()
 	d.restrict(n.restrictions(all, text), "pull")
 	if d.Access.Htpasswd != "" {
@@ -189,6 +183,72 @@ func (n *nginxConf) listen() {
 		}
 	}
 	n.d.Listen = strings.Replace(address, "*:", ":", 1)
+}
+
+// hosts maps the names of the later servers to their upstreams. tidepool has only the first server's port, so a name keeps the registry
+// that it has there, and a server that nginx tells apart only by its port gets a note.
+func (n *nginxConf) hosts() {
+	first, port := n.cached[0], listenPort(n.d.Listen)
+	taken := map[string]string{}
+	for _, name := range first.hostNames() {
+		taken[strings.ToLower(name)] = first.upstream
+	}
+	for _, isAtPort := range []bool{true, false} {
+		for _, s := range n.cached[1:] {
+			if slices.Contains(s.ports(), port) != isAtPort {
+				continue
+			}
+			names := s.hostNames()
+			isLost := names == nil && s.upstream != first.upstream
+			for _, name := range names {
+				owner := taken[strings.ToLower(name)]
+				if owner == "" && !isAtPort && first.hostNames() == nil { // the first server's clients may use any name
+					owner = first.upstream
+				}
+				if owner != "" && owner != s.upstream {
+					isLost = true
+					continue
+				}
+				taken[strings.ToLower(name)] = s.upstream
+				n.d.Hosts[name] = s.upstream
+			}
+			if isLost && !isAtPort {
+				n.d.note("port %s served %s, but tidepool has only port %s: point those clients at it with tidepool setup, or give %[2]s a name "+
+					"of its own under hosts", strings.Join(s.ports(), " and "), s.upstream, port)
+			}
+		}
+	}
+}
+
+// hostNames returns the names of a server that can be keys of hosts.
+func (s nginxServer) hostNames() (names []string) {
+	for _, name := range s.names {
+		if strings.Contains(name, ".") && !strings.ContainsAny(name, "*~") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (s nginxServer) ports() (ports []string) {
+	for _, x := range s.all {
+		if args := Arguments(x); x.GetName() == "listen" && len(args) > 0 {
+			ports = append(ports, listenPort(args[0]))
+		}
+	}
+	if ports == nil {
+		return []string{"80"}
+	}
+	return slices.Compact(ports)
+}
+
+// listenPort returns the port in an argument of listen.
+func listenPort(address string) string {
+	port := address[strings.LastIndexByte(address, ':')+1:]
+	if _, err := strconv.Atoi(port); err != nil {
+		return "80"
+	}
+	return port
 }
 
 // files takes the files of certificates, the disk's size and the login.

@@ -99,10 +99,12 @@ func (d *document) storage(s values) bool {
 // oldAddress is where distribution listens while its images are copied.
 const oldAddress = "127.0.0.1:5002"
 
+// unnamedRegistry is the name of a hosted registry that has no other.
+const unnamedRegistry = "registry.local"
+
 // hosted makes a registry of tidepool's own for a configuration without an upstream.
 func (d *document) hosted(host string) {
-	const unnamed = "registry.local"
-	name := unnamed
+	name := unnamedRegistry
 	if u, err := url.Parse(host); err == nil {
 		name = cmp.Or(strings.ToLower(u.Hostname()), name)
 	}
@@ -115,7 +117,7 @@ func (d *document) hosted(host string) {
 		"its auth, http.debug, http.tls and http.host", oldAddress)
 	d.note("new images are pushed under the same names, and stored by tidepool; copy the old ones at any time, as docs/moving.md describes; then "+
 		"replace %s by %s, and remove both it and %s from upstreams", both, name, old)
-	if name == unnamed {
+	if name == unnamedRegistry {
 		d.note("for repositories whose names begin like a host, such as first.last/app, add hosts: {THIS-REGISTRY: %s}", both)
 	} else {
 		d.Hosts[name] = both

@@ -151,12 +151,16 @@ func configShowCmd() *cobra.Command {
 func configImportCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "import FILE",
-		Short: "Convert the configuration of another caching proxy",
-		Long: `Convert the configuration of another caching proxy to tidepool's and print it, with comments for settings that have no equivalent.
-FILE is the configuration of distribution (Docker's registry) in proxy mode, of nginx with proxy_cache, or podman's registries.conf; - is
-stdin. Passwords are not copied.`,
-		Example: "  tidepool config import /etc/docker/registry/config.yml > config.yaml\n  nginx -T | tidepool config import -",
-		Args:    cobra.ExactArgs(1),
+		Short: "Convert the configuration of another registry or caching proxy",
+		Long: `Convert the configuration of another registry or caching proxy to tidepool's and print it, with comments for settings that have no
+equivalent. FILE is the configuration of distribution (Docker's registry), of nginx with proxy_cache, or podman's registries.conf; - is
+stdin. Passwords are not copied.
+
+Put distribution's /proc/PID/environ before its file, because its environment variables override that. A registry that keeps its own images
+in a directory is converted only with both.`,
+		Example: "  docker exec registry cat /proc/1/environ /etc/distribution/config.yml | tidepool config import - > config.yaml\n" +
+			"  nginx -T | tidepool config import -",
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text, err := readInput(args[0], cmd.InOrStdin(), maxImported)
 			if err != nil {

@@ -353,7 +353,7 @@ func TestOldRepositoryWhoseNameLooksLikeAHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	recipe := regexp.MustCompile("default_upstream: both[^`]*").FindString(string(manual))
+	recipe, _, _ := strings.Cut(regexp.MustCompile("default_upstream: both[^`]*").FindString(string(manual)), "access:")
 	bubble(t, "", func(t *testing.T) {
 		old := origintest.New()
 		image := old.PutImage("first.last/app", "1", origintest.Spec{})
