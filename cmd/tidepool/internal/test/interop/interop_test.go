@@ -124,16 +124,20 @@ func setup(t *testing.T, args ...string) *exec.Cmd {
 	return command(t, binary, append([]string{"setup"}, args...)...)
 }
 
-// certificate has the files of a certificate for registry.corp and loopback.
+// certificate has the files of a certificate and its CA.
 type certificate struct {
 	ca, cert, key string
 	transport     *http.Transport // trusts it, and finds registry.corp
 }
 
 func newCertificate(t *testing.T) certificate {
+	return newCertificateFor(t, "registry.corp", "localhost", "127.0.0.1")
+}
+
+func newCertificateFor(t *testing.T, hosts ...string) certificate {
 	ca, err := origintest.NewCA()
 	must(t, err)
-	pair, err := ca.Issue(time.Now().Add(24*time.Hour), "registry.corp", "localhost", "127.0.0.1")
+	pair, err := ca.Issue(time.Now().Add(24*time.Hour), hosts...)
 	must(t, err)
 	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
 	must(t, err)
