@@ -80,6 +80,7 @@ func TestDistributionsRestrictionsSurvive(t *testing.T) {
 		hosted + "}\npolicy: {repository: {classes: [image]}}":                          "anyone may pull" + admin,
 
 		stock: "open",
+		"REGISTRY_STORAGE_DELETE_ENABLED=\"true\"\x00" + stock:                                                           "anyone may pull push" + admin,
 		"REGISTRY_STORAGE_DELETE_ENABLED=false\x00" + stock:                                                              "anyone may pull push" + admin,
 		"REGISTRY_STORAGE=filesystem\x00" + stock:                                                                        "anyone may pull push" + admin,
 		"REGISTRY_STORAGE=filesystem\x00REGISTRY_STORAGE_DELETE_ENABLED=on\x00" + stock:                                  "open",

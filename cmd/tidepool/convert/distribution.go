@@ -210,6 +210,9 @@ func (s values) read(path string, n *yaml.Node) {
 		if n.Tag == "!!null" {
 			s[path] = ""
 		}
+		if path == "storage.delete.enabled" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 {
+			s[path] = "false" // distribution takes only a boolean, and Compose passes the quotes of NAME="true" on
+		}
 	}
 }
 

@@ -68,7 +68,7 @@ func (env environment) override(s values) error {
 			return strings.HasPrefix(key+".", path+".") || strings.HasPrefix(path, key+".")
 		})
 		if s.parse(path, []byte(env[name])) != nil {
-			return fmt.Errorf("the value of %s is not valid YAML, so distribution would not start with it", name)
+			return fmt.Errorf("the value of %s is not valid YAML: correct it, or remove the variable", name)
 		}
 	}
 	return nil
