@@ -329,3 +329,27 @@ func TestLogLineOfNonsense(t *testing.T) {
 		t.Errorf("%q", path)
 	}
 }
+
+// recording is a store that has nothing, and remembers the last repository that it was asked for.
+type recording struct {
+	failing
+	asked *string
+}
+
+func (r recording) Stat(ctx context.Context, ref cache.Ref) (cache.Found, error) {
+	*r.asked = ref.Registry + "/" + ref.Repo
+	return r.failing.Stat(ctx, ref)
+}
+
+// Images that were imported before "*" was set keep their registry, and members name it when they maintain their replicas.
+func TestNothingStandsInForTheRegistryThatAMemberNames(t *testing.T) {
+	var asked string
+	h := &proxy.Handler{Store: recording{failing{content.ErrNotFound}, &asked}, Names: proxy.Names{
+		Upstreams: map[string]proxy.Upstream{"apps.test": {}}, Hosts: map[string]string{"*": "apps.test"}, Imported: true,
+	}}
+	for want, handler := range map[string]http.Handler{"apps.test/quay.io/app": h, "quay.io/app": proxy.FromMembers(h)} {
+		if ask(t, handler, http.MethodHead, "/v2/quay.io/app/manifests/1?ns=quay.io"); asked != want {
+			t.Errorf("the store was asked for %q, want %q", asked, want)
+		}
+	}
+}

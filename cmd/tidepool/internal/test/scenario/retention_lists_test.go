@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,11 +24,14 @@ push: {untagged: 10m, rules: [{on: apps.test/**, newest: 1}]}
 
 func TestRetentionKeepsListedImagesUnderAnyName(t *testing.T) {
 	testenv.Slow(t)
-	for _, more := range []string{"", "any_upstream: true"} {
-		bubble(t, more, func(t *testing.T) {
+	for name, file := range map[string]string{
+		"": keepsNewest, "any_upstream": keepsNewest + "any_upstream: true",
+		"a stand-in": strings.Replace(keepsNewest, "hosts: {", "hosts: {'*': apps.test, ", 1),
+	} {
+		bubble(t, name, func(t *testing.T) {
 			o := origintest.New()
 			o.PutImage(repo, "1", origintest.Spec{})
-			w := inBubble(t, o, plan{file: keepsNewest + more})
+			w := inBubble(t, o, plan{file: file})
 			names := []string{"127.0.0.1:5000/team/app:0@", "balancer.example/team/app:1", "apps.example/team/app:2",
 				"balancer.example/apps.test/team/app:3", "renamed.example/other@"}
 			var images [][]byte
