@@ -19,7 +19,7 @@ type Names struct {
 	Base     string // the repository, with or without a tag, of images without one; or another name for a single image
 	Registry string // the registry of all images, in place of their own
 	Own      string // the registry of images that were made here (localhost/app); empty: Registry must be set for them
-	StandIn  string // the hosted registry that answers for all others; a registry's directory that Base puts there keeps every name and digest
+	StandIn  string // the hosted registry that answers for all others; a registry's directory keeps every name and digest there
 }
 
 // naming gives images of other tools complete names.

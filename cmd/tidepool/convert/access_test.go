@@ -56,6 +56,8 @@ func TestDistributionsRestrictionsSurvive(t *testing.T) {
 		htpasswd = "auth: {htpasswd: {path: /users}}\n"
 		hosted   = "storage: {s3: {bucket: images, region: eu-west-1}"
 		admin    = "; network:127.0.0.1 may admin"
+
+		stockWithTLS = "REGISTRY_HTTP_TLS_KEY=/k\x00REGISTRY_HTTP_TLS_CERTIFICATE=/c\x00" + stock
 	)
 	for text, want := range map[string]string{
 		proxy:                         "",
@@ -80,16 +82,17 @@ func TestDistributionsRestrictionsSurvive(t *testing.T) {
 		hosted + "}\npolicy: {repository: {classes: [image]}}":                          "anyone may pull" + admin,
 
 		stock: "open",
-		"REGISTRY_STORAGE_DELETE_ENABLED=\"true\"\x00" + stock:                                                           "anyone may pull push" + admin,
-		"REGISTRY_STORAGE_DELETE_ENABLED=false\x00" + stock:                                                              "anyone may pull push" + admin,
-		"REGISTRY_STORAGE=filesystem\x00" + stock:                                                                        "anyone may pull push" + admin,
-		"REGISTRY_STORAGE=filesystem\x00REGISTRY_STORAGE_DELETE_ENABLED=on\x00" + stock:                                  "open",
-		"REGISTRY_AUTH_HTPASSWD_PATH=/users\x00REGISTRY_AUTH=htpasswd\x00" + stock:                                       users + " push delete",
-		"REGISTRY_auth=none\x00" + stock + htpasswd:                                                                      users + " push delete",
-		"REGISTRY_AUTH=none\x00" + stock + htpasswd:                                                                      "open",
-		"REGISTRY_AUTH=\ntoken:\n  realm: r\x00" + stock + htpasswd:                                                      nobody,
-		"REGISTRY_AUTH=htpasswd\x00" + stock:                                                                             nobody,
-		"REGISTRY_HTTP_TLS_CLIENTCAS= - /ca\x00REGISTRY_HTTP_TLS_KEY=/k\x00REGISTRY_HTTP_TLS_CERTIFICATE=/c\x00" + stock: "certificate:** may pull push delete" + admin,
+		"REGISTRY_STORAGE_DELETE_ENABLED=\"true\"\x00" + stock:                          "anyone may pull push" + admin,
+		"REGISTRY_STORAGE_DELETE_ENABLED=false\x00" + stock:                             "anyone may pull push" + admin,
+		"REGISTRY_STORAGE=filesystem\x00" + stock:                                       "anyone may pull push" + admin,
+		"REGISTRY_STORAGE=filesystem\x00REGISTRY_STORAGE_DELETE_ENABLED=on\x00" + stock: "open",
+		"REGISTRY_AUTH_HTPASSWD_PATH=/users\x00REGISTRY_AUTH=htpasswd\x00" + stock:      users + " push delete",
+		"REGISTRY_auth=none\x00" + stock + htpasswd:                                     users + " push delete",
+		"REGISTRY_AUTH=none\x00" + stock + htpasswd:                                     "open",
+		"REGISTRY_AUTH=\ntoken:\n  realm: r\x00" + stock + htpasswd:                     nobody,
+		"REGISTRY_AUTH=htpasswd\x00" + stock:                                            nobody,
+
+		"REGISTRY_HTTP_TLS_CLIENTCAS= - /ca\x00" + stockWithTLS: "certificate:** may pull push delete" + admin,
 	} {
 		if got := rulesOf(t, "config.yml", text); got != want {
 			t.Errorf("%s\ngot the rules %q, want %q", text, got, want)

@@ -147,20 +147,21 @@ func TestConvert(t *testing.T) {
 		{"debug.yml", "proxy: {remoteurl: https://r.corp}\nhttp: {debug: {addr: ':5001'}}",
 			map[string]string{"metrics": ":5001", "admin": "127.0.0.1:5003"}, []string{"the web UI are at 127.0.0.1:5003"}},
 		{"a directory", stock, map[string]string{
-			"listen": "127.0.0.1:5050", "admin": "127.0.0.1:5003", "metrics": "off", "default_upstream": "registry.local", "well_known": "false",
-			"hosts.*": "registry.local", "upstreams.registry.local.type": "hosted",
+			"listen": "127.0.0.1:5050", "admin": "127.0.0.1:5003", "metrics": "off", "default_upstream": "registry.local",
+			"well_known": "false", "hosts.*": "registry.local", "upstreams.registry.local.type": "hosted",
 		}, []string{"--name registry.local", "distribution's address: :5000"}},
-		{"variables", "REGISTRY_HTTP_HOST=https://Registry.corp:8443\x00REGISTRY_HTTP_SECRET=hunter2\x00REGISTRY_HTTP_TLS={key: /k, certificate: /c}\x00" +
-			"REGISTRY_STORAGE_FILESYSTEM_MAXTHREADS=50\x00" + stock,
+		{"variables", "REGISTRY_HTTP_HOST=https://Registry.corp:8443\x00REGISTRY_HTTP_SECRET=hunter2\x00" +
+			"REGISTRY_HTTP_TLS={key: /k, certificate: /c}\x00REGISTRY_STORAGE_FILESYSTEM_MAXTHREADS=50\x00" + stock,
 			map[string]string{"hosts.*": "registry.local", "access.url": "", "access.tls_key": "/k"},
 			[]string{"access.url to https://Registry.corp:8443", "it is the way back", "no setting for: storage.filesystem.maxthreads"}},
 		{"read-only", "REGISTRY_STORAGE_MAINTENANCE_READONLY={enabled: true}\x00" + stock, nil, []string{"for the import, put"}},
 		{"tokens", "REGISTRY_AUTH_TOKEN_REALM=https://auth.corp\x00" + stock, nil, []string{"for the import, put"}},
 		{"a mirror by variables", "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io\x00REGISTRY_PROXY_USERNAME=acme\x00" +
 			"REGISTRY_PROXY_PASSWORD=hunter2\x00" + stock, map[string]string{
-			"listen": "127.0.0.1:5050", "default_upstream": "docker.io", "hosts.*": "", "upstreams.docker.io.credentials[0].username": "acme",
+			"listen": "127.0.0.1:5050", "default_upstream": "docker.io", "hosts.*": "",
+			"upstreams.docker.io.credentials[0].username": "acme",
 		}, nil},
-		{"a bucket by variables", "REGISTRY_STORAGE=s3\x00REGISTRY_STORAGE_S3_BUCKET=images\x00REGISTRY_STORAGE_S3_REGION=us-east-1\x00" + stock,
+		{"S3 variables", "REGISTRY_STORAGE=s3\x00REGISTRY_STORAGE_S3_BUCKET=images\x00REGISTRY_STORAGE_S3_REGION=us-east-1\x00" + stock,
 			map[string]string{"default_upstream": "both.registry.local", "bucket.url": "s3://images/tidepool", "access.open": ""}, nil},
 		{"ports", nginxServers("5000 m.corp docker.io", "5001 m.corp ghcr.io", "5002 m.corp quay.io"),
 			map[string]string{"listen": ":5000", "default_upstream": "docker.io", "hosts.m.corp": ""},

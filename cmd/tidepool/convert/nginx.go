@@ -213,8 +213,8 @@ func (n *nginxConf) hosts() {
 				n.d.Hosts[name] = s.upstream
 			}
 			if isLost && !isAtPort {
-				n.d.note("port %s served %s, but tidepool has only port %s: point those clients at it with tidepool setup, or give %[2]s a name "+
-					"of its own under hosts", strings.Join(s.ports(), " and "), s.upstream, port)
+				n.d.note("port %s served %s, but tidepool has only port %s: point those clients at it with tidepool setup, "+
+					"or give %[2]s a name of its own under hosts", strings.Join(s.ports(), " and "), s.upstream, port)
 			}
 		}
 	}

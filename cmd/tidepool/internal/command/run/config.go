@@ -152,9 +152,9 @@ func configImportCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "import FILE",
 		Short: "Convert the configuration of another registry or caching proxy",
-		Long: `Convert the configuration of another registry or caching proxy to tidepool's and print it, with comments for settings that have no
-equivalent. FILE is the configuration of distribution (Docker's registry), of nginx with proxy_cache, or podman's registries.conf; - is
-stdin. Passwords are not copied.
+		Long: `Convert the configuration of another registry or caching proxy to tidepool's and print it, with comments for settings
+that have no equivalent. FILE is the configuration of distribution (Docker's registry), of nginx with proxy_cache, or podman's
+registries.conf; - is stdin. Passwords are not copied.
 
 Put distribution's /proc/PID/environ before its file, because its environment variables override that. A registry that keeps its own images
 in a directory is converted only with both.`,

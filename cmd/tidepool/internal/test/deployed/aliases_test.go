@@ -62,7 +62,8 @@ func TestHostedRegistryStandsInForOthers(t *testing.T) {
 					}
 				}
 				c := &client{world: w, step: step{who: Developer, name: spelling{host: Name, base: "/v2/team/app", query: "ns=" + Hub}}}
-				if got := c.send(http.MethodGet, "/manifests/1", "", nil).Header.Get("Docker-Content-Digest"); got != imageOf(namesake).Top.Digest.String() {
+				res := c.send(http.MethodGet, "/manifests/1", "", nil)
+				if res.Header.Get("Docker-Content-Digest") != imageOf(namesake).Top.Digest.String() {
 					t.Errorf("got %s, want an upstream to keep its name", c.transcript)
 				}
 			})

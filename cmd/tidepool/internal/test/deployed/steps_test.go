@@ -160,7 +160,9 @@ type operation struct {
 }
 
 var operations = []operation{
-	{"pull", []string{app, payroll, newHosted, nested, namesake, uncached, quarantined, database, base}, false, func(c *client) { c.pull() }},
+	{"pull", []string{app, payroll, newHosted, nested, namesake, uncached, quarantined, database, base}, false, func(c *client) {
+		c.pull()
+	}},
 	{"read conditionally", []string{app, namesake}, false, func(c *client) {
 		top, layer := imageOf(c.repo).Top.Digest.String(), layerOf(c.repo).Digest.String()
 		c.send(http.MethodGet, "/manifests/1", "", nil, "If-None-Match", `"`+top+`"`)
@@ -192,7 +194,9 @@ var operations = []operation{
 			c.send(http.MethodGet, layer, "", nil)
 		}
 	}},
-	{"push", []string{scratch, nested, release, payroll, database}, true, func(c *client) { c.push(imageOf("pushed by "+c.who), "1-"+c.who) }},
+	{"push", []string{scratch, nested, release, payroll, database}, true, func(c *client) {
+		c.push(imageOf("pushed by "+c.who), "1-"+c.who)
+	}},
 	{"move a tag", []string{scratch, release}, true, func(c *client) {
 		img := imageOf("moved by " + c.who)
 		c.putManifest(img, "2", "") // its layers are missing

@@ -62,7 +62,8 @@ http: {addr: %q, secret: x}
 	must(t, remote.WriteIndex(to, k.index(types.OCIImageIndex, next, second)))
 	pushed(t, app+"latest", digest(next))
 
-	loop := regexp.MustCompile(`(?s)for repo in \$\(crane catalog 127.0.0.1:5002.*?done`).FindString(read(t, "../../../../../docs/moving.md"))
+	manual := read(t, "../../../../../docs/moving.md")
+	loop := regexp.MustCompile(`(?s)for repo in \$\(crane catalog 127.0.0.1:5002.*?done`).FindString(manual)
 	loop = strings.NewReplacer("127.0.0.1:5002", old.addr, "TIDEPOOL/registry.corp", pool.addr+"/registry.local").Replace(loop)
 	run(t, []string{"HOME=" + t.TempDir()}, "sh", "-ec", loop)
 	old.Kill()

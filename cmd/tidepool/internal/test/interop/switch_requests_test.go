@@ -54,7 +54,8 @@ func (m *migration) fill() {
 	for _, image := range [][2]string{
 		{"overwritten", "team/app:1"}, {"app", "team/app:1"}, {"other", "team/app:2"}, {"untagged", "team/app@"},
 		{"late", "team/late:1"}, {"next", "team/late@"}, {"mirrored", "library/nginx:1"}, {"nested", "docker.io/nginx:1"},
-		{"path", "quay.io/acme/node:1"}, {before, "team/scratch:old-before"}, {after, "team/scratch:old-after"}, {back, "team/scratch:old-back"},
+		{"path", "quay.io/acme/node:1"},
+		{before, "team/scratch:old-before"}, {after, "team/scratch:old-after"}, {back, "team/scratch:old-back"},
 	} {
 		name, target := image[0], image[1]
 		m.digests[name] = source.PutImage("source", name, spec()).Top.Digest.String()
@@ -75,7 +76,8 @@ func (m *migration) url() string {
 
 // prepareClients makes the registry containerd's mirror for several registries.
 func (m *migration) prepareClients() {
-	for registry, path := range map[string]string{"docker.io": "", "ghcr.io": "", "cgr.dev": "", "registry.corp:5000": "", "quay.io": "/v2/quay.io"} {
+	paths := map[string]string{"docker.io": "", "ghcr.io": "", "cgr.dev": "", "registry.corp:5000": "", "quay.io": "/v2/quay.io"}
+	for registry, path := range paths {
 		dir := filepath.Join(m.other.dir, "certs.d", registry)
 		must(m.t, os.MkdirAll(dir, 0o700))
 		text := fmt.Sprintf("server = %[1]q\noverride_path = %[2]t\n[host.%[1]q]\noverride_path = %[2]t\n", m.url()+path, path != "")
@@ -140,7 +142,8 @@ func (m *migration) allowed(phase string) []probe {
 		{user, "by_crane quay.io/acme/node:1", d["path"]},
 		{user, "by_script GET team/app/tags/list '[.name, (.tags | sort)]'", `["team/app",["1","2"]]`},
 		{user, "by_script GET docker.io/nginx/tags/list '[.name, .tags]'", `["docker.io/nginx",["1"]]`},
-		{user, "by_script GET _catalog .repositories", `["docker.io/nginx","library/nginx","quay.io/acme/node","team/app","team/late","team/scratch"]`},
+		{user, "by_script GET _catalog .repositories",
+			`["docker.io/nginx","library/nginx","quay.io/acme/node","team/app","team/late","team/scratch"]`},
 		{user, "by_script GET '_catalog?n=1&last=quay.io/acme/node' .repositories", `["team/app"]`},
 	}
 	if m.isReadOnly {
@@ -166,7 +169,8 @@ func pushes(phase string) []string {
 	return []string{
 		"skopeo --insecure-policy copy --quiet --all --src-tls-verify=false --dest-tls-verify=false docker://$REGISTRY/team/app:1 " +
 			"docker://$REGISTRY/quay.io/acme/node:" + phase,
-		fmt.Sprintf("crane mutate --insecure --platform linux/amd64 --label phase=%s $REGISTRY/team/app:2 -t $REGISTRY/team/scratch:new-%[1]s >&2", phase),
+		"crane mutate --insecure --platform linux/amd64 --label phase=" + phase + " $REGISTRY/team/app:2 " +
+			"-t $REGISTRY/team/scratch:new-" + phase + " >&2",
 	}
 }
 
@@ -183,8 +187,8 @@ func (m *migration) denied() (probes []probe) {
 		}
 	}
 	if m.hasLogins || m.isBehindNginx {
-		add(anonymous, "GET library/nginx/manifests/1", "GET 'library/nginx/manifests/1?ns=cgr.dev'", "GET library/nginx/tags/list", "GET _catalog")
-		add(anonymous, "GET docker.io/nginx/manifests/1", upload, remove)
+		add(anonymous, "GET library/nginx/manifests/1", "GET 'library/nginx/manifests/1?ns=cgr.dev'", "GET library/nginx/tags/list")
+		add(anonymous, "GET _catalog", "GET docker.io/nginx/manifests/1", upload, remove)
 		add(impostor, "GET library/nginx/manifests/1", upload)
 	}
 	if m.isMirror || m.isReadOnly {

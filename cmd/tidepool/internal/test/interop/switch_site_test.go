@@ -91,8 +91,8 @@ func (s *site) newMachine(unshare *exec.Cmd, script string) machine {
 
 // connect links a machine to the registry's host.
 func (s *site) connect(m machine, hostAddress, address string) {
-	pid := m.holder.Process.Pid
-	s.host.sh(fmt.Sprintf("ip link add to%[1]d up type veth peer name eth0 netns %[1]d && ip address add %s/24 dev to%[1]d", pid, hostAddress))
+	const link = "ip link add to%[1]d up type veth peer name eth0 netns %[1]d && ip address add %s/24 dev to%[1]d"
+	s.host.sh(fmt.Sprintf(link, m.holder.Process.Pid, hostAddress))
 	m.sh("ip address add " + address + "/24 dev eth0 && ip link set eth0 up")
 }
 
@@ -129,7 +129,8 @@ type container struct {
 func (s *site) runContainer(program, address string, env ...string) *container {
 	path, err := exec.LookPath(program)
 	must(s.t, err)
-	must(s.t, s.container.holder.Await(s.t.Context(), "the previous container has ended", func() bool { return s.container.sh("ss -Htln") == "" }))
+	isIdle := func() bool { return s.container.sh("ss -Htln") == "" }
+	must(s.t, s.container.holder.Await(s.t.Context(), "the previous container has ended", isIdle))
 	args := []string{"unshare", "--pid", "--mount-proc", "--kill-child", "env", "OTEL_TRACES_EXPORTER=none", "REGISTRY_LOG_LEVEL=error"}
 	cmd := s.container.command(append(append(args, env...), path, "serve", "/etc/distribution/config.yml")...)
 	c := &container{process: start(s.t, cmd, "tcp", containerIP+":5000")}
@@ -205,11 +206,14 @@ func (s *site) runContainerd() {
 	conf := write(s.t, "config.toml", `version = 2
 root = "/run/containerd-root"
 disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]`)
-	start(s.t, s.other.command("containerd", "--log-level", "error", "--config", conf), "unix", s.other.path("/run/containerd/containerd.sock"))
+	cmd := s.other.command("containerd", "--log-level", "error", "--config", conf)
+	start(s.t, cmd, "unix", s.other.path("/run/containerd/containerd.sock"))
 }
 
 // openPorts returns the ports of the registry's host that the other host can connect to.
 func (s *site) openPorts() string {
 	listening := s.host.sh(`ss -Htln | awk '{sub(/.*:/, "", $4); print $4}' | sort -u | xargs echo -n`)
-	return s.other.sh(`for port in ` + listening + `; do if (: >/dev/tcp/registry.corp/$port) 2>/dev/null; then echo $port; fi; done | xargs echo -n`)
+	return s.other.sh(`for port in ` + listening + `; do
+  if (: >/dev/tcp/registry.corp/$port) 2>/dev/null; then echo $port; fi
+done | xargs echo -n`)
 }
