@@ -65,13 +65,12 @@ func (r *Flags) Locate(ctx context.Context, needsAdmin bool) (config.Loaded, err
 		}
 	}
 	local := FindLocal(ctx, cfg)
-	if local.Mismatch != nil {
-		advice := fmt.Errorf("%w: specify tidepool's address with --listen ADDR, or any registry with --%s URL", local.Mismatch, r.Flag)
-		if local.IsExpected {
-			return cfg, advice
-		}
+	switch {
+	case local.Mismatch != nil && local.IsExpected:
+		return cfg, fmt.Errorf("%w: specify tidepool's address with --listen ADDR, or any registry with --%s URL", local.Mismatch, r.Flag)
+	case local.Mismatch != nil:
 		r.isForeign = true
-		cli.Warn(r.cmd, []string{advice.Error()})
+		cli.Warn(r.cmd, []string{fmt.Sprintf("%v, but this command uses it: if tidepool listens elsewhere, pass --listen ADDR", local.Mismatch)})
 	}
 	return local.Loaded, nil
 }
