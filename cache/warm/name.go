@@ -21,7 +21,8 @@ type Item struct {
 	// DigestTag is the tag before a digest, as in app:3@sha256:…. The digest decides which image is meant.
 	DigestTag string
 
-	match func(tag string) bool // nil for a single image
+	match   func(tag string) bool // nil for a single image
+	isRange bool                  // the tags that match are versions
 }
 
 // One reports whether i always stands for a single image.
@@ -67,6 +68,7 @@ func Parse(text string) (i Item, err error) {
 		if i.match, err = parseRange(tag); err != nil {
 			return i, fmt.Errorf("%q: %q is neither a tag nor a pattern nor a range of versions: %w", text, tag, err)
 		}
+		i.isRange = true
 	}
 	return i, nil
 }

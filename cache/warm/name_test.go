@@ -89,6 +89,15 @@ func TestVersions(t *testing.T) {
 	}
 }
 
+func TestNewestOfARangeIgnoresTheV(t *testing.T) {
+	for text, want := range map[string]string{">=0.33": "v1.10.0 v1.2.0 1.2.0", "<1.3": "v1.2.0 1.2.0 v0.34.1", "*": "v1.10.0 v1.2.0 v0.34.1"} {
+		i, err := Parse("chart:" + text)
+		if got := strings.Join(i.Choose([]string{"v0.34.1", "1.2.0", "v1.2.0", "0.33.0", "v1.10.0"}, 3), " "); err != nil || got != want {
+			t.Errorf("%s: got %s (%v), want %s", text, got, err, want)
+		}
+	}
+}
+
 func TestCompareTags(t *testing.T) {
 	sorted := strings.Fields("-a 1-alpine 1 1.2.0-beta 1.2.0-rc.1 1.2.0-rc.10 1.2.0 1.2.3 1.10 2 10 2026-01-05 2026-01-10 2026-12 2026 " +
 		"20260101 20260102 a a1 a2 a10 b v1.9 v1.10 v2")

@@ -86,7 +86,12 @@ func (i Item) Choose(tags []string, newest int) []string {
 	if slices.ContainsFunc(tags, isImage) {
 		tags = slices.DeleteFunc(tags, func(t string) bool { return !isImage(t) })
 	}
-	slices.SortFunc(tags, func(a, b string) int { return CompareTags(b, a) })
+	slices.SortFunc(tags, func(a, b string) int {
+		if i.isRange { // a range ignores the v of a version, and so must its order
+			return cmp.Or(CompareTags(strings.TrimPrefix(b, "v"), strings.TrimPrefix(a, "v")), CompareTags(b, a))
+		}
+		return CompareTags(b, a)
+	})
 	if newest > 0 {
 		tags = tags[:min(newest, len(tags))]
 	}
