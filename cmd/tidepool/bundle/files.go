@@ -93,7 +93,8 @@ func scanTar(f *os.File, limit int) (map[string]*io.SectionReader, error) {
 		}
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return nil, fmt.Errorf("it is truncated after %d bytes: copy it again, and check that the medium can hold a file of its size", fi.Size())
+			return nil, fmt.Errorf("%w after %d bytes: copy it again, and check that the medium can hold a file of its size",
+				errTruncated, fi.Size())
 		case err != nil:
 			return nil, fmt.Errorf("it is corrupt at byte %d: %w", off, err)
 		case h.Size > maxObject:

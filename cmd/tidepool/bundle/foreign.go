@@ -11,6 +11,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -35,11 +36,29 @@ type Foreign struct {
 
 var _ Archive = (*Foreign)(nil)
 
-var errNoArchive = errors.New("it is neither a tidepool bundle nor a known image archive format")
+var (
+	errNoArchive = errors.New("it is neither a tidepool bundle nor a known image archive format")
+	errTruncated = errors.New("it is truncated")
+)
+
+// joinOCMirror is the remedy for an archive of oc-mirror, which splits a large run, and leaves out the blobs of earlier runs.
+const joinOCMirror = "oc-mirror spreads images over several archives: unpack all of them into one directory, oldest first, and import that"
+
+// partNumber matches the end of the name of a file that is a piece of an archive, as hauler's haul.tar.zst.001.
+var partNumber = regexp.MustCompile(`\.\d{3}$`)
 
 // OpenArchive opens a bundle, or an archive of another tool, also if it is compressed or a pipe; "-" is standard input. With trusted keys
 // it must be a bundle that is signed by one of them. faults is what is wrong with it.
 func OpenArchive(ctx context.Context, name string, names Names, trusted []ed25519.PublicKey) (a Archive, faults []error, err error) {
+	a, faults, err = openPacked(ctx, name, names, trusted)
+	if isPiece := errors.Is(err, errTruncated) || errors.Is(err, errNoArchive); isPiece && partNumber.MatchString(name) {
+		err = fmt.Errorf("%s: it is only one part of a split archive: join the parts with cat %s.[0-9][0-9][0-9] | tidepool import -",
+			name, partNumber.ReplaceAllString(name, ""))
+	}
+	return a, faults, err
+}
+
+func openPacked(ctx context.Context, name string, names Names, trusted []ed25519.PublicKey) (a Archive, faults []error, err error) {
 	copied, err := unpack(ctx, name, trusted)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
@@ -158,6 +177,8 @@ func (a *Foreign) readFormat(f *files, n *naming) error {
 		return a.readSaved(f, images)
 	case len(f.lookUp("version")) > 0 && len(f.lookUp("manifest.json")) > 0:
 		return a.readSkopeo(f)
+	case slices.ContainsFunc(f.lookUp("data"), registryBlob.MatchString):
+		return errors.New("it has a registry's blobs, but no image names; " + joinOCMirror)
 	}
 	return errNoArchive
 }
@@ -197,9 +218,23 @@ func (a *Foreign) list(ctx context.Context) error {
 			a.objects[d] = io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body)))
 		}
 	}
+	if len(p.LeftOut) > 0 && a.isFromOCMirror() {
+		for n := range p.LeftOut {
+			p.LeftOut[n].Error += "; " + joinOCMirror
+		}
+	}
 	a.images, a.LeftOut = p.images, append(a.LeftOut, p.LeftOut...)
 	a.reportRest(signatures)
 	return nil
+}
+
+func (a *Foreign) isFromOCMirror() bool {
+	for name := range a.files.all {
+		if strings.HasPrefix(name, "working-dir/") {
+			return true
+		}
+	}
+	return false
 }
 
 // Held implements Archive.

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -245,4 +247,46 @@ func openTree(t *testing.T, f tree, names bundle.Names) *bundle.Foreign {
 	must(t, err)
 	t.Cleanup(func() { _ = a.Close() })
 	return a
+}
+
+func TestPartsOfSplitArchivesSayHowToJoinThem(t *testing.T) {
+	img := origintest.Build(origintest.Spec{Layers: []origintest.Layer{{Size: 8000, Form: origintest.Raw}}})
+	dir := t.TempDir()
+	layer := img.Variants[0].Layers[0].Digest.Hex()
+	whole := storageOf([]archived{{img, tagged, "1"}})
+	whole["working-dir/.history/1"] = nil
+	names, blobs := maps.Clone(whole), tree{}
+	for name, body := range whole {
+		if strings.Contains(name, layer) {
+			blobs[name] = body
+			delete(names, name)
+		}
+	}
+	plain := pack(t, whole.items())
+	compressor, err := zstd.NewWriter(nil)
+	must(t, err)
+	haul := compressor.EncodeAll(plain, nil)
+	const unpack = "unpack all of them into one directory"
+	for name, c := range map[string]struct {
+		body []byte
+		want string
+	}{
+		"mirror_000001.tar": {pack(t, names.items()), unpack},
+		"mirror_000002.tar": {pack(t, blobs.items()), unpack},
+		"haul.tar.zst.001":  {haul[:len(haul)/2], "haul.tar.zst.[0-9][0-9][0-9] | tidepool import -"},
+		"haul.tar.zst.002":  {haul[len(haul)/2:], "haul.tar.zst.[0-9][0-9][0-9] | tidepool import -"},
+		"plain.tar.001":     {plain[:len(plain)/2+1], "plain.tar.[0-9][0-9][0-9] | tidepool import -"},
+		"cut.tar.zst":       {haul[:len(haul)/2], "copy it again"},
+	} {
+		a, faults, err := bundle.OpenArchive(t.Context(), writeFile(t, filepath.Join(dir, name), c.body), bundle.Names{}, nil)
+		if err == nil {
+			must(t, a.Close())
+		}
+		if got := fmt.Sprint(faults, err); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s, want %q", name, got, c.want)
+		}
+	}
+	if a := openTree(t, whole, bundle.Names{}); len(a.Held()) != 1 || len(a.LeftOut) > 0 {
+		t.Errorf("joined, they hold %+v and leave out %+v, want the image", a.Held(), a.LeftOut)
+	}
 }

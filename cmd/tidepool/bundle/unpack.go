@@ -99,7 +99,7 @@ func decompress(ctx context.Context, packed io.Reader, open decompressor, truste
 		copied, err = copyOf(ctx, r, trusted)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it is truncated in the middle of its compressed data: copy it again")
+		err = fmt.Errorf("%w in the middle of its compressed data: copy it again", errTruncated)
 	}
 	return copied, err
 }
