@@ -100,6 +100,12 @@ func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) 
 
 // withoutRepeats returns all that the server has reported, and then the worst of doctor's own findings for each part, if it adds anything.
 func withoutRepeats(reported, own []Finding) []Finding {
+	for i, r := range reported {
+		if r.kind == health.UpstreamDown && slices.Contains(own, well(r.Part)) { // the server finds out only when a pull needs it
+			reported[i] = mild(problem(r.Part, "the server notices with the next pull; if that fails, compare its proxy settings and network with "+
+				"this command's", "it responds again, although the server's last request to it failed"))
+		}
+	}
 	var list []Finding
 	for _, f := range own {
 		isRepeat := slices.ContainsFunc(reported, func(r Finding) bool {

@@ -246,6 +246,10 @@ func TestFindsTheCause(t *testing.T) {
 			cert, key := certificate(p.t, "127.0.0.1", true)
 			p.config += "access: {tls_cert: " + p.write("tls.crt", cert) + ", tls_key: " + p.write("tls.key", key) + "}\n"
 		}, part: "certificate", cause: "expired at"},
+		"a certificate without names": {breaks: func(p *patient) {
+			cert, key := certificate(p.t, "", false)
+			p.config += "access: {tls_cert: " + p.write("tls.crt", cert) + ", tls_key: " + p.write("tls.key", key) + "}\n"
+		}, part: "certificate", cause: "no subject alternative name, so clients reject it"},
 		"TLS by flags": {breaks: func(p *patient) {
 			p.serveTLS()
 			p.change = func(e *doctor.Examination) { e.Config.Door.TLSCert, e.Config.Door.TLSKey = "", "" }
@@ -518,7 +522,7 @@ func certificateValid(t *testing.T, name string, from, until time.Time) (cert, k
 	}
 	if ip := net.ParseIP(name); ip != nil {
 		template.IPAddresses = []net.IP{ip}
-	} else {
+	} else if name != "" {
 		template.DNSNames = []string{name}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, k.Public(), k)

@@ -64,8 +64,18 @@ func (e Examination) certificate(cert, key string) Finding {
 	if err != nil || pair.Leaf == nil {
 		return well(part) // it is readable for the server, in a form that is not plain PEM
 	}
-	return e.expiry(part, pair.Leaf)
+	found := e.expiry(part, pair.Leaf)
+	isOnlyCheck := e.Config.Door.URL.Host == "" // otherwise the check of that address finds it, unless a proxy is in between
+	if isOnlyCheck && hasNoNames(pair.Leaf) && (found.Problem == "" || found.Mild) {
+		return noNames.finding(part)
+	}
+	return found
 }
+
+var noNames = &obstacle{"the server's certificate has no subject alternative name, so clients reject it whatever its common name is",
+	"have it reissued with the server's host names as subject alternative names, or create one with tidepool cert HOST"}
+
+func hasNoNames(c *x509.Certificate) bool { return len(c.DNSNames)+len(c.IPAddresses) == 0 }
 
 // renewalAdvice is what findingsOf makes of the server's own report.
 func renewalAdvice() string {

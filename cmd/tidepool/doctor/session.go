@@ -162,6 +162,10 @@ func (s *session) get(ctx context.Context, address string) (*http.Response, *obs
 	if res.TLS == nil {
 		return res, nil
 	}
+	if s.e.clientURL != "" && hasNoNames(res.TLS.PeerCertificates[0]) { // on the server's host, its file is examined
+		_ = res.Body.Close()
+		return nil, noNames
+	}
 	if err := s.verify(req.URL, res.TLS.PeerCertificates); err != nil {
 		_ = res.Body.Close()
 		why, _ := explain(req.URL.Host, err, s.e.Now())

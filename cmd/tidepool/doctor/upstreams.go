@@ -99,6 +99,9 @@ func (e Examination) endpoint(ctx context.Context, part string, conf upstream.Co
 		return mild(problem(part, "wait, because more requests may prolong the limit; this upstream's requests setting lowers the rate",
 			"%s is rate limiting this host (429)", endpoint))
 	}
+	if res.StatusCode == http.StatusLoopDetected {
+		return problem(part, loopRemedy, "%s/v2/ responds with %s: the request went round in a loop", endpoint, res.Status)
+	}
 	if res.StatusCode >= http.StatusInternalServerError && res.StatusCode != http.StatusNotImplemented {
 		return e.outage(part, conf, res)
 	}
@@ -180,8 +183,13 @@ func (e Examination) login(ctx context.Context, part string, conf upstream.Confi
 	return well(part)
 }
 
+const loopRemedy = "correct this upstream's endpoints, or those of the next cache: they form a loop that leads back to the same server"
+
 // remedyFor returns the remedy for an error of the registry client.
 func remedyFor(err error) string {
+	if errors.Is(err, content.ErrLooped) {
+		return loopRemedy
+	}
 	if remedy := remedies[stepOf(err)]; remedy != "" && !errors.Is(err, content.ErrBarred) {
 		return remedy
 	}
