@@ -27,7 +27,7 @@ func (l *List) documents(text []byte) bool {
 		return false
 	}
 	if len(all) == 0 && len(l.Platforms()) == 0 {
-		l.pass(1, "the file", "it is YAML or JSON without a key such as image")
+		l.pass(1, "the file", "it is YAML or JSON that names no image under a key such as image; for a chart, use the output of helm template")
 	}
 	l.addFindings(all)
 	return true

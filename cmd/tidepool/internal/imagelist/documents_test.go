@@ -155,8 +155,13 @@ func TestWhatIsNotTakenIsReportedWithItsLine(t *testing.T) {
 		"GitHub": {"jobs:\n  a:\n    container: node:lts\n    strategy: {matrix: {include: [{os: linux}]}}\n    steps:\n" +
 			"    - uses: actions/checkout@v4\n    - uses: docker://alpine:3.8\n    - run: docker run golang:1.26-alpine\n" +
 			"  b: {uses: a/b/.github/workflows/c.yml@v1}", "alpine:3.8", "3 node:lts, 8 golang:1.26-alpine, 9 a/b/.github/workflows/c.yml@v1"},
-		"Istio":                  {"pilot: {hub: gcr.io/istio, image: pilot, tag: 1.22.0}", "gcr.io/istio/pilot:1.22.0", ""},
-		"Istio's global hub":     {"global: {hub: gcr.io/istio, tag: 1.22.0}\npilot: {hub: '', image: pilot}", "", "1 gcr.io/istio, 2 pilot"},
+		"Istio":                    {"pilot: {hub: gcr.io/istio, image: pilot, tag: 1.22.0}", "gcr.io/istio/pilot:1.22.0", ""},
+		"Istio's global hub":       {"global: {hub: gcr.io/istio, tag: 1.22.0}\npilot: {hub: '', image: pilot}", "", "1 gcr.io/istio, 2 pilot"},
+		"an image without a name":  {"image: {registry: quay.io/org, tag: v1}\na: {image: ctl}\nb: {image: 'web:1'}", "web:1", "2 ctl"},
+		"a global registry":        {"global: {imageRegistry: quay.io/org}\na: {image: ctl}", "", "2 ctl"},
+		"another image's registry": {"image: {registry: quay.io, repository: a/b, tag: v1}\ninit: {image: busybox}", "quay.io/a/b:v1 busybox", ""},
+		"an empty tag": {"a: {image: {name: r.corp/a, version: ''}}\nb: {image: r.corp/b, tag: null}\nc: {image: {name: r.corp/c, version: v2}}",
+			"r.corp/c:v2", "1 r.corp/a, 2 r.corp/b"},
 		"only a name":            {"controller: {image: {name: controller}}\nweb: {image: {name: 'web:1'}}", "web:1", "1 controller"},
 		"a registry, but no tag": {"app: {registry: r.corp, image: web}", "", "1 r.corp/web"},
 		"the rules of a role":    {"apiVersion: v1\nrules: [{resources: [pods]}]\nspec: {image: 'a:1'}", "docker.io/a:1", ""},

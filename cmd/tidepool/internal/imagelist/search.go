@@ -45,7 +45,7 @@ func (s *imageSearch) suspect(line int, text, why string) {
 
 // search searches a whole document.
 func (s *imageSearch) search(root *yaml.Node) {
-	s.hasHub = hasHub(root)
+	s.hasHub = hasHub(root) || !s.inKubernetes && setsRegistry(root)
 	s.includes(root)
 	s.node(root, "")
 }
@@ -131,9 +131,11 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 	case name != "" && name == fields["newname"] && !hasVersion(name):
 		s.addDoubtful(n.Line, name, "it keeps the tag of the manifests: use the output of kustomize build")
 	case isBare && s.hasHub:
-		s.addDoubtful(Child(n, "image").Line, fields["image"], "its registry is the hub that is set elsewhere: use the output of helm template")
+		s.addDoubtful(Child(n, "image").Line, fields["image"], "its registry is set elsewhere: use the output of helm template")
 	case name != "" && name == fields["name"] && key == "image" && !s.inKubernetes && !strings.ContainsAny(name, "/:@"):
 		s.addDoubtful(n.Line, name, "its registry and tag are set elsewhere: use the output of helm template")
+	case !s.inKubernetes && fields["enabled"] != "false" && leavesTagOpen(n, cmp.Or(name, fields["image"])): // addFindings rejects it
+		s.take(n.Line, cmp.Or(name, fields["image"])+":")
 	case name != "":
 		s.take(n.Line, name)
 	case fields["image"] == "" && isHub(fields["hub"]):
@@ -172,6 +174,32 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 			s.node(value, below)
 		}
 	}
+}
+
+// leavesTagOpen reports whether a mapping has an empty tag beside an image without one. A chart then uses its own version, not latest.
+func leavesTagOpen(n *yaml.Node, image string) bool {
+	isEmpty := func(key string) bool {
+		value := Child(n, key)
+		return value.Kind == yaml.ScalarNode && (value.Value == "" || value.Tag == "!!null")
+	}
+	return image != "" && !hasVersion(image) && (isEmpty("tag") || isEmpty("version"))
+}
+
+// setsRegistry reports whether a chart's values have a registry other than Docker Hub that belongs to no single image.
+func setsRegistry(root *yaml.Node) bool {
+	global := Child(root, "global")
+	for _, n := range []*yaml.Node{root, global, Child(root, "image"), Child(root, "images"), Child(global, "image")} {
+		if n.Kind != yaml.MappingNode {
+			continue
+		}
+		fields := scalars(n)
+		registry := cmp.Or(fields["registry"], fields["imageregistry"])
+		hasName := fields["repository"]+fields["image"]+fields["name"] != ""
+		if isHub(registry) && registry != "docker.io" && !hasName {
+			return true
+		}
+	}
+	return false
 }
 
 // mayNameImage reports whether the values of a mapping with this key can be the parts of an image. Those of most mappings cannot.
@@ -291,6 +319,9 @@ func imageOf(fields map[string]string, key string) string {
 		tag = cmp.Or(tag, fields["version"])
 	case key == "image" || key == "images":
 		name = cmp.Or(fields["newname"], fields["reference"], fields["name"])
+		if key == "image" && !hasVersion(name) {
+			tag = cmp.Or(tag, fields["version"])
+		}
 		if tag+digest == "" {
 			return name
 		}
