@@ -32,15 +32,26 @@ function actions(i, shown) {
   ];
 }
 
+/** @param {Api.Image} i */
+const isChart = i => i.platforms.some(p => p.layers.some(l => l.media_type.startsWith("application/vnd.cncf.helm.chart.")));
+
+/** @param {Api.Image} i */
+function pullCommand(i) {
+  const path = i.repository.replace(/^([^/:]*):/, "$1."); // a path cannot contain a registry's port
+  const repository = `${clientsUrl().replace(/^\w+:\/\//, "")}/${path}`;
+  if (!isChart(i)) return `docker pull ${shellWord(nameOf({...i, repository}))}`;
+  const chart = i.tag ? [`oci://${repository}`, "--version", i.tag.replaceAll("_", "+")] : [`oci://${repository}@${i.digest}`]; // tags have no +
+  return ["helm", "pull", ...chart.map(shellWord), ...clientsUrl().startsWith("http:") ? ["--plain-http"] : []].join(" ");
+}
+
 /**
  * @param {Api.Image} i
  * @param {Api.Image} shown
  */
 function summary(i, shown) {
-  const name = nameOf(i).replace(/^([^/:]*):/, "$1."); // a path cannot contain a registry's port
   const served = i.serving.digest;
   return h("section.card", {}, facts([
-    ["Pull", copyable(`docker pull ${shellWord(`${clientsUrl().replace(/^\w+:\/\//, "")}/${name}`)}`, "the pull command")],
+    ["Pull", copyable(pullCommand(i), "the pull command")],
     ["Clients get", served ? copyable(served, "the digest") : badge("An error: pulls fail", "warning")],
   ]), served !== i.digest && h("p.note.warning", {}, "Clients do not get ", digest(i.digest),
     shown === i ? ", which this page describes." : [", so this page describes the image that they get. ",
@@ -75,7 +86,8 @@ function platforms(i, chosen) {
   };
   /** @param {Api.Platform} p */
   const name = p => p.platform || "unspecified";
-  return card("Platforms", "", table(["Platform|name", "Digest", "Stored", "Size|number", "Built|number"], i.platforms.map(p => [
+  const isArtifact = i.platforms.length === 1 && chosen?.platform === ""; // such as a chart
+  return !isArtifact && card("Platforms", "", table(["Platform|name", "Digest", "Stored", "Size|number", "Built|number"], i.platforms.map(p => [
     p.missing || p === chosen ? h("span", {"aria-current": p === chosen && "true"}, name(p))
       : h("a", {href: hrefWith({platform: p.digest})}, name(p)),
     digest(p.digest), stored(p), !p.missing && size(p.size_bytes), p.created && time(p.created)])));

@@ -331,6 +331,14 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 	b.goTo("#/image/docker.io/library/db:1", "is not stored here")
 	b.goTo("#/activity", "requires the admin permission")
 
+	const helmChartType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+	config := jsonItem("application/vnd.cncf.helm.config.v1+json", `{"name":"web"}`)
+	archive := jsonItem(helmChartType, "files")
+	chart := jsonItem(origintest.OCIManifest, `{"schemaVersion":2,"config":%s,"layers":[%s]}`, quoted(config.Descriptor), quoted(archive.Descriptor))
+	s.push("team/web", "1.0.0_b7", &origintest.Image{Top: chart, Manifests: []origintest.Item{chart}, Blobs: []origintest.Item{config, archive}})
+	b.goTo("#/image/apps.test/team/web:1.0.0_b7", "helm pull oci://"+s.addr+"/apps.test/team/web --version 1.0.0+b7 --plain-http", helmChartType)
+	b.lacks("unspecified")
+
 	shown := func(catalog string) {
 		t.Helper()
 		b.until(`[...document.querySelectorAll("td a")].map(a => a.textContent).join(" ") === ` + quoted(catalog))
@@ -346,7 +354,7 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 	b.enter("[name=username]", "bob\twrong\r")
 	b.sees("main", "password is wrong")
 	b.enter("[name=username]", "bob\tsecret\r")
-	shown("apps.test/public/tool apps.test/team/api")
+	shown("apps.test/public/tool apps.test/team/api apps.test/team/web")
 	b.press("apps.test/team/api")
 	b.sees("main", "docker pull "+s.addr+"/apps.test/team/api:Stable")
 	b.isSound("start-tags")
