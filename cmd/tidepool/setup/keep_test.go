@@ -48,11 +48,15 @@ func TestUnread(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := strings.Join(d.Others, "\n"); (got == "") != (c.why == "") || !strings.Contains(got, c.why) {
-				t.Errorf("said is %q, want %q", got, c.why)
+			warning, instruction := c.why, ""
+			if c.files == nil { // as in kind's recipe, where the nodes have the configuration
+				warning, instruction = "", c.why
 			}
-			if (d.Next == "") != (c.why != "") {
-				t.Errorf("next is %q", d.Next)
+			if got := strings.Join(d.Others, "\n"); (got == "") != (warning == "") || !strings.Contains(got, warning) {
+				t.Errorf("said is %q, want %q", got, warning)
+			}
+			if (d.Next == "") != (warning != "") || !strings.Contains(d.Next, instruction) {
+				t.Errorf("next is %q, want %q in it, and none after a warning", d.Next, instruction)
 			}
 			problems, err := Check(root, "containerd")
 			if got := strings.Join(problems, "\n"); err != nil || (got == "") != (c.why == "") || !strings.Contains(got, c.why) {

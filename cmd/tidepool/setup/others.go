@@ -65,12 +65,17 @@ func read(name string) string {
 	return regexp.MustCompile(`(?m)^\s*#.*$`).ReplaceAllString(string(b), "")
 }
 
+// isConfiguredElsewhere reports whether containerd's files are in a directory without a configuration, so for a machine that may get one
+// later, as a node of kind does.
+func (c client) isConfiguredElsewhere() bool {
+	return c.name == "containerd" && !c.isHere() && c.find(containerdConfig) == ""
+}
+
 // hostsOfOthers says why containerd does not read its directory with our files, and names files there that stand before the one
 // for all registries.
 func (c client) hostsOfOthers(to deploy.Server) (all []obstacle) {
 	if c.name == "containerd" {
-		// A directory without a configuration is for a machine that may get one later, as a node of kind does.
-		all = []obstacle{{c.unread(), !c.isHere() && c.find(containerdConfig) == ""}, {why: c.bypass(to)}}
+		all = []obstacle{{c.unread(), c.isConfiguredElsewhere()}, {why: c.bypass(to)}}
 	}
 	if !to.AnyUpstream {
 		return all

@@ -7,6 +7,7 @@ package setup
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -128,9 +129,15 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 		all = append(all, d)
 	}
 	for _, o := range c.obstacles(to) {
-		all[0].Others, all[0].Unread = append(all[0].Others, o.why), all[0].Unread || !o.partly
+		if isGuess := c.isConfiguredElsewhere() && o.why == c.unread(); !isGuess {
+			all[0].Others = append(all[0].Others, o.why)
+			all[0].Unread = all[0].Unread || !o.partly
+		}
 	}
 	switch {
+	case !all[0].Unread && c.isConfiguredElsewhere():
+		c.next = fmt.Sprintf("containerd reads these files if its config.toml has config_path = %q under %s; tidepool setup kind sets that",
+			deploy.CertsDir(name), c.placeOfPath(containerdFile{}))
 	case all[0].Unread, name == "containerd" && c.unread() != "": // Others says what comes next
 		c.next = ""
 	case name == "docker" && to.NoFallback:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -75,8 +77,11 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 			return cli.Misuse(err)
 		}
 		err := a.run(cmd, t)
-		if isInstalled := err == nil && (a.write || a.check); isInstalled && t.client == "docker" && a.root == "/" {
+		switch isInstalled := err == nil && (a.write || a.check); {
+		case isInstalled && t.client == "docker" && a.root == "/":
 			warnOfServer(cmd, t.client)
+		case isInstalled && t.client == "buildx":
+			warnOfLoopback(cmd, a.root)
 		}
 		return err
 	}
@@ -90,6 +95,18 @@ func warnOfServer(cmd *cobra.Command, client string) {
 	_, found := doctor.Examination{Root: "/"}.Client(ctx, client)
 	if i := slices.IndexFunc(found, func(f doctor.Finding) bool { return f.Mild }); i >= 0 {
 		cli.Warn(cmd, []string{cli.Printable(found[i].Problem + ": " + found[i].Remedy)})
+	}
+}
+
+// warnOfLoopback warns if buildx's file points to a loopback address. That is no error, because a builder may use the host's network.
+func warnOfLoopback(cmd *cobra.Command, root string) {
+	for _, m := range setup.MirrorsOf(root, "buildx") {
+		u, err := url.Parse(m.URL)
+		if err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()) {
+			cli.Warn(cmd, []string{fmt.Sprintf("in a builder's container, %s is the container itself, so builds bypass the cache: use --write with "+
+				"an --address that it can reach, or create the builder with --driver-opt network=host", u.Hostname())})
+			return
+		}
 	}
 }
 
