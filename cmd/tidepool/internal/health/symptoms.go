@@ -89,6 +89,9 @@ func (f *finder) add(kind Kind, subject, format string, args ...any) *symptom {
 // timestamp has the format that views recognize in a text, and convert for their readers.
 func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
+// shortestPause is the shortest that is worth mentioning. Others are over by the time they are read.
+const shortestPause = 2 * time.Second
+
 func (f *finder) endpoints(u upstreams.UpstreamStatus) {
 	isReachable := slices.ContainsFunc(u.Endpoints, func(e upstreams.EndpointStatus) bool { return e.State != upstreams.StateDown })
 	for _, e := range u.Endpoints {
@@ -98,11 +101,11 @@ func (f *finder) endpoints(u upstreams.UpstreamStatus) {
 		case e.State == upstreams.StateDown && isReachable:
 			f.add(EndpointDown, u.Name, "%s: %s", e.URL, e.Reason).since = e.Since
 		case e.State == upstreams.StateDown:
-			next := "next pull"
-			if e.Until.After(f.Now) {
-				next = "first pull after the pause, which ends at " + timestamp(e.Until)
+			next := "The next pull tries again"
+			if e.Until.Sub(f.Now) > shortestPause {
+				next = "Requests are paused until " + timestamp(e.Until) + "; the first pull after that tries again"
 			}
-			f.add(UpstreamDown, u.Name, "%s. Next attempt: with the %s", cmp.Or(e.Error, e.URL+" does not respond"), next).since = e.Since
+			f.add(UpstreamDown, u.Name, "%s. %s", cmp.Or(e.Error, e.URL+" does not respond"), next).since = e.Since
 		case e.State == upstreams.StateUntested:
 			f.add(UpstreamUntested, u.Name, "%s", e.Reason).since = e.Since
 		case e.State == upstreams.StateSlow:

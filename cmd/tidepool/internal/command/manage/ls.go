@@ -30,7 +30,8 @@ shows whether an image is complete, or else which of its platforms are. RETENTIO
 pushed. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node gets, unless NOTE says
 that pulls fail.
 
-Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-.
+Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-. Images that
+were imported, pushed or pinned by digest have no tag; tidepool pin lists them.
 
 --since instead lists the images that clients have pulled within that period, by tag or by digest, one per line with its digest. To find the
 images of a Helm chart or an operator, install it once through tidepool and pass this list to tidepool export -f.`,
@@ -65,6 +66,7 @@ images of a Helm chart or an operator, install it once through tidepool and pass
 func showImages(out io.Writer, list server.Images) error {
 	if len(list.Images) == 0 {
 		fmt.Fprintln(out, "no images found")
+		fmt.Fprintln(out, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")
 		return cli.ReportSilent(out, list.Silent)
 	}
 	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE").Optional("DIGEST", "RETENTION", "STORED")

@@ -34,3 +34,10 @@ func TestShowImages(t *testing.T) {
 		t.Errorf("%q", out.String())
 	}
 }
+
+func TestEmptyListPointsToImagesWithoutTags(t *testing.T) {
+	var out strings.Builder
+	if err := showImages(&out, server.Images{}); err != nil || !strings.Contains(out.String(), "tidepool pin lists them") {
+		t.Errorf("got %q (%v), want a pointer to tidepool pin", &out, err)
+	}
+}

@@ -9,9 +9,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
@@ -96,5 +98,20 @@ func TestHealthLineHasTheServersVerdict(t *testing.T) {
 				t.Errorf("%v; want the beginning %q in\n%s", err, want, &out)
 			}
 		})
+	}
+}
+
+func TestPauseOfAnUpstreamReadsAsASentence(t *testing.T) {
+	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	for left, want := range map[time.Duration]string{
+		12 * time.Second:       "refused. Requests are paused for 12s; the first pull after that tries again",
+		500 * time.Millisecond: "refused. The next pull tries again",
+	} {
+		endpoint := upstreams.EndpointStatus{State: upstreams.StateDown, Error: "refused", Until: now.Add(left)}
+		s := server.Status{Now: now, Upstreams: []upstreams.UpstreamStatus{{Name: "docker.io", Endpoints: []upstreams.EndpointStatus{endpoint}}}}
+		details := health.Problems(health.Facts{Status: s})[0].Details
+		if got := (cli.Terminal{Now: now}).Brief(strings.Join(details, "; ")); !strings.HasSuffix(got, want) {
+			t.Errorf("with %v left: got %q, want %q", left, got, want)
+		}
 	}
 }

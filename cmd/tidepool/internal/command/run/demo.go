@@ -42,6 +42,9 @@ With --serve, keep running with sample data instead, and print the address of th
 			return serveDemo(cmd.Context(), cmd.OutOrStdout(), *asJSON)
 		}
 		result, err := demo(cmd.Context(), cmd.ErrOrStderr(), demoImageSize)
+		if err != nil && cmd.Context().Err() != nil {
+			err = interruption{cmd.Context().Err()}
+		}
 		if err == nil || *asJSON {
 			err = errors.Join(err, result.print(cmd.OutOrStdout(), *asJSON))
 		}
@@ -52,6 +55,12 @@ With --serve, keep running with sample data instead, and print the address of th
 	}
 	return cmd
 }
+
+// interruption replaces the errors of the pulls that Ctrl-C has cut short.
+type interruption struct{ error }
+
+func (interruption) Error() string   { return "interrupted" }
+func (i interruption) Unwrap() error { return i.error }
 
 const (
 	// demoLinkMbits is the speed of the registry's link. The image crosses it 24 times, which takes 20 seconds.

@@ -71,7 +71,7 @@ func TestInterruptedDemoShowsNoTable(t *testing.T) {
 	cmd.SetContext(ctx)
 	cmd.SetOut(&out)
 	cmd.SetErr(io.Discard)
-	if err := cmd.RunE(cmd, nil); !errors.Is(err, context.Canceled) || out.Len() > 0 {
+	if err := cmd.RunE(cmd, nil); !errors.Is(err, context.Canceled) || err.Error() != "demo: interrupted" || out.Len() > 0 {
 		t.Errorf("got %q and %v, want only the cancellation", &out, err)
 	}
 }

@@ -24,7 +24,7 @@ func problemsAreGroupedByCause(t *testing.T, ctx context.Context) {
 		view     string // that has the details
 		detailed []string
 	}{
-		{"down", false, registriesDown, []string{"docker.io and quay.io are down", "4 requests failed", "Next attempt", "tidepool doctor"},
+		{"down", false, registriesDown, []string{"docker.io and quay.io are down", "4 requests failed", "tries again", "tidepool doctor"},
 			"#/activity?show=errors", []string{"quay.io/org/d:1"}},
 		{"vanished", false, imageVanished, []string{"last copy of docker.io/library/app:1", "by 127.0.0.1", "tidepool pin docker.io/library/app:1"},
 			"#/deleted", []string{"an error", "expires"}},
