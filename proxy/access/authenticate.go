@@ -30,16 +30,23 @@ func (g *Guard) Identify(r *http.Request, own bool) (*Identity, error) {
 		id.login = known
 		return id, nil
 	}
+	if until, ok := k.anonymous.Peek(sum); ok && time.Now().Before(until) {
+		return id, nil
+	}
 	k = g.files.latest() // the user or the token may have been created a moment ago
 	l, err := g.verify(r, k, header[0], own)
 	if err != nil {
 		return id, err
 	}
-	if l != noLogin {
+	switch {
+	case l == noLogin:
+	case l.isAnonymous():
+		k.anonymous.Add(sum, l.until)
+	default:
 		l.unsure = k.unsure
 		k.verified.Add(sum, l)
+		id.login = l
 	}
-	id.login = l
 	return id, nil
 }
 

@@ -406,3 +406,44 @@ func TestManyLogins(t *testing.T) {
 		}
 	})
 }
+
+func TestAnonymousSessionIsRememberedUntilItOrItsKeyEnds(t *testing.T) {
+	skipInShort(t)
+	t.Parallel()
+	for _, removesKey := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			key := "the first key"
+			verifications := 0
+			g := guard(t, func(o *GuardOptions) {
+				o.Keys = func() [][]byte { verifications++; return [][]byte{[]byte(key)} }
+			})
+			answer, _, err := g.Token(request("GET", "", ""))
+			if err != nil {
+				t.Fatal(err)
+			}
+			bearer := httptest.NewRequest("GET", "/v2/", nil)
+			bearer.Header.Set("Authorization", "Bearer "+answer.Token)
+			time.Sleep(sessionTTL + clockSkew - 3*lookInterval/2)
+			verifications = 0
+			for range 3 {
+				if id, err := g.Identify(bearer, true); err != nil || id.login != noLogin {
+					t.Fatalf("got %v and %v, want an anonymous client", id, err)
+				}
+			}
+			if users := g.files.get().verified.Len(); verifications != 1 || users != 0 {
+				t.Errorf("got %d verifications and %d remembered users, want 1 and 0", verifications, users)
+			}
+			time.Sleep(lookInterval)
+			if removesKey {
+				key = "the second key"
+			} else if _, err := g.Identify(bearer, true); err != nil {
+				t.Errorf("just before its end, the session got %v, want it accepted", err)
+			} else {
+				time.Sleep(lookInterval / 2)
+			}
+			if _, err := g.Identify(bearer, true); err == nil {
+				t.Errorf("the session is accepted, want it to have ended (key removed: %v)", removesKey)
+			}
+		})
+	}
+}

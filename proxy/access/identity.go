@@ -36,7 +36,9 @@ type login struct {
 var noLogin = &login{}
 
 // Anonymous reports whether the client sent no login.
-func (id *Identity) Anonymous() bool { return id.user == "" && id.token == "" && id.issuer == "" }
+func (id *Identity) Anonymous() bool { return id.isAnonymous() }
+
+func (l *login) isAnonymous() bool { return l.user == "" && l.token == "" && l.issuer == "" }
 
 // Groups returns the groups that a client is in.
 func (id *Identity) Groups() []string { return id.groups }

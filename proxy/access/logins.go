@@ -42,6 +42,8 @@ type knownLogins struct {
 	read      [3]any                               // the readings that this was made of
 	verified  simplelru.LRUCache[[32]byte, *login] // by the hash of the Authorization header
 	decisions simplelru.LRUCache[question, Decision]
+	// anonymous holds when anonymous sessions must be verified again. Anybody can start one, so they must not evict users from verified.
+	anonymous simplelru.LRUCache[[32]byte, time.Time]
 }
 
 // openLogins reads the files; "": there is none. It fails only if one cannot be read as a whole. deniesGroups says that a rule
@@ -114,6 +116,7 @@ func (l *logins) latest() *knownLogins {
 	}
 	k := &knownLogins{users: users.value.all, groups: groups.value.all, tokens: tokens.value.all, read: read}
 	k.verified, _ = lru.New[[32]byte, *login](maxVerified) // they fail only for a size below 1
+	k.anonymous, _ = lru.New[[32]byte, time.Time](maxVerified)
 	k.decisions, _ = lru.New[question, Decision](maxDecisions)
 	for _, f := range groups.value.faults {
 		if len(f.Groups) == 0 {

@@ -148,7 +148,7 @@ func (g *Guard) verifySession(r *http.Request, k *knownLogins, token string) (*l
 		return nil, g.invalid(r, "the token has expired: log in again", true)
 	}
 	l, err := g.sessionLogin(r, k, c)
-	if err != nil || l == noLogin {
+	if err != nil {
 		return l, err
 	}
 	l.ends, l.pushes = c.ExpiresAt.Time, c.Pushes
@@ -171,7 +171,7 @@ func (g *Guard) sessionLogin(r *http.Request, k *knownLogins, c sessionClaims) (
 		}
 		return issuer.login(c.Claims, time.Time{}), nil
 	case c.Subject == "":
-		return noLogin, nil
+		return &login{until: time.Now().Add(lookInterval)}, nil // briefly, so that the session ends when its signing key is removed
 	case c.Password != k.users.Version(c.Subject):
 		return nil, g.invalid(r, "the password of "+truncate(c.Subject)+" has changed since the token was issued: log in again", true)
 	}
