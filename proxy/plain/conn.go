@@ -167,6 +167,7 @@ func (c *conn) answer() (again bool) {
 		}
 		if !again && !w.hijacked {
 			w.release()
+			discardInput(c.socket)
 			_ = c.Close()
 		}
 	}()

@@ -2,6 +2,10 @@
 
 package plain
 
+import "net"
+
+func discardInput(net.Conn) {}
+
 type reader struct{}
 
 func (reader) init(Conn) {}

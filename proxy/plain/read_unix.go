@@ -5,6 +5,7 @@ package plain
 import (
 	"errors"
 	"io"
+	"net"
 	"syscall"
 )
 
@@ -62,4 +63,27 @@ func (r *reader) next(c Conn) (*[maxRequest]byte, int, error) {
 		b = buffers.Get().(*[maxRequest]byte)
 	}
 	return b, r.n, errors.Join(err, r.err)
+}
+
+// discardInput drops what has arrived on a socket that is about to be closed, without waiting for more. Unread input would make the kernel
+// reset the connection, and a slow client would lose the end of its response.
+func discardInput(c net.Conn) {
+	const maxReads = 64
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return
+	}
+	b := buffers.Get().(*[maxRequest]byte)
+	defer buffers.Put(b)
+	_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed already
+		for range maxReads {
+			if n, _ := syscall.Read(int(fd), b[:]); n < len(b) {
+				return
+			}
+		}
+	})
 }

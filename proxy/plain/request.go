@@ -15,7 +15,7 @@ const (
 )
 
 // fields has the header fields that a plain request may have, by their names as clients write them. None of them says
-// where a request ends, or what happens to its connection.
+// where a request ends, or what happens to its connection. The one exception, "Connection: close", is read separately.
 var fields = func() map[string]string {
 	all := map[string]string{}
 	for _, name := range []string{"Accept", "Accept-Encoding", "Accept-Language", "Authorization", "Baggage",
@@ -125,6 +125,10 @@ func (r *request) readHeader(lines []byte, previousHost string) bool {
 		written, value, ok := bytes.Cut(line, []byte(":"))
 		name := fields[string(written)]
 		value = bytes.Trim(value, " ")
+		if string(line) == "Connection: close" { // Docker, Podman and skopeo send it with every request
+			name = "Connection"
+			r.Close = true
+		}
 		if !ok || name == "" || !all(value, inValue) {
 			return false
 		}

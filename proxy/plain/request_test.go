@@ -22,7 +22,8 @@ var requests = []string{
 	"HEAD /v2/app/manifests/sha256:0123456789abcdef HTTP/1.1\r\nhost: [::1]:5000\r\nauthorization: Basic YTpi\r\nvia: 1.1 a\r\n\r\n",
 	"GET /v2/app/blobs/sha256:0123456789abcdef HTTP/1.1\r\nHost: x\r\nRange: bytes=0-9,20-\r\nIf-Range: \"a\"\r\nX-Request-Id:  1 \r\n\r\n",
 	"GET /v2/app/manifests/1 HTTP/1.1\r\nHost: x\r\nUser-Agent: containers/5.36.0\r\nAccept: a\r\nAccept: b\r\nAccept: c\r\nAccept: d\r\nAccept: e\r\n" +
-		"Accept: f\r\nAuthorization: Bearer t\r\nDocker-Distribution-Api-Version: registry/2.0\r\nAccept-Encoding: gzip\r\n\r\n",
+		"Accept: f\r\nAuthorization: Bearer t\r\nDocker-Distribution-Api-Version: registry/2.0\r\nAccept-Encoding: gzip\r\n" +
+		"Connection: close\r\n\r\n",
 }
 
 // others are requests that net/http must answer.
@@ -33,7 +34,8 @@ var others = []string{
 	"GET http://x/v2/ HTTP/1.1\r\nHost: x\r\n\r\n", "GET //x/v2/ HTTP/1.1\r\nHost: x\r\n\r\n", "GET /v2/%61 HTTP/1.1\r\nHost: x\r\n\r\n",
 	"GET /v2/? HTTP/1.1\r\nHost: x\r\n\r\n", "GET /v2/#a HTTP/1.1\r\nHost: x\r\n\r\n", "GET * HTTP/1.1\r\nHost: x\r\n\r\n",
 	"GET /v2/ HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n",
-	"GET /v2/ HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n\r\n",
+	"GET /v2/ HTTP/1.1\r\nHost: x\r\nConnection: close\r\nConnection: close\r\n\r\n",
+	"GET /v2/ HTTP/1.1\r\nHost: x\r\nConnection: close, te\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n\r\n",
 	"GET /v2/ HTTP/1.1\r\nHost: x\r\nUpgrade: h2c\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost : x\r\n\r\n", "GET /v2/ HTTP/1.1\nHost: x\n\n",
 	"GET /v2/ HTTP/1.1\r\nHost: x\r\nAccept: a\r\n b\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost: x\r\nAccept: a\nVia: b\r\n\r\n",
 	"GET /v2/ HTTP/1.1\r\nHost: x\r\nAccept: a\rb\r\n\r\n", "GET /v2/ HTTP/1.1\r\nHost: x\r\nAccept: a\x00b\r\n\r\n",

@@ -57,13 +57,19 @@ func (w *response) WriteHeader(status int) {
 	w.out = appendStatus(w.memory[:0], status)
 	w.out = appendFields(w.out, w.header, withoutBody[status])
 	w.out = appendDate(w.out)
-	if w.last = len(w.header["Connection"]) > 0; !w.last && w.conn.server.stopping.Load() {
+	w.last = len(w.header["Connection"]) > 0
+	if w.length >= 0 || !w.hasBody {
+		w.endHeader("\r\n")
+	}
+}
+
+// endHeader announces that the connection will be closed, unless the handler has done so, and appends the rest of the header.
+func (w *response) endHeader(rest string) {
+	if !w.last && (w.conn.request.Close || w.conn.server.stopping.Load()) {
 		w.last = true
 		w.out = append(w.out, "Connection: close\r\n"...)
 	}
-	if w.length >= 0 || !w.hasBody {
-		w.out = append(w.out, "\r\n"...)
-	}
+	w.out = append(w.out, rest...)
 }
 
 // Write writes a part of the body.
@@ -100,7 +106,7 @@ func (w *response) beginChunks() error {
 	if w.length >= 0 || !w.hasBody || w.chunks != nil {
 		return nil
 	}
-	w.out = append(w.out, "Transfer-Encoding: chunked\r\n\r\n"...)
+	w.endHeader("Transfer-Encoding: chunked\r\n\r\n")
 	w.chunks = httputil.NewChunkedWriter(writer(w.send))
 	_, err := w.chunks.Write(w.buffered)
 	return err
@@ -197,7 +203,9 @@ func (w *response) finish() bool {
 		w.out = append(w.out, "\r\n"...)
 	default:
 		w.out = strconv.AppendInt(append(w.out, "Content-Length: "...), int64(len(w.buffered)), 10)
-		w.out = append(append(w.out, "\r\n\r\n"...), w.buffered...)
+		w.out = append(w.out, "\r\n"...)
+		w.endHeader("\r\n")
+		w.out = append(w.out, w.buffered...)
 	}
 	err := w.flush()
 	return err == nil && !w.failed && !w.last && (!w.hasBody || w.length < 0 || w.written == w.length)

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 type endpoint struct {
 	address string
 	tls     *tls.Config // for clients; nil: no TLS
+	dialer  net.Dialer
 }
 
 // overBoth runs a test without and with TLS.
@@ -49,7 +50,7 @@ func listen(t *testing.T, isEncrypted bool) (net.Listener, endpoint) {
 	forClients := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1", DynamicRecordSizingDisabled: true}
 	forClients.RootCAs.AddCert(issuer.Certificate())
 	l = tls.NewListener(l, &tls.Config{Certificates: issuer.TLS.Certificates, NextProtos: []string{"http/1.1", "h2"}})
-	return l, endpoint{l.Addr().String(), forClients}
+	return l, endpoint{address: l.Addr().String(), tls: forClients}
 }
 
 // serve serves h on a port of its own, with or without a plain.Server, until the test ends.
@@ -80,7 +81,7 @@ func start(t *testing.T, s *http.Server, with, isEncrypted bool) (endpoint, *pla
 
 func dial(t *testing.T, addr endpoint) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", addr.address)
+	c, err := addr.dialer.Dial("tcp", addr.address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,8 +110,9 @@ func talk(t *testing.T, addr endpoint, raw string) string {
 }
 
 const (
-	get  = " HTTP/1.1\r\nHost: x\r\n\r\n"
-	last = "GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+	get         = " HTTP/1.1\r\nHost: x\r\n\r\n"
+	getAndClose = " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+	last        = "GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\nX-Not-Plain: 1\r\n\r\n"
 )
 
 // answers are handlers by path, for each way in which a handler can use its ResponseWriter.
@@ -221,6 +223,7 @@ func testAnswersAreThoseOfNetHTTP(t *testing.T, isEncrypted bool) {
 	for path := range answers {
 		for _, raw := range []string{
 			"GET " + path + get + last, "HEAD " + path + get + last, "GET /body" + get + "GET " + path + get + "GET /body" + get + last,
+			"GET " + path + getAndClose, "HEAD " + path + getAndClose, "GET /body" + get + "GET " + path + getAndClose + last,
 		} {
 			if got, want := talk(t, with, raw), talk(t, without, raw); got != want {
 				t.Errorf("%q:\ngot  %.600q\nwant %.600q", raw, got, want)
