@@ -41,10 +41,17 @@ func (a *response) sendHeaderEarly(from cache.Tier, n int64) {
 	if !ok || from != cache.FromDisk || n < corkFrom {
 		return
 	}
-	c.cork(true)
-	a.corked = c
+	a.cork(c, n)
 	a.sendHeader()
 	_ = http.NewResponseController(a.w).Flush() // the next write reports the error
+}
+
+// cork has the kernel send the next n bytes in full segments, if that is worth it.
+func (a *response) cork(c *limitedConn, n int64) {
+	if n >= corkFrom && a.corked == nil {
+		c.cork(true)
+		a.corked = c
+	}
 }
 
 // uncork sends a last segment that is not full.
@@ -64,14 +71,10 @@ func (a *response) sendFile(to io.ReaderFrom, src io.Reader) (n int64, ok bool, 
 	file, isFile := limited.R.(*os.File)
 	conn, isOurs := a.connection()
 	if !isFile || !isOurs {
-		a.corkTLS(limited.N)
 		return 0, false, nil
 	}
 	p := &piece{*limited, file}
-	if limited.N >= corkFrom && a.corked == nil {
-		conn.cork(true)
-		a.corked = conn
-	}
+	a.cork(conn, limited.N)
 	for {
 		m, err := to.ReadFrom(p)
 		n += m
@@ -81,18 +84,6 @@ func (a *response) sendFile(to io.ReaderFrom, src io.Reader) (n int64, ok bool, 
 		if err := conn.wait(); err != nil {
 			return n, true, err
 		}
-	}
-}
-
-// corkTLS has the kernel join the TLS records of the next n bytes, which are written one by one, into full segments. An HTTP/2
-// connection is left alone, because other responses share it.
-func (a *response) corkTLS(n int64) {
-	encrypted, ok := a.r.Context().Value(connKey{}).(tlsConn)
-	if !ok || a.r.ProtoMajor != 1 || n < corkFrom {
-		return
-	}
-	if a.corked, ok = encrypted.NetConn().(*limitedConn); ok {
-		a.corked.cork(true)
 	}
 }
 

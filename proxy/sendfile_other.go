@@ -12,6 +12,8 @@ import (
 
 func (a *response) sendHeaderEarly(cache.Tier, int64) {}
 
+func (a *response) cork(*limitedConn, int64) {}
+
 func (a *response) uncork() {}
 
 func (a *response) sendFile(io.ReaderFrom, io.Reader) (n int64, ok bool, err error) {

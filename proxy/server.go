@@ -138,6 +138,7 @@ type limitedConn struct {
 	*net.TCPConn
 	release func()
 	unread
+	records recordBatch
 }
 
 func (c *limitedConn) Read(p []byte) (int, error) { return c.readFrom(c.TCPConn, p) }

@@ -82,6 +82,7 @@ func parseFiles(f Files, texts [][]byte) (tlsMaterial, error) {
 		return tlsMaterial{}, fmt.Errorf("%s with the key %s: %w", f.Cert, f.Key, err)
 	}
 	p := tlsMaterial{config: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: Protocols(), Certificates: []tls.Certificate{cert}}}
+	p.config.DynamicRecordSizingDisabled = true // small first records help browsers, but no client can use part of a manifest or layer
 	if f.ClientCA == "" {
 		return p, nil
 	}
