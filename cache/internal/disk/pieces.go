@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"runtime"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
 )
@@ -14,6 +15,10 @@ const PieceSize = 128 << 10
 
 // Pieces are shared buffers of PieceSize bytes, or smaller ones while too many are in use.
 var Pieces = inflight.Buffers{Size: PieceSize}
+
+// yieldEvery is how many bytes are processed before other goroutines get the CPU. Hashing never blocks, so it would otherwise run for the
+// scheduler's whole time slice of 10 ms, while requests for cached manifests wait.
+const yieldEvery = 4 * PieceSize
 
 // ReadPieces calls do for n bytes of f from off on, in pieces. If the file cannot be read, the error is a
 // ReadError.
@@ -29,6 +34,9 @@ func ReadPieces(f io.ReaderAt, off, n int64, do func(piece []byte) error) error 
 		off, n = off+int64(m), n-int64(m)
 		if err := do(buf[:m]); err != nil {
 			return err
+		}
+		if off%yieldEvery < int64(m) {
+			runtime.Gosched()
 		}
 	}
 	return nil
