@@ -29,7 +29,8 @@ type bench struct {
 	hot      *blob
 	small    *blob
 	oneOffs  []image
-	hotTags  int                 // how many of churn's tags are published
+	hotTags  int                 // how many tags requestTags has published
+	steps    map[string][]step   // of the images that are pulled whole
 	variants map[variant]*server // started on first use
 	manifest string              // the digest; its tag is "latest"
 	servers  []*server
@@ -48,7 +49,8 @@ type variant struct {
 }
 
 func newBench(o options) (*bench, error) {
-	b := &bench{options: o, variants: map[variant]*server{}, leftOut: map[string]string{}, straight: map[string]time.Duration{}}
+	b := &bench{options: o, variants: map[variant]*server{}, steps: map[string][]step{}, leftOut: map[string]string{},
+		straight: map[string]time.Duration{}}
 	var err error
 	if b.origin, err = newOrigin(o.Dir); err != nil {
 		return nil, err
@@ -126,7 +128,11 @@ func (b *bench) admit(ctx context.Context, c target, how setup) (*server, error)
 	if how.aged {
 		at.flags = []string{"--disk", smallDisk}
 	}
-	s, err := launch(ctx, c, at, b.Dir)
+	start := launch
+	if how.members > 1 && c.isOurs {
+		start = launchCluster
+	}
+	s, err := start(ctx, c, at, b.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +163,7 @@ func (b *bench) prime(ctx context.Context, s *server) error {
 	if !s.isOurs {
 		return nil
 	}
-	if numbers, err := programtest.Metrics(s.admin); err != nil || numbers["tidepool_disk_bytes"] > 0 {
+	if numbers, err := programtest.Metrics(s.admin); err != nil || numbers["tidepool_disk_bytes"] > 0 || s.members > 1 {
 		return err
 	}
 	return errors.New("it stores nothing, so its disk may be nearly full: free some space, or choose another with -dir")

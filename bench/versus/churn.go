@@ -20,22 +20,9 @@ const (
 var churn = load{
 	key: "hits-churn", name: "500 hot tags during 20 misses and tag changes a second", setup: setup{aged: true}, metrics: hitMetrics,
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
-		var paths []string
-		for i := range churnTags {
-			tag := "release-" + strconv.Itoa(i)
-			if b.hotTags <= i {
-				img, err := b.origin.publish(smallBlobSize)
-				if err != nil {
-					return nil, err
-				}
-				b.origin.tag(tag, manifestOf(img...))
-				b.hotTags++
-			}
-			path := repo + "/manifests/" + tag
-			if err := s.fetch(ctx, http.MethodGet, path, manifestSize); err != nil {
-				return nil, err
-			}
-			paths = append(paths, path)
+		paths, err := b.requestTags(ctx, s, churnTags)
+		if err != nil {
+			return nil, err
 		}
 		done := make(chan struct{})
 		failure := make(chan error)
@@ -44,6 +31,26 @@ var churn = load{
 		close(done)
 		return values, errors.Join(err, <-failure)
 	},
+}
+
+// requestTags requests n tags once, and returns their paths. It publishes those that do not exist yet.
+func (b *bench) requestTags(ctx context.Context, s *server, n int) (paths []string, err error) {
+	for i := range n {
+		tag := "release-" + strconv.Itoa(i)
+		if b.hotTags <= i {
+			img, err := b.origin.publish(smallBlobSize)
+			if err != nil {
+				return nil, err
+			}
+			b.origin.tag(tag, manifestOf(img...))
+			b.hotTags++
+		}
+		paths = append(paths, repo+"/manifests/"+tag)
+		if err := s.fetch(ctx, http.MethodGet, paths[i], manifestSize); err != nil {
+			return nil, err
+		}
+	}
+	return paths, nil
 }
 
 // deployUntil publishes a new image at every churnInterval, moves a tag to it, and pulls both.

@@ -14,23 +14,35 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 )
 
-// Each contestant is configured as its manual recommends for this work, and logs no requests: nobody is to win by
-// another's bad configuration.
+// Each contestant is configured as its manual recommends for this work, so that nobody wins by another's bad configuration. Requests are
+// logged only in the deployed setup.
 
-// tidepool is run as anybody would, with an empty configuration and environment.
-func tidepool(_ context.Context, s site) (*exec.Cmd, error) { return tidepoolWith(s, "") }
+// tidepool has an empty configuration and environment, unless it is deployed.
+func tidepool(_ context.Context, s site) (*exec.Cmd, error) {
+	if s.deployed {
+		return tidepoolWithUsers(s, 20, `{who: anyone, may: pull, on: "docker.io/library/*"}`)
+	}
+	return tidepoolWith(s, "")
+}
 
 func tidepoolWith(s site, config string) (*exec.Cmd, error) {
 	server := programtest.Server{Binary: s.tidepool, Dir: s.dir, Listen: s.listen, Admin: s.admin, Config: config,
-		Flags: append([]string{"--upstream", "docker.io=" + s.originURL(), "--log-level", "warn"}, s.flags...)}
+		Flags: append([]string{"--upstream", "docker.io=" + s.originURL()}, s.flags...)}
+	if !s.deployed {
+		server.Flags = append(server.Flags, "--log-level", "warn")
+	}
 	if s.tls {
 		server.Flags = append(server.Flags, "--tls-cert", filepath.Join(s.dir, rig.CertFile), "--tls-key", filepath.Join(s.dir, rig.KeyFile))
 	}
 	return server.Command()
 }
 
-// tidepoolWithRules lets users log in, and has a thousand rules before the one that allows the pull.
 func tidepoolWithRules(_ context.Context, s site) (*exec.Cmd, error) {
+	return tidepoolWithUsers(s, 1000, `{who: "user:ann", may: pull}`)
+}
+
+// tidepoolWithUsers lets users log in, and has a rule for each team before the one that allows the pull.
+func tidepoolWithUsers(s site, teams int, allowing string) (*exec.Cmd, error) {
 	users, err := accounts.SetUser(nil, "ann", "password")
 	if err != nil {
 		return nil, err
@@ -40,10 +52,10 @@ func tidepoolWithRules(_ context.Context, s site) (*exec.Cmd, error) {
 		return nil, err
 	}
 	text := "access:\n  htpasswd: " + file + "\n  rules:\n"
-	for i := range 1000 {
+	for i := range teams {
 		text += fmt.Sprintf("  - {who: \"user:ann\", may: pull, on: \"docker.io/team-%d/*\"}\n", i)
 	}
-	return tidepoolWith(s, text+"  - {who: \"user:ann\", may: pull}\n")
+	return tidepoolWith(s, text+"  - "+allowing+"\n  - {who: \"network:127.0.0.1\", may: admin}\n")
 }
 
 // tidepoolThatWaits holds back new images, and has a thousand rules before the one for the image that is pulled.
@@ -66,10 +78,23 @@ func nginx(_ context.Context, s site) (*exec.Cmd, error) {
 	config := "user " + me.Username + ";" + nginxConf
 	if s.tls {
 		config = strings.Replace(config, "listen LISTEN",
-			"ssl_certificate "+rig.CertFile+"; ssl_certificate_key "+rig.KeyFile+"; listen LISTEN ssl", 1)
+			"ssl_certificate "+rig.CertFile+"; ssl_certificate_key "+rig.KeyFile+";"+nginxTLS+"listen LISTEN ssl", 1)
+	}
+	if s.deployed {
+		config = strings.Replace(config, "location / ", nginxDeployed+"location / ", 1)
 	}
 	return s.rival().Nginx(config)
 }
+
+// nginxTLS is tidepool's protocol version. Like tidepool, nginx then sends no session tickets to clients that would not use them.
+const nginxTLS = "ssl_protocols TLSv1.3; ssl_conf_command NumTickets 0; "
+
+// nginxDeployed issues a fixed token of the usual length, and never looks at it.
+var nginxDeployed = `
+		access_log access.log combined buffer=64k flush=1s;
+		location = /v2/ { add_header WWW-Authenticate 'Bearer realm="https://LISTEN/v2/token"' always; return 401 '{}'; }
+		location = /v2/token { return 200 '{"token": "` + strings.Repeat("x", 150) + `"}'; }
+`
 
 const nginxConf = `
 daemon off;

@@ -164,7 +164,13 @@ type usage struct {
 	requests int64
 }
 
-func (s *server) usage() usage { return usage{time.Now(), cpuTime(s.pid()), s.requests.Load()} }
+func (s *server) usage() usage {
+	u := usage{at: time.Now(), requests: s.requests.Load()}
+	for _, member := range s.cluster() {
+		u.cpu += cpuTime(member.pid())
+	}
+	return u
+}
 
 // runIdle reports the usage since the previous sample, which includes the other contestants' turns. No periodic job falls between samples.
 func runIdle(ctx context.Context, b *bench, s *server) ([]float64, error) {

@@ -41,7 +41,7 @@ const (
 	stoppedClients = 1000
 )
 
-var loads = slices.Concat([]load{hotBlob(1), hotBlob(4), hotOverTLS}, hitLoads(false), hitLoads(true),
+var loads = slices.Concat(pullLoads, []load{hotBlob(1), hotBlob(4), hotOverTLS}, hitLoads(false), hitLoads(true),
 	[]load{churn, churn.overTLS(true), underWrk, underWrk.overTLS(true)},
 	[]load{storm, cold(1), cold(4), cold(1).overTLS(true), cold(4).overTLS(true), farLayer, farImage, farStorm, stopped},
 	[]load{chain, repeats, fullDisk, idle})

@@ -183,6 +183,9 @@ func (o *origin) serveManifest(w http.ResponseWriter, r *http.Request, ref strin
 	}
 	sum := sha256.Sum256(m)
 	w.Header().Set("Content-Type", manifestType)
+	if bytes.Contains(m, []byte(indexType)) {
+		w.Header().Set("Content-Type", indexType)
+	}
 	w.Header().Set("Docker-Content-Digest", digestOf(sum[:]))
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(m))
 }

@@ -10,7 +10,8 @@ import (
 )
 
 // releaseRows are the default loads of -against.
-var releaseRows = []string{"hot", "hits", "hits-tls", "hits-churn", "cold", "chain", "cluster", "full", "idle"}
+var releaseRows = []string{"docker", "containerd", "requests", "members", "tags", "large", "latency",
+	"hot", "hits", "hits-tls", "hits-churn", "cold", "chain", "cluster", "full", "idle"}
 
 // release returns the contestant for a tidepool binary or a git revision.
 func release(ctx context.Context, name string) (target, error) {

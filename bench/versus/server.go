@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -34,6 +35,9 @@ type site struct {
 type setup struct {
 	tls  bool // towards the clients and the registry
 	aged bool // tidepool has a small, full disk and a history
+
+	deployed bool // it logs each request and issues tokens; tidepool also verifies them, and has access rules
+	members  int  // of tidepool's cluster; other contestants stay one server
 }
 
 // target is a proxy that can be put on a site. prepare writes its configuration and returns the command that runs
@@ -84,6 +88,47 @@ type server struct {
 	*programtest.Process
 	requests  *atomic.Int64 // that the origin got from it
 	idleSince usage
+	peers     []*server // the other members of its cluster
+}
+
+func (v *server) cluster() []*server { return append([]*server{v}, v.peers...) }
+
+// launchCluster is launch for all members of a cluster. It returns the first.
+func launchCluster(ctx context.Context, c target, s site, parent string) (first *server, err error) {
+	secret := filepath.Join(parent, "secret")
+	if err := os.WriteFile(secret, []byte("a secret of more than sixteen bytes\n"), 0o600); err != nil {
+		return nil, err
+	}
+	var started []*server
+	defer func() {
+		for _, member := range started {
+			if err != nil {
+				_ = member.stop() // the first error tells more
+			}
+		}
+	}()
+	flags := slices.Concat(s.flags, []string{"--cluster-secret-file", secret})
+	for i := range s.members {
+		gossip, err := origintest.FreeAddress()
+		if err != nil {
+			return nil, err
+		}
+		s.flags = slices.Concat(flags, []string{"--cluster-name", rig.MemberName(i), "--cluster-bind", gossip})
+		member, err := launch(ctx, c, s, parent)
+		if err != nil {
+			return nil, err
+		}
+		started = append(started, member)
+		flags = append(flags, "--join", gossip)
+	}
+	for _, member := range started {
+		seesAll := func() bool { return len(programtest.ReadyMembers(member.admin)) == s.members }
+		if err := member.Await(ctx, "a complete cluster", seesAll); err != nil {
+			return nil, err
+		}
+	}
+	started[0].peers = started[1:]
+	return started[0], nil
 }
 
 // launch starts c in a directory under parent and waits until it answers.
@@ -140,10 +185,13 @@ func (v *server) answers(ctx context.Context) bool {
 func (v *server) pid() int { return v.Cmd.Process.Pid }
 
 // stop ends the process and removes its directory.
-func (v *server) stop() error {
+func (v *server) stop() (err error) {
+	for _, peer := range v.peers {
+		err = errors.Join(err, peer.stop())
+	}
 	if v.isOurs {
 		v.Kill() // a member would first hand its content over
 	}
 	_ = v.Stop() // some contestants end by the signal, which counts as an error
-	return os.RemoveAll(v.dir)
+	return errors.Join(err, os.RemoveAll(v.dir))
 }

@@ -9,7 +9,8 @@ import (
 )
 
 var (
-	trustAll = &tls.Config{InsecureSkipVerify: true}
+	// All contestants get the same key exchange: nginx lacks Go's post-quantum one.
+	trustAll = &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
 	client   = &http.Client{Transport: &http.Transport{TLSClientConfig: trustAll, MaxIdleConnsPerHost: pullers}, Timeout: patience}
 )
 
