@@ -6,7 +6,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -120,7 +119,7 @@ func (c *conn) next() bool {
 		b = buffers.Get().(*[maxRequest]byte)
 		n = copy(b[:], c.rest)
 	} else {
-		runtime.Gosched() // when others have work, the next request often arrives before this one asks for it
+		c.server.yield() // when others have work, the next request often arrives before this one asks for it
 		b, n, err = c.reader.next(c.Conn)
 	}
 	defer buffers.Put(b)
@@ -135,6 +134,7 @@ func (c *conn) next() bool {
 	if !c.state.CompareAndSwap(waiting, working) {
 		return false
 	}
+	c.server.yieldIfBusy()
 	if c.request == nil {
 		c.request = &request{}
 	}
@@ -172,6 +172,7 @@ func (c *conn) answer() (again bool) {
 		}
 	}()
 	c.server.http.Handler.ServeHTTP(w, &r.Request)
+	c.server.yieldIfBusy()
 	if w.hijacked || !w.finish() {
 		return false
 	}

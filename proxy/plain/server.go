@@ -12,6 +12,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 )
@@ -21,6 +22,7 @@ import (
 type Server struct {
 	http     *http.Server
 	stopping atomic.Bool
+	yielded  atomic.Int32 // connections that wait for their turn on a CPU
 
 	mu      sync.Mutex // guards conns, and the change of stopping
 	conns   map[*conn]struct{}
@@ -102,6 +104,21 @@ func (s *Server) serve(l *listener, c net.Conn) {
 		defer s.mu.Unlock()
 		delete(s.conns, p)
 	})
+}
+
+// yield lets other goroutines run first.
+func (s *Server) yield() {
+	s.yielded.Add(1)
+	runtime.Gosched()
+	s.yielded.Add(-1)
+}
+
+// yieldIfBusy makes a busy server work in stages: all reads, all handlers, and then all writes. The kernel's code and the handler's would
+// otherwise evict each other from the CPU's caches at every request. For a single client, yielding would only wake another thread.
+func (s *Server) yieldIfBusy() {
+	if s.yielded.Load() > 0 {
+		s.yield()
+	}
 }
 
 // listener is what the http.Server serves.
