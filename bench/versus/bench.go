@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
 )
@@ -179,10 +178,6 @@ func (b *bench) runAll(ctx context.Context) (all []*result, err error) {
 			continue
 		}
 		if len(b.rows) == 0 && l.ours {
-			continue
-		}
-		if _, err := rig.Installed(l.needs); l.needs != "" && err != nil {
-			b.leftOut[l.title(b)] = err.Error()
 			continue
 		}
 		results := l.results(b)

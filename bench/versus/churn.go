@@ -27,7 +27,7 @@ var churn = load{
 		done := make(chan struct{})
 		failure := make(chan error)
 		go func() { failure <- b.deployUntil(ctx, s, done) }()
-		values, err := b.repeat(s, http.MethodGet, paths, manifestSize)
+		values, err := b.repeat(s, paths)
 		close(done)
 		return values, errors.Join(err, <-failure)
 	},

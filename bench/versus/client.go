@@ -89,7 +89,7 @@ func (c *conn) get(path string, size int64) (timing, error) {
 // ask sends a request and reads the answer's header, which must announce size bytes. It returns how many bytes of the
 // body came along with it.
 func (c *conn) ask(path string, size int64) (int64, error) {
-	if _, err := unix.Write(c.fd, requestText(http.MethodGet, c.host, path, "")); err != nil {
+	if _, err := unix.Write(c.fd, requestText(c.host, path)); err != nil {
 		return 0, err
 	}
 	n, end := 0, -1
@@ -146,9 +146,9 @@ func header(login string) http.Header {
 	return h
 }
 
-func requestText(method, host, path, login string) []byte {
-	text := bytes.NewBufferString(method + " " + path + " HTTP/1.1\r\nHost: " + host + "\r\n")
-	_ = header(login).Write(text) // a buffer does not fail
+func requestText(host, path string) []byte {
+	text := bytes.NewBufferString("GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\n")
+	_ = header("").Write(text) // a buffer does not fail
 	return append(text.Bytes(), "\r\n"...)
 }
 

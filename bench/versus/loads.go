@@ -21,7 +21,6 @@ type load struct {
 	name  string // SIZE is replaced by the size of the large blobs
 	fresh bool   // wants a server that has done nothing before but the verified pulls
 	ours  bool   // only tidepools take part
-	needs string // a program without which it is skipped
 	setup
 	most    int // repetitions; 0: as many as are asked for
 	metrics []metric
@@ -41,10 +40,8 @@ const (
 	stoppedClients = 1000
 )
 
-var loads = slices.Concat(pullLoads, []load{hotBlob(1), hotBlob(4), hotOverTLS}, hitLoads(false), hitLoads(true),
-	[]load{churn, churn.overTLS(true), underWrk, underWrk.overTLS(true)},
-	[]load{storm, cold(1), cold(4), cold(1).overTLS(true), cold(4).overTLS(true), farLayer, farImage, farStorm, stopped},
-	[]load{chain, repeats, fullDisk, idle})
+var loads = slices.Concat(pullLoads, []load{hotBlob(1), hotBlob(4), oneTag, churn,
+	storm, cold(1), cold(4), cold(1).overTLS(), cold(4).overTLS(), farLayer, farImage, farStorm, stopped, chain, repeats, fullDisk, idle})
 
 func loadKeys() (keys []string) {
 	for _, l := range loads {

@@ -9,8 +9,7 @@
 //	go run ./bench/versus -write bench/RESULTS.md
 //	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about 15 minutes
 //
-// It wants Debian's nginx-light, varnish, docker-registry and wrk, and zot's release program; what is missing is left out
-// by name. Minimal servers show what can be reached.
+// It compares with Debian's nginx-light, varnish and docker-registry, and with zot's release binary. The report names those that are missing.
 package main
 
 import (
@@ -42,9 +41,6 @@ type options struct {
 	write     string        // a file that gets the table; empty: none
 	profile   string        // a directory for perf's records of tidepool; empty: none
 	registry  string        // distribution's program
-	bare      string        // be the contestant of that name, on this address
-	before    string        // its origin
-	loop      string        // how it sends, if not by net/http
 }
 
 func main() {
@@ -52,10 +48,6 @@ func main() {
 	b := netns.Bench{Name: "versus", Options: &o.Options, Build: o.wants(contestants[0].name)}
 	if err != nil {
 		b.Misused(err)
-	}
-	if o.bare != "" {
-		fmt.Fprintln(os.Stderr, (&bare{origin: o.before}).serve(o.bare, o.loop))
-		os.Exit(1)
 	}
 	for _, name := range o.against {
 		c, err := release(context.Background(), name)
@@ -85,9 +77,6 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.write, "write", "", "also write the table to this file")
 	f.StringVar(&o.profile, "profile", "", "record tidepool with perf under each load into this directory")
 	f.StringVar(&o.registry, "registry", "docker-registry", "distribution's program: Debian's, or that of version 3")
-	f.StringVar(&o.bare, "bare", "", "be a contestant at this address (not for people)")
-	f.StringVar(&o.before, "before", "", "the origin of -bare (not for people)")
-	f.StringVar(&o.loop, "loop", "", "how -bare sends (not for people)")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

@@ -94,7 +94,7 @@ func runManyTags(ctx context.Context, b *bench, s *server) ([]float64, error) {
 func (b *bench) rate(s *server, c realClient, count int, unit time.Duration, work func(n *node, turn int) error) ([]float64, error) {
 	var nodes []*node
 	for i := range count {
-		nodes = append(nodes, c.at(s, i))
+		nodes = append(nodes, c.at(s, i, 2*b.duration))
 		defer nodes[i].hangUp()
 	}
 	round := func(length time.Duration) (float64, error) {
@@ -159,7 +159,7 @@ func runBesideDownloads(ctx context.Context, b *bench, s *server) ([]float64, er
 	unix.Sync()
 	// With a thread for each goroutine, the kernel shares the cores out, and this program's own scheduler adds no delay.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4 * downloads))
-	probe := containerd.at(s, 0)
+	probe := containerd.at(s, 0, patience)
 	defer probe.hangUp()
 	manifest := step{http.MethodGet, b.manifestByName(), manifestSize}
 	if err := probe.fetch(manifest); err != nil {

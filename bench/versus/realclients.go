@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,6 +22,7 @@ type realClient struct {
 	accept      string // further lines of a request for a manifest
 	query       string
 	getsToken   bool  // it pings, and follows the challenge
+	closesEach  bool  // every request has its own connection
 	reconnectAt []int // the steps, other than the first, that open a new connection
 }
 
@@ -35,7 +35,7 @@ var (
 			"UpstreamClient(Docker-Client/20.10.24 \\(linux\\))\r\nAccept-Encoding: gzip\r\nConnection: close\r\n",
 		accept: "Accept: " + strings.Join(manifestTypes, "\r\nAccept: ") +
 			"\r\nAccept: application/vnd.docker.distribution.manifest.v1+prettyjws\r\nAccept: application/json\r\n",
-		getsToken: true,
+		getsToken: true, closesEach: true,
 	}
 	// containerd needs no token for a public image. It drops its connection after the HEAD, and opens one for each further blob.
 	containerd = realClient{
@@ -55,16 +55,18 @@ type step struct {
 // node is one host that pulls as a real client, though one request at a time.
 type node struct {
 	realClient
-	server  *server
-	address net.IP
-	conn    net.Conn // nil: the next request connects
-	in      *bufio.Reader
-	token   string // a header line, or empty
-	request []byte
+	server   *server
+	address  net.IP
+	conn     net.Conn // nil: the next request connects
+	in       *bufio.Reader
+	token    string // a header line, or empty
+	request  []byte
+	deadline time.Time
 }
 
-func (c realClient) at(s *server, i int) *node {
-	return &node{realClient: c, server: s, address: nodeAddress(i), in: bufio.NewReaderSize(nil, 32<<10)}
+// at returns the node with number i, which will be used for the given time.
+func (c realClient) at(s *server, i int, lasts time.Duration) *node {
+	return &node{realClient: c, server: s, address: nodeAddress(i), in: bufio.NewReaderSize(nil, 32<<10), deadline: time.Now().Add(lasts + patience)}
 }
 
 func (n *node) hangUp() {
@@ -142,7 +144,7 @@ func (n *node) read(target string) (status int, body []byte, err error) {
 }
 
 func (n *node) send(method, target string) (err error) {
-	if bytes.Contains(n.request, []byte("Connection: close")) {
+	if n.closesEach {
 		n.hangUp()
 	}
 	if n.conn == nil {
@@ -151,15 +153,13 @@ func (n *node) send(method, target string) (err error) {
 			return err
 		}
 		n.in.Reset(n.conn)
+		_ = n.conn.SetDeadline(n.deadline) // the write reports the error
 	}
 	accept := ""
 	if strings.Contains(target, "/manifests/") {
 		accept = n.accept
 	}
 	n.request = fmt.Appendf(n.request[:0], "%s %s HTTP/1.1\r\nHost: %s\r\n%s%s%s\r\n", method, target, n.server.listen, accept, n.token, n.header)
-	if err := n.conn.SetDeadline(time.Now().Add(patience)); err != nil {
-		return err
-	}
 	_, err = n.conn.Write(n.request)
 	return err
 }

@@ -11,7 +11,7 @@ import (
 
 // releaseRows are the default loads of -against.
 var releaseRows = []string{"docker", "containerd", "requests", "members", "tags", "large", "latency",
-	"hot", "hits", "hits-tls", "hits-churn", "cold", "chain", "cluster", "full", "idle"}
+	"hot", "hits", "hits-churn", "cold", "chain", "cluster", "full", "idle"}
 
 // release returns the contestant for a tidepool binary or a git revision.
 func release(ctx context.Context, name string) (target, error) {

@@ -68,10 +68,6 @@ var contestants = []target{
 	{name: "docker-registry", prepare: dockerRegistry, hasTLS: true},
 	{name: "zot", prepare: zot},
 	{name: "varnish", prepare: varnish},
-	{name: "bare-go", prepare: bareGo, only: "hits", hasTLS: true}, // it keeps all in memory, which the others then lack
-	{name: "bare-sendfile", prepare: bareLoop(loopSendfile), only: "hot"},
-	{name: "bare-memory", prepare: bareLoop(loopMemory), only: "hot"},
-	{name: "bare-verified", prepare: bareLoop(loopVerified), only: "cold", hasTLS: true},
 }
 
 func contestantNames() (names []string) {

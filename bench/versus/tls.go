@@ -38,12 +38,10 @@ func (s site) url(path string) string { return rig.Scheme(s.tls) + s.listen + pa
 
 func (s site) originURL() string { return rig.Scheme(s.tls) + s.origin }
 
-// overTLS returns l with TLS towards both the clients and the registry, if that is wanted.
-func (l load) overTLS(isWanted bool) load {
-	if isWanted {
-		l.key += "-tls"
-		l.name += " over TLS"
-		l.tls = true
-	}
+// overTLS returns l with TLS towards both the clients and the registry.
+func (l load) overTLS() load {
+	l.key += "-tls"
+	l.name += " over TLS"
+	l.tls = true
 	return l
 }

@@ -2,27 +2,19 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"slices"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
 )
-
-// TestMain lets the test's own binary be the contestant that versus is itself.
-func TestMain(m *testing.M) {
-	if slices.Contains(os.Args, "-bare") {
-		main()
-		return
-	}
-	os.Exit(m.Run())
-}
 
 func testBench(t *testing.T) *bench {
 	t.Helper()
@@ -141,6 +133,41 @@ func TestContestantsServeTheRightBytes(t *testing.T) {
 	}
 }
 
+// A pull that the benchmark counts has made every request, and has a token if the server asks for one.
+func TestRealClientsPullWholeImages(t *testing.T) {
+	b := testBench(t)
+	steps, err := b.stepsOf(smallImage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		realClient
+		connections, withToken int64
+	}{{docker, 9, 7}, {containerd, 5, 0}, {oneConnection, 1, 7}} {
+		var connections, withToken atomic.Int64
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path == "/v2/":
+				w.WriteHeader(http.StatusUnauthorized)
+			case r.URL.Path == "/v2/token":
+				_, _ = io.WriteString(w, `{"token": "t"}`)
+			case r.Header.Get("Authorization") == "Bearer t":
+				withToken.Add(1)
+				fallthrough
+			default:
+				b.origin.ServeHTTP(w, r)
+			}
+		}))
+		s.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context { connections.Add(1); return ctx }
+		s.Start()
+		n := c.at(&server{site: site{listen: s.Listener.Addr().String()}}, 0, 0)
+		if err := n.pull(steps); err != nil || connections.Load() != c.connections || withToken.Load() != c.withToken {
+			t.Errorf("got %v, %d connections and %d requests with a token, want %+v", err, connections.Load(), withToken.Load(), c)
+		}
+		s.Close()
+	}
+}
+
 func TestManifestIsOneKiB(t *testing.T) {
 	b := testBench(t)
 	m := b.origin.manifests["latest"]
@@ -163,21 +190,6 @@ func TestOnlyCompleteResponsesCountAsHits(t *testing.T) {
 	} {
 		if err := skipResponse(bufio.NewReader(strings.NewReader(response)), []byte("Content-Length: 2\r\n"), 2); (err == nil) != want {
 			t.Errorf("%q: got error %v, want success: %v", response, err, want)
-		}
-	}
-}
-
-func TestOnlyCompleteResponsesCountUnderWrk(t *testing.T) {
-	for output, want := range map[string]bool{
-		"Requests/sec: 50\n100 2000000 130000 0\n": true,
-		"100 2000000 130000 1\n":                   false,
-		"100 2000000 30000 0\n":                    false,
-		"0 2000000 0 0\n":                          false,
-		"unable to connect\n":                      false,
-	} {
-		requests, took, err := parseWrk([]byte(output))
-		if isRight := err == nil && requests == 100 && took == 2*time.Second; isRight != want {
-			t.Errorf("%q: got %v requests in %v, error %v; want success: %v", output, requests, took, err, want)
 		}
 	}
 }
