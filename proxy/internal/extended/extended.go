@@ -18,11 +18,3 @@ func Only(t *testing.T) {
 		t.Skip("extended test: select it with -run, or set TIDEPOOL_E2E=required as .ci/run does")
 	}
 }
-
-// Unless makes t an extended test unless it belongs to the sample of a table that always runs.
-func Unless(t *testing.T, isInSample bool) {
-	t.Helper()
-	if !isInSample {
-		Only(t)
-	}
-}
