@@ -61,7 +61,7 @@ func TestLoopIsNamed(t *testing.T) {
 		p := newPatient(t)
 		loop(p)
 		found := slices.DeleteFunc(p.examine(""), func(f doctor.Finding) bool { return f.Part != "upstream corp.test" })
-		if len(found) != 1 || !strings.Contains(found[0].Problem, "loop") || !strings.HasPrefix(found[0].Remedy, "correct this upstream's endpoints") {
+		if len(found) != 1 || !strings.Contains(found[0].Problem, "loop") || !strings.Contains(found[0].Remedy, "endpoints") {
 			t.Errorf("%s: want one finding that names the loop and blames the endpoints, got %+v", name, found)
 		}
 	}

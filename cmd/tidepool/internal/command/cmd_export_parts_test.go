@@ -200,7 +200,8 @@ func TestSetupNamesImportedRegistries(t *testing.T) {
 	}
 	t.Setenv("TIDEPOOL_ADMIN", "off")
 	t.Setenv("TIDEPOOL_OFFLINE", "true")
-	if code, _, said := typed(t, "setup", "podman", "--address", "10.0.0.1:5000"); code != 0 || !strings.Contains(said, "imported images are left out") {
+	code, _, said := typed(t, "setup", "podman", "--address", "10.0.0.1:5000")
+	if code != 0 || !strings.Contains(said, "imported images are left out") {
 		t.Errorf("%d %s", code, said)
 	}
 }
