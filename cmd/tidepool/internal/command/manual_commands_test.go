@@ -39,6 +39,7 @@ var runElsewhere = map[string]string{
 	"docs/rate-limits.md: Tutorial: Avoid Docker Hub rate limits": "e2e.TestGuideCompany",
 	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
 	"docs/cluster.md: Tutorial: Three members":                    "e2e.TestGuideDataCentre",
+	"docs/moving.md: A registry with your own images":             "interop.TestClientsNoticeNoSwitch",
 	"docs/monitoring.md: Alerts":                                  "the tests of the three tutorials",
 	"docs/clients.md: Other clients":                              "scenario.TestOtherClients",
 	"docs/CONTRIBUTING.md: Build time":                            "none: it compiles for minutes",
@@ -63,6 +64,7 @@ exec "$TIDEPOOL" "$@"`,
 	"curl": `exec "$CURL" -fsS "$@"`,
 	"jq":   `exec "$JQ" -e "$@"`,
 
+	"docker":  `case "$*" in "exec registry "*) printf 'PATH=/bin\0version: 0.1\n'; cat "$HOME/registry/config.yml" ;; esac`,
 	"kubectl": `case "$*" in "get pods,"*) echo '{"apiVersion": "v1", "items": [{"spec": {"containers": [{"image": "alpine:3"}]}}]}' ;; esac`,
 	"nginx":   `echo 'http { server { location / { proxy_pass https://registry-1.docker.io; proxy_cache images; } } }'`,
 }
