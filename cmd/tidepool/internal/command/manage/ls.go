@@ -57,16 +57,16 @@ images of a Helm chart or an operator, install it once through tidepool and pass
 			if *asJSON {
 				return cli.PrintJSON(out, list)
 			}
-			return showImages(out, list)
+			return showImages(out, cmd.ErrOrStderr(), list)
 		})
 	}
 	return cmd
 }
 
-func showImages(out io.Writer, list server.Images) error {
+func showImages(out, notes io.Writer, list server.Images) error {
 	if len(list.Images) == 0 {
 		fmt.Fprintln(out, "no images found")
-		fmt.Fprintln(out, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")
+		fmt.Fprintln(notes, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")
 		return cli.ReportSilent(out, list.Silent)
 	}
 	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE").Optional("DIGEST", "RETENTION", "STORED")
