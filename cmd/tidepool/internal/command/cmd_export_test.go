@@ -165,7 +165,12 @@ func TestImportReportsThatDockerSaveReplacesAnotherPlatform(t *testing.T) {
 }
 
 func TestCarryMisasked(t *testing.T) {
+	device := filepath.Join(t.TempDir(), "device") // a link, so that a bug replaces only that
+	if err := os.Symlink(os.DevNull, device); err != nil {
+		t.Fatal(err)
+	}
 	for _, line := range [][]string{
+		{"export", "-o", device, "app:1"},
 		{"export"}, {"export", "app:1"}, {"export", "-o", "x.tar"}, {"export", "-o", "x.tar", "app:1", "--part-size", "7"},
 		{"export", "-o", "x.tar", "app:1", "--platform", "amd64"}, {"export", "-o", "x.tar", "app:1", "--sign-key", "/nowhere"},
 		{"export", "-o", "x.tar", "app:1", "--from", "http://"}, {"export", "-o", t.TempDir(), "app:1"}, {"verify", "x.tar", "--verify-key", "/nowhere"},
