@@ -173,6 +173,31 @@ func TestCommandsUseAnotherRegistryOnlyIfItMayBeMeant(t *testing.T) {
 	}
 }
 
+func TestCommandsForAStoppedServerLeaveAnotherAlone(t *testing.T) {
+	if !testenv.InNetwork(t) {
+		return
+	}
+	s := besideRegistry(t, deployed.Settings{"listen": "127.0.0.1:5000"}, deployed.Settings{"listen": "127.0.0.1:5010"})
+	const image = deployed.Hosted + "/app:1"
+	digest := s.push(image, 1, origintest.Layer{Size: 100}).Top.Digest.String()
+	if code, _, said := typed(t, "delete", "--yes", image); code == 0 || s.pull(s.Members[0], image) != digest {
+		t.Errorf("got exit code %d and %q, want a failure, and the running server's image kept", code, said)
+	}
+}
+
+// Logins and network rules are for the address that clients use, so --server must lead there.
+func TestNamedServerIsReachedAtItsClientsURL(t *testing.T) {
+	if !testenv.InNetwork(t) {
+		return
+	}
+	testenv.Arrange(t, "ip", "address", "add", "172.17.0.1/16", "dev", "lo")
+	origin := origintest.New()
+	origin.PutImage("library/app", "1", origintest.Spec{})
+	serveText(t, `{listen: ":5050", admin: ":5002", upstreams: {docker.io: {endpoints: ["`+origintest.Serve(t, origin).URL+`"]}},
+		access: {rules: [{who: "network:172.17.0.0/16", may: [pull, admin]}]}}`)
+	succeeds(t, "show", "app:1", "--server=172.17.0.1:5002")
+}
+
 func TestOnlyTheServersHostLearnsWhereItListens(t *testing.T) {
 	if !testenv.InNetwork(t) {
 		return

@@ -129,6 +129,21 @@ func TestUnreadableConfigurationIsNotTakenForTheDefaults(t *testing.T) {
 	wantOutcomes(t, outcome{"access check anyone pull alpine", 0, "yes", ""}) // as with another user's $HOME
 }
 
+func TestUnreadableConfigurationMayDescribeAServerElsewhere(t *testing.T) {
+	if !testenv.InNetwork(t) {
+		return
+	}
+	other := startOtherRegistry(t, "127.0.0.1:5000")
+	file := writeUsual(t, "{}", 0o600)
+	if err := errors.Join(os.Remove(file), os.Symlink("unmounted", file)); err != nil {
+		t.Fatal(err)
+	}
+	wantOutcomes(t, outcome{"delete --yes apps.corp/app:1", 1, "", "is not tidepool: specify tidepool's address"})
+	if n := other.used.Load(); n > 0 {
+		t.Errorf("the other registry got %d requests, want none", n)
+	}
+}
+
 func TestDanglingLinkIsNotTakenForTheDefaults(t *testing.T) {
 	for _, link := range []string{"tidepool/config.yaml", "tidepool"} {
 		home := filepath.Dir(filepath.Dir(writeUsual(t, "{}", 0o600)))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -25,12 +26,12 @@ type LocalServer struct {
 
 	// Mismatch is set if something other than this host's server responds at that address.
 	Mismatch error
-	// IsExpected says that this host has a server, which is running or which the configuration file describes.
+	// IsExpected says that this host has a server, which is running or which the configuration file may describe.
 	IsExpected bool
 }
 
-// FindLocal finds this host's server. An address in --listen or $TIDEPOOL_LISTEN is taken as it is. Otherwise the admin listener knows
-// better than the configuration file, which neither has the server's flags nor says whether it was edited since the server started.
+// FindLocal finds this host's server. An address in --listen or $TIDEPOOL_LISTEN is taken as it is. Otherwise it asks the admin
+// listener, because the configuration file lacks the server's flags.
 func FindLocal(ctx context.Context, cfg config.Loaded) LocalServer {
 	origin := cfg.Origin("listen")
 	if origin.Flag != "" || origin.Variable != "" {
@@ -46,8 +47,9 @@ func FindLocal(ctx context.Context, cfg config.Loaded) LocalServer {
 	}
 	there := identify(ctx, listenerURL(cfg.Config))
 	isRunning := len(running.IDs) > 0
-	// A file that names the address of a tidepool means that one, even if another has the admin listener's address.
-	if there.isTidepool && (origin.File != "" || !isRunning) || there.is(running) {
+	// A file may describe a second server, even one that is down. So its address stands, unless another product responds there.
+	fileStands := origin.File != "" && (there.isTidepool || there.status == 0)
+	if fileStands || there.isTidepool && !isRunning || there.is(running) {
 		return LocalServer{Loaded: cfg}
 	}
 	if !isRunning {
@@ -56,7 +58,8 @@ func FindLocal(ctx context.Context, cfg config.Loaded) LocalServer {
 	if isHere {
 		return LocalServer{Loaded: actual}
 	}
-	local := LocalServer{Loaded: cfg, IsExpected: isRunning || origin.File != "" || cfg.Origin("admin").File != ""}
+	isDescribed := origin.File != "" || cfg.Origin("admin").File != "" || cfg.FileUnreadable
+	local := LocalServer{Loaded: cfg, IsExpected: isRunning || isDescribed}
 	switch {
 	case there.status != 0 && isRunning:
 		local.Mismatch = fmt.Errorf("the server at %s is not the one whose admin listener is at %s", listenerURL(cfg.Config), cfg.Admin)
@@ -133,6 +136,11 @@ func identify(ctx context.Context, base string) identity {
 	}
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	resp, err := transport.RoundTrip(req)
+	if _, isPlain := errors.AsType[tls.RecordHeaderError](err); isPlain {
+		found := identify(ctx, strings.Replace(base, "https:", "http:", 1))
+		found.ids = nil // whoever it is, this URL does not reach it
+		return found
+	}
 	if err != nil {
 		return identity{}
 	}

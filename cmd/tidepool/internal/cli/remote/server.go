@@ -86,17 +86,22 @@ func (r *Flags) isOtherProduct(ctx context.Context, cfg config.Loaded) bool {
 	return token != "" && identify(ctx, root).status == http.StatusNotFound // a proxy in front of tidepool may deny the request
 }
 
-// follow chooses the registry of the server with an admin listener: its client listener if it runs on this host, or else its clients' URL.
+// follow chooses the registry of the server with an admin listener. That is its clients' URL, for which the user may have logged in. On the
+// server's own host, its client listener stands in if that URL does not resolve, or still leads to another registry.
 func (r *Flags) follow(ctx context.Context, t *cli.AdminClient) (err error) {
 	r.isFollowed = true
-	actual, isHere := listeningHere(ctx, config.Loaded{}, askListener(ctx, t))
-	cert := actual.Door.TLSCert
-	if isHere && (cert == "" || isReadable(cert)) {
-		r.Address = listenerURL(actual.Config)
-		r.followedCert = cert
+	r.Address, err = ClientURL(ctx, t)
+	running := askListener(ctx, t)
+	actual, isHere := listeningHere(ctx, config.Loaded{}, running)
+	if cert := actual.Door.TLSCert; isHere && (cert == "" || isReadable(cert)) {
+		own := listenerURL(actual.Config)
+		if err != nil || r.Address == own || !identify(ctx, r.Address).is(running) {
+			r.Address = own
+			r.followedCert = cert
+		}
 		return nil
 	}
-	if r.Address, err = ClientURL(ctx, t); err != nil {
+	if err != nil {
 		return fmt.Errorf("%w; or specify its registry with --%s URL", err, r.Flag)
 	}
 	return nil
