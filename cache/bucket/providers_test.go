@@ -217,10 +217,14 @@ func TestPushesToOneRepositoryAreNotThrottled(t *testing.T) {
 	forEachProvider(t, func(t *testing.T, p *provider) {
 		b := open(t, p.client())
 		mustPush(t, b, "first", "layer") // which also probes for conditional writes
+		p.mu.Lock()
 		p.throttled = 0
+		p.mu.Unlock()
 		for n := range 16 {
 			mustPush(t, b, fmt.Sprint(n), fmt.Sprint("layer ", n))
 		}
+		p.mu.Lock() // the probe's object is deleted in the background
+		defer p.mu.Unlock()
 		if _, isNamed := p.objects[b.nameKey(app.Registry, app.Repo)]; p.throttled > 0 || !isNamed {
 			t.Errorf("%d writes got 429, want none; the catalog has the repository: %v", p.throttled, isNamed)
 		}
