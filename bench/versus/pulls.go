@@ -173,7 +173,7 @@ func runBesideDownloads(ctx context.Context, b *bench, s *server) ([]float64, er
 		time.Sleep(interval)
 		sent := time.Now()
 		err = probe.fetch(manifest)
-		// A slow response stands for all the requests that would have been sent meanwhile.
+		// A slow response also counts for the requests that would have been sent meanwhile.
 		for wait := time.Since(sent); wait > 0; wait -= interval {
 			waits = append(waits, ms(wait))
 		}

@@ -49,7 +49,8 @@ func FindLocal(ctx context.Context, cfg config.Loaded) LocalServer {
 	isRunning := len(running.IDs) > 0
 	// A file may describe a second server, even one that is down. So its address stands, unless another product responds there.
 	fileStands := origin.File != "" && (there.isTidepool || there.status == 0)
-	if fileStands || there.isTidepool && !isRunning || there.is(running) {
+	isOurs := there.is(running) || there.isTidepool && !isRunning
+	if fileStands || isOurs {
 		return LocalServer{Loaded: cfg}
 	}
 	if !isRunning {
@@ -58,7 +59,7 @@ func FindLocal(ctx context.Context, cfg config.Loaded) LocalServer {
 	if isHere {
 		return LocalServer{Loaded: actual}
 	}
-	isDescribed := origin.File != "" || cfg.Origin("admin").File != "" || cfg.FileUnreadable
+	isDescribed := origin.File != "" || cfg.Origin("admin").File != "" || cli.LacksFile(cfg)
 	local := LocalServer{Loaded: cfg, IsExpected: isRunning || isDescribed}
 	switch {
 	case there.status != 0 && isRunning:
