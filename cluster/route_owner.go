@@ -75,6 +75,9 @@ func (r *Router) askRegistry(ctx context.Context, q peerRequest) (content.Answer
 	if content.CallerOf(ctx) == cache.Member {
 		return content.Answer{}, fmt.Errorf("%s: this needs the client's own credentials: %w", q.ref, content.ErrDenied)
 	}
+	if recent := content.RequestOf(ctx, q.ref).Refusal; recent != nil {
+		return content.Answer{}, recent
+	}
 	ask := r.Next.Open
 	if q.resolve {
 		ask = r.Next.Resolve

@@ -34,6 +34,7 @@ type Request struct {
 
 	Anonymous bool     // the registry is asked without credentials, to find out whether the content is public
 	Evidence  Evidence // what the cache has had from the registry; nil: every refusal is believed
+	Refusal   error    // a recent Volatile error: the source looks for a push, and then returns this instead of asking the registry
 
 	// These are for a result that several requests wait for. What they return may change, because requests join and leave.
 	// Without them, nothing changes while the request runs.

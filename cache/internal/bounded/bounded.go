@@ -39,12 +39,3 @@ func (c Cooldowns[K]) IsActive(key K) bool {
 
 // End ends the cooldown of a key.
 func (c Cooldowns[K]) End(key K) { c.until.Remove(key) }
-
-// EndIf ends the cooldowns of all matching keys.
-func (c Cooldowns[K]) EndIf(matches func(K) bool) {
-	for _, key := range c.until.Keys() {
-		if matches(key) {
-			c.until.Remove(key)
-		}
-	}
-}

@@ -25,7 +25,7 @@ import (
 // give or change what the rules deny.
 func TestClusterAnswersAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 30, 1, 2, 3, 4, 21) {
+	for i, seed := range tunetest.Seeds(t, 30, 1, 2, 3, 4, 11, 12, 21) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i == 0)
 			t.Parallel()
@@ -33,21 +33,13 @@ func TestClusterAnswersAsOneServer(t *testing.T) {
 				single, cluster := newWorld(t, 1), newWorld(t, 3)
 				for _, s := range newSteps(rand.New(rand.NewPCG(seed, 0))) {
 					want, got := single.play(s), cluster.play(s)
-					if i := firstDifference(want, got); i >= 0 && !isUncachedMiss(s, lineAt(want, i), lineAt(got, i)) {
+					if i := firstDifference(want, got); i >= 0 {
 						t.Errorf("%v, from member %d on:\nthe cluster: %s\none server:  %s", s, s.firstMember, lineAt(got, i), lineAt(want, i))
 					}
 				}
 			})
 		})
 	}
-}
-
-// isUncachedMiss reports the one documented difference. A push to another member could overtake a cached 404 for a digest, so no member
-// caches one. A single server can still answer a client without a share from somebody else's recent miss, where the cluster would have to ask.
-func isUncachedMiss(s step, single, cluster string) bool {
-	request, _, isMissing := strings.Cut(single, ": 404 ")
-	isByDigest := strings.HasPrefix(request, "GET ") && strings.Contains(request, "/manifests/sha256:")
-	return s.who == Guest && isMissing && isByDigest && strings.HasPrefix(cluster, request+": 429 ")
 }
 
 func firstDifference(a, b []string) int {
