@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"encoding/json"
 	"maps"
 	"net"
@@ -11,11 +12,31 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/deployed"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
+
+// serveText starts a server with the addresses in a configuration, so the test needs a network of its own.
+func serveText(t *testing.T, text string) {
+	cfg, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(text), Flags: map[string][]string{"data": {t.TempDir()}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := server.Start(t.Context(), cfg.Config, zap.NewNop(), server.Environment{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Stop(context.WithoutCancel(t.Context())); err != nil {
+			t.Error(err)
+		}
+	})
+}
 
 // otherRegistry listens at an address, demands a password, and counts the requests that do more than ask what it is.
 type otherRegistry struct{ used, credentials atomic.Int64 }

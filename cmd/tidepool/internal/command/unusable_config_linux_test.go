@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -9,12 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
 // outcome is what a command line should do. If it has no text for stderr, it must not warn.
@@ -33,23 +29,6 @@ func wantOutcomes(t *testing.T, all ...outcome) {
 			t.Errorf("got exit code %d, stdout %q and stderr %q; want %+v", code, stdout, stderr, want)
 		}
 	}
-}
-
-// serveText starts a server with the addresses in a configuration, so the test needs a network of its own.
-func serveText(t *testing.T, text string) {
-	cfg, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(text), Flags: map[string][]string{"data": {t.TempDir()}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := server.Start(t.Context(), cfg.Config, zap.NewNop(), server.Environment{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.WithoutCancel(t.Context())); err != nil {
-			t.Error(err)
-		}
-	})
 }
 
 // writeUsual writes the file that commands find by themselves.
