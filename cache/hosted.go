@@ -430,9 +430,13 @@ func (h cacheForHosted) SetTag(tag Ref, d Desc, at time.Time, set func() error) 
 	if record, _ := h.c.catalog.Tag(req); record.AsOf.After(at) && record.AsOf.After(h.c.o.Now()) {
 		h.c.permissions.Tags.Forget(req) // it is from before the clock was set back, and would outrank the push
 	}
-	h.c.tags.AddToHistory(req, catalog.Tag{Desc: d, AsOf: at})
+	h.AddVersion(tag, d, at)
 	h.c.tags.AnnounceMove(req, known.Digest, d.Digest, at)
 	return nil
+}
+
+func (h cacheForHosted) AddVersion(tag Ref, d Desc, at time.Time) {
+	h.c.tags.AddToHistory(Request{Ref: tag}, catalog.Tag{Desc: d, AsOf: at})
 }
 
 func (h cacheForHosted) HandOver(tag Ref) { h.c.tags.AdoptPinned(tag) }

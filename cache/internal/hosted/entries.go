@@ -49,8 +49,13 @@ func (s *Store) merge(ctx context.Context, e Entries) error {
 		if old, was := s.Find(p.Owner, p.Ref); was && !old.At.Before(p.At) || s.isReleased(p) {
 			continue
 		}
-		if err := s.pin(ctx, p, true); err != nil && !errors.Is(err, ErrRemoved) {
+		err := s.pin(ctx, p, true)
+		if err != nil && !errors.Is(err, ErrRemoved) {
 			return noRoom(err)
+		}
+		isPushedTag := p.IsPushed() && p.Ref.Tag != "" && len(p.Parts) > 0
+		if isPushedTag && err == nil {
+			s.cache.AddVersion(p.Ref, p.Parts[0].Desc, p.At)
 		}
 		if override, ok := s.Override(p.Ref); ok && s.isReleased(override) {
 			s.Drop(override)

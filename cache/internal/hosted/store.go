@@ -37,6 +37,8 @@ type Cache interface {
 	Add(doc manifest.Document)
 	// SetTag calls set, which makes a tag stand for d, and then tells everybody who has to know of it.
 	SetTag(tag content.Ref, d content.Desc, at time.Time, set func() error) error
+	// AddVersion records a push that another member has accepted in the tag's history, so a recall has a fallback at every replica.
+	AddVersion(tag content.Ref, d content.Desc, at time.Time)
 	// HandOver is called before the pin of a tag is dropped because other members keep it.
 	HandOver(tag content.Ref)
 	// Changed is called when a repository has got entries from another member.

@@ -96,6 +96,8 @@ func (s *site) Persist(content.Digest) error { return nil }
 func (s *site) Add(manifest.Document)        {}
 func (s *site) HandOver(content.Ref)         {}
 
+func (s *site) AddVersion(content.Ref, content.Desc, time.Time) {}
+
 func (s *site) SetTag(tag content.Ref, d content.Desc, _ time.Time, set func() error) error {
 	err := set()
 	if err == nil {
