@@ -37,7 +37,7 @@ type Cache interface {
 	Add(doc manifest.Document)
 	// SetTag calls set, which makes a tag stand for d, and then tells everybody who has to know of it.
 	SetTag(tag content.Ref, d content.Desc, at time.Time, set func() error) error
-	// AddVersion records a push that another member has accepted in the tag's history, so a recall has a fallback at every replica.
+	// AddVersion adds a pushed image to its tag's history. Every replica does so, because any of them may have to roll the tag back.
 	AddVersion(tag content.Ref, d content.Desc, at time.Time)
 	// HandOver is called before the pin of a tag is dropped because other members keep it.
 	HandOver(tag content.Ref)

@@ -21,7 +21,7 @@ func TestRestoredSiteEqualsItsTwin(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
-	for _, seed := range tunetest.Seeds(t, 4, 0) {
+	for _, seed := range tunetest.Seeds(t, 4, 0, 1) {
 		for _, members := range []int{1, 3} {
 			for _, from := range []string{"backup", "bucket"} {
 				t.Run(fmt.Sprintf("%s,members=%d,seed=%d", from, members, seed), func(t *testing.T) {

@@ -51,6 +51,8 @@ const (
 	HubPulls   = 200
 )
 
+const registryPassword = "the site's password"
+
 // Site is one server or a cluster as operators deploy it, with its registries. A test turns off what it cannot use.
 type Site struct {
 	*Launcher
@@ -69,11 +71,10 @@ type Site struct {
 // NewSite configures a site, and starts its registries. The test starts the members, after any changes to their Settings.
 func NewSite(l *Launcher, members int) *Site {
 	s := &Site{Launcher: l, Secrets: map[string]string{}, endpoints: map[string]string{}}
-	const hubPassword = "the site's password"
-	s.hubPassword = l.SecretFile("hub-password", hubPassword)
-	s.Hub = s.startRegistry(Hub, hubPassword)
+	s.hubPassword = l.SecretFile("hub-password", registryPassword)
+	s.Hub = s.startRegistry(Hub, registryPassword)
 	s.Hub.RateLimit(HubPulls, 6*time.Hour, HubAccount)
-	s.Private = s.startRegistry(Private, hubPassword)
+	s.Private = s.startRegistry(Private, registryPassword)
 	s.Private.Private()
 	s.writeAccounts()
 	var err error
