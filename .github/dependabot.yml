@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /cmd/tidepool/internal/test/containerd, /deploy/charttest]
+    directories: [/, /cmd/tidepool/test/containerd, /deploy/charttest]
     schedule:
       interval: weekly
     groups:

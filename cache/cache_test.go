@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/download"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
-	"github.com/tidepool-oci/tidepool/cache/leaktest"
+	"github.com/tidepool-oci/tidepool/cache/test/leaktest"
 )
 
 // What the tests expect of downloads.

@@ -1,6 +1,6 @@
 package cache
 
-import "github.com/tidepool-oci/tidepool/cache/internal/keyed"
+import "github.com/tidepool-oci/tidepool/cache/base/keyed"
 
 // KeyedList is a durable list with one entry for each key, whose copies can be merged in any order.
 type KeyedList[E KeyedEntry[E]] = keyed.List[E]

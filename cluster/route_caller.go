@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // forCaller handles a request for a registry that gets the client's own login. The login is not sent to other members.

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/tidepool-oci/tidepool/cache/leaktest"
+	"github.com/tidepool-oci/tidepool/cache/test/leaktest"
 )
 
 // net/http waits for half a second before it closes a connection that the client asked to close.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // clientProbes finds clients that disappeared without closing their connections, for example after a power loss. By

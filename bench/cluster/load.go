@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 const (

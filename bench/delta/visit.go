@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // Enclose runs this program again, with args, in a network of its own: nobody else's traffic is there, and connections

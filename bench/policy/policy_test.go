@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 )
 
 // TestPolicies replays a small trace. All policies must find the blob that is always requested, and none may find what does not

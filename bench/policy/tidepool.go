@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/replay"
+	"github.com/tidepool-oci/tidepool/cache/test/replay"
 )
 
 // replayOnDisk sends pulls through tidepool's own disk tier, and returns what it had to download.

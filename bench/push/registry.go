@@ -7,7 +7,7 @@ import (
 	"os/exec"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // server is a running registry.

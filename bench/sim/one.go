@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/tidepool-oci/tidepool/cluster/clustertest/sim"
+	"github.com/tidepool-oci/tidepool/cluster/test/sim"
 )
 
 // simulate runs one seed in this process, prints what happened, and exits. Virtual time wants a test.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 const manifestType = "application/vnd.oci.image.manifest.v1+json"

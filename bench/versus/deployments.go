@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // These loads compare releases of tidepool, so other servers do not take part.

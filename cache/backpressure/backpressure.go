@@ -8,7 +8,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 var (

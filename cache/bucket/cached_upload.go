@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // upload is something to write to the bucket: a blob, a manifest, or what a tag stands for.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/retry"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/retry"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // Who is about to use or to delete something says so first, in an object of its own, and then reads what the others say:

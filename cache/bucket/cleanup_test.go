@@ -19,7 +19,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
-	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 )
 
 // person pushes, moves and deletes tags of its own. Its images share layers with those of others. It knows what must be in the bucket.

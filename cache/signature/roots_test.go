@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/signature"
-	"github.com/tidepool-oci/tidepool/cache/signature/signaturetest"
+	"github.com/tidepool-oci/tidepool/cache/test/signaturetest"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/clustertest"
 	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
 
 func TestMembersConverge(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/clustertest"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
 
 type lookup func(context.Context, string) ([]netip.Addr, error)

@@ -2,4 +2,4 @@
 
 package membership
 
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"
+import _ "github.com/tidepool-oci/tidepool/cache/test/tunetest"

@@ -1,10 +1,10 @@
-// Command tidepool is a pull-through caching registry proxy. The commands are in internal/command.
+// Command tidepool is a pull-through caching registry proxy. The commands are in package command.
 package main
 
 import (
 	_ "time/tzdata" // the container image and Windows have no time zone files, and schedules follow $TZ
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/command"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command"
 )
 
 // version is set at link time (-X main.version=1.2.3).

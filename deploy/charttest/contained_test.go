@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 	core "k8s.io/api/core/v1"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // A container as a runtime starts it: an own root file system that is read-only, the pod's user and capabilities, volumes of their

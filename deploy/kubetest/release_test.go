@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 const (

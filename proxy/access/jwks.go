@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/merge"
-	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // jwksClient fetches the keys of a token issuer from a URL when a request needs them.

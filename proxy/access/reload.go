@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // reloadable is a value parsed from files. Each use checks whether a file has changed, so a change takes effect at the

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/networktest"
+	"github.com/tidepool-oci/tidepool/cache/test/networktest"
 )
 
 // Net is a network in memory: listeners by address, connections by net.Pipe, so that servers and clients can live in

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/leaktest"
+	"github.com/tidepool-oci/tidepool/cache/test/leaktest"
 	"github.com/tidepool-oci/tidepool/proxy/plain"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/merge"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/authn"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // dockerConfig finds logins in a file of docker's format, which contains them or names credential helpers. The file is

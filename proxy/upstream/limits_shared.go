@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/proxy/internal/chain"
 )
 

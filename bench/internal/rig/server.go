@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/netns"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/programtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // Server is a tidepool together with clients for its two listeners. It keeps its addresses and its data when it restarts.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // The metadata of stored content is always kept. That of other content is limited by age and by number, so that the database follows

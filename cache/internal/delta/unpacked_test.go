@@ -17,7 +17,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/extended"
-	"github.com/tidepool-oci/tidepool/cache/tunetest"
+	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 

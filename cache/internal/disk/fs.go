@@ -8,8 +8,8 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // FS has the file system operations of the disk tier. Tests replace it by one that has no space, fails, or crashes at

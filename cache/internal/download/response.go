@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
 )
 
 // response is an open response of the source. If a download cannot be stored, one without a file continues with its open

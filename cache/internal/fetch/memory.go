@@ -8,7 +8,7 @@ import (
 	"io"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // call calls the source. A manifest or a list that the source reads into memory is charged to the budget for documents meanwhile.

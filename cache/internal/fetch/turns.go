@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/inflight"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
 
 // maxOrdinary bounds the history of images that are neither listed nor in regular use. Older ones remain cached, but are not tracked.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // queue schedules background work on images or repositories, and retries it with exponential backoff. It runs one worker per registry, so

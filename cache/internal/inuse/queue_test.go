@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 var queuedImage = Ref{Registry: "registry.test", Repo: "app"}

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/merge"
 )
 
 // Reason says why an image in use would not survive an outage.

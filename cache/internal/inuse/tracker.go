@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 )
 
 // Watcher is the part of Tracker that a server needs. The cache hands out only this, because every name that other programs can reach

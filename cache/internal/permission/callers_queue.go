@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Hashing new credentials takes tens of milliseconds, one at a time. Their grants are queued, so that no pull waits for that.

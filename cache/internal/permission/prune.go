@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 )
 
 // Anybody can cause denials, so those that end no known grant have limits of their own and displace nothing else. They are kept at all

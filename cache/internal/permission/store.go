@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
 
 // Store has the saved grants and denials of clients' own credentials, for use during an outage.

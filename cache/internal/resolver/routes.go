@@ -10,8 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/keyed"
 )
 
 // The hints of a content.Route are kept in a list that all members share, because in an outage any of them has to find the way to a tag.

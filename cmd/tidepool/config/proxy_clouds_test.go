@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/proxy/hubtest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/hubtest"
 )
 
 // The first request that an upstream's proxy gets for a login is that to the cloud's API. Amazon's metadata service is asked before it.

@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/webhook"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/webhook"
 )
 
 // Webhook is a URL that gets events.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	_ "github.com/tidepool-oci/tidepool/cache/tunetest"
+	_ "github.com/tidepool-oci/tidepool/cache/test/tunetest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 

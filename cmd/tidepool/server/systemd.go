@@ -15,7 +15,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Wait returns when ctx ends, or with the error of a listener that ended by itself. If systemd asks for it (sd_notify(3)), it is told when

@@ -9,7 +9,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	testenv "github.com/tidepool-oci/tidepool/cmd/tidepool/internal/test/env"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 

@@ -1,3 +1,3 @@
 package setup
 
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"
+import _ "github.com/tidepool-oci/tidepool/cache/test/tunetest"

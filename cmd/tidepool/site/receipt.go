@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 )
 
 // Receipt says what an import has left at a site. It is a text file of the form of a bundle.Inventory, with the rest in comments, so

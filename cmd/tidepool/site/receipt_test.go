@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/bundle"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 )
 
 // FuzzReceipt checks that a text that passes with the site's key says what the site has signed.

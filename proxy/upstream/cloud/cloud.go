@@ -14,7 +14,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/textfile"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 

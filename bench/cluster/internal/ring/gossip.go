@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cluster"
-	"github.com/tidepool-oci/tidepool/cluster/clustertest"
+	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
 
 // gossipCluster is a cluster in virtual time. Its members never become ready, so they build no ring, whose cost is measured separately.

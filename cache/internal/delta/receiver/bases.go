@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // forOldLayers returns ctx with the client's login, but without what belongs to the download of the new layer.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/delta"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // search asks for the deltas of a layer until it has a good one, and opens its old layers.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/system"
 )
 
 // A site that got a layer as a delta will want its next version in the same way. So that delta is made as soon as the version is stored.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/system"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 )
 

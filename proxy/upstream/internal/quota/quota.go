@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/merge"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/share"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/merge"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 )
 

@@ -1,0 +1,121 @@
+package textfile_test
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/pem"
+	"errors"
+	"math/big"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
+)
+
+func TestDecode(t *testing.T) {
+	for saved, want := range map[string]string{
+		"":                              "",
+		"a\r\nb\rc\n":                   "a\nb\nc\n",
+		"\ufeffé":                       "é",
+		"\xff\xfea\x00\xe9\x00":         "aé",
+		"\xfe\xff\x00a\x00\xe9":         "aé",
+		"a\x00b\x00":                    "ab",
+		"\x00a\x00b":                    "ab",
+		"\xff\xfe\x00\x00a\x00\x00\x00": "a",
+	} {
+		if got, err := textfile.Decode([]byte(saved)); err != nil || string(got) != want {
+			t.Errorf("%q: %q, %v", saved, got, err)
+		}
+	}
+	for saved, want := range map[string]string{
+		"a\r\nb\rc\xe9":  "line 3: not UTF-8, looks like Windows-1252 (the byte 0xE9 is 'é' there): save the file as UTF-8",
+		"\x81":           "line 1: not UTF-8, but an older encoding (the byte 0x81): save the file as UTF-8",
+		"# \xef\xf0\xe8": "line 1: not UTF-8, but an older encoding (the byte 0xEF): save the file as UTF-8",
+		"k\x00\x91\x07":  "line 1: this is not a text file: it has a zero byte",
+		"abc\n\x00d":     "line 2: this is not a text file: it has a zero byte",
+	} {
+		if got, err := textfile.Decode([]byte(saved)); err == nil || err.Error() != want {
+			t.Errorf("%q: %q, %v", saved, got, err)
+		}
+	}
+	var large *textfile.TooLarge
+	if _, err := textfile.ReadAll(strings.NewReader("12345"), 4); !errors.As(err, &large) || large.Most != 4 {
+		t.Errorf("%v", err)
+	}
+}
+
+func TestDecodeASCII(t *testing.T) {
+	if got, err := textfile.DecodeASCII([]byte("a # caf\xe9\r\nb")); err != nil || string(got) != "a # caf\uFFFD\nb" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if got, err := textfile.DecodeASCII([]byte("\x89PNG\x00")); err == nil {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestSecret(t *testing.T) {
+	for _, saved := range []string{"pässword", "pässword\n", "pässword\n\n", "pässword\r\n", "\ufeffpässword\r\n", "\xff\xfep\x00\xe4\x00s\x00s\x00w\x00o\x00r\x00d\x00\r\x00\n\x00"} {
+		if got := textfile.Secret([]byte(saved)); got != "pässword" {
+			t.Errorf("%q: %q", saved, got)
+		}
+	}
+	if got := textfile.Secret([]byte("p\xe4ss\n")); got != "p\xe4ss" {
+		t.Errorf("a password in a legacy encoding: %q", got)
+	}
+}
+
+// The certificates of a file are the same however it was saved.
+func TestPEM(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	trust, err := asn1.Marshal([]string{"what OpenSSL trusts it for"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	trusted := string(pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: append(bytes.Clone(der), trust...)}))
+	for name, saved := range map[string]string{
+		"as it is":            text + text,
+		"byte order mark":     "\ufeff" + text + text,
+		"CRLF":                strings.ReplaceAll(text+text, "\n", "\r\n"),
+		"CR":                  strings.ReplaceAll(text+text, "\n", "\r"),
+		"no last line end":    strings.TrimSpace(text) + text,
+		"joined, both marked": "\ufeff" + strings.TrimSpace(text) + "\ufeff" + text,
+		"indented":            "ca: |\n  " + strings.ReplaceAll(text+text, "\n", "\n  "),
+		"TRUSTED CERTIFICATE": trusted + text,
+		"a comment in latin1": "Soci\xe9t\xe9\n" + text + text,
+		"DER":                 string(der) + string(der),
+	} {
+		rest, n := textfile.PEM([]byte(saved)), 0
+		for {
+			var block *pem.Block
+			if block, rest = pem.Decode(rest); block == nil {
+				break
+			}
+			if block.Type != "CERTIFICATE" || !bytes.Equal(block.Bytes, der) {
+				t.Errorf("%s: another %s", name, block.Type)
+			}
+			n++
+		}
+		if err := textfile.Unread([]byte(saved)); n != 2 || err != nil {
+			t.Errorf("%s: %d certificates, want 2; %v", name, n, err)
+		}
+	}
+	if got := textfile.PEM([]byte("\x30\x82\r\xff")); string(got) != "\x30\x82\r\xff" {
+		t.Errorf("another format: %q", got)
+	}
+	if err := textfile.Unread([]byte(text + strings.Replace(text, "MI", "!!", 1))); err == nil || !strings.Contains(err.Error(), "1 of 2") {
+		t.Errorf("a damaged block: %v", err)
+	}
+}

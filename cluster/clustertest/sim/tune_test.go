@@ -1,3 +1,0 @@
-package sim_test
-
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

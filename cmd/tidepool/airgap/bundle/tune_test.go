@@ -1,0 +1,3 @@
+package bundle_test
+
+import _ "github.com/tidepool-oci/tidepool/cache/test/tunetest"

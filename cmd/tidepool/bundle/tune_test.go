@@ -1,3 +1,0 @@
-package bundle_test
-
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

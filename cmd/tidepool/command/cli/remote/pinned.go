@@ -1,0 +1,39 @@
+package remote
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+)
+
+// Pins returns the images that are pinned at this machine's tidepool, as far as it says.
+func (r *Flags) Pins(ctx context.Context, cfg config.Loaded) map[string]bool {
+	all := map[string]bool{}
+	if r.Address != "" || cfg.Admin == config.Off {
+		return all
+	}
+	var doc server.Pins
+	local := cli.LocalAdmin(cfg.Config)
+	if t, err := r.Admin(); err == nil && t.URL == local.URL {
+		local = t // with the token
+	}
+	if _, err := local.Call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
+		return all
+	}
+	for _, p := range doc.Pins {
+		all[p.Image] = all[p.Image] || p.Owner == "operator" || p.Owner == "rules"
+	}
+	return all
+}
+
+// MarkPinned marks images that are served after they were deleted, because they are pinned.
+func (p *Deletions) MarkPinned(pins map[string]bool) {
+	for i := range p.Images {
+		x := &p.Images[i]
+		x.Pinned = pins[x.Image+"@"+x.Digest] || slices.ContainsFunc(x.Tags, func(tag string) bool { return pins[x.Image+":"+tag] })
+	}
+}

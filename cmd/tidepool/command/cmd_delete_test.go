@@ -1,0 +1,162 @@
+package command
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// pushed pushes an image to a running tidepool.
+func pushed(t *testing.T, s *server.Server, repo, tag string, img *origintest.Image) {
+	t.Helper()
+	if err := img.Push(t.Context(), "http://"+s.Addr.String(), repo, tag); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// has reports whether a running tidepool has a manifest.
+func has(t *testing.T, s *server.Server, repo, ref string) bool {
+	t.Helper()
+	res, err := http.Get("http://" + s.Addr.String() + "/v2/" + repo + "/manifests/" + ref)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = res.Body.Close()
+	return res.StatusCode == http.StatusOK
+}
+
+func TestDeleteCommand(t *testing.T) {
+	s := running(t, origintest.Serve(t, origintest.New()).URL, `
+access: {open: true}
+upstreams: {apps.test: {type: hosted}}
+push: {rules: [{on: apps.test/fixed, immutable: true}]}
+`)
+	const repo = "apps.test/app"
+	one, two := origintest.Build(origintest.Spec{}), origintest.Build(origintest.Spec{Seed: 1})
+	sbom := origintest.BuildArtifact(one.Top.Descriptor, "application/spdx+json", origintest.Bytes([]byte("{}")))
+	for _, tag := range []string{"1.0", "1", "latest"} {
+		pushed(t, s, repo, tag, one)
+	}
+	pushed(t, s, repo, "2.0", two)
+	pushed(t, s, repo, "", sbom)
+	pushed(t, s, "apps.test/fixed", "1", one)
+	from := "--from=http://" + s.Addr.String()
+	run := func(want int, line ...string) (doc remote.Deletions, errs string) {
+		t.Helper()
+		code, out, errs := says(t.Context(), append([]string{"delete", from, "--output", "json"}, line...)...)
+		if code != want {
+			t.Fatalf("%q: %d %s %s", line, code, out, errs)
+		}
+		_ = json.Unmarshal([]byte(out), &doc)
+		return doc, errs
+	}
+
+	run(misused, "--yes")
+	run(failed, "--yes", repo+":none*")
+	run(misused, repo+":1") // nobody is there to be asked
+	if _, errs := run(failed, "--yes", repo+":9"); !strings.Contains(errs, "no such image") {
+		t.Error(errs)
+	}
+	if doc, _ := run(0, "--yes", repo+":latest"); !slices.Equal(doc.Images[0].Kept, []string{"1", "1.0"}) || has(t, s, repo, "latest") || !has(t, s, repo, "1") {
+		t.Errorf("%+v", doc)
+	}
+	doc, _ := run(0, "--dry-run", repo+":1*")
+	if len(doc.Images) != 1 || doc.Images[0].Attached != 1 || !slices.Equal(doc.Images[0].Tags, []string{"1", "1.0"}) || !has(t, s, repo, "1") {
+		t.Errorf("%+v", doc)
+	}
+	run(0, "--yes", repo+":1*")
+	for _, ref := range []string{"1", "1.0", one.Top.Digest.String(), sbom.Top.Digest.String()} {
+		if has(t, s, repo, ref) {
+			t.Errorf("%s is still there", ref)
+		}
+	}
+	run(0, "--yes", repo+"@"+two.Top.Digest.String())
+	if has(t, s, repo, "2.0") {
+		t.Error("a tag of a deleted digest is still there")
+	}
+	index := origintest.Build(origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
+	part := index.Variants[0].Manifest
+	for _, line := range [][]string{{repo + ":part"}, {repo + ":part", repo + ":top"}} { // a part may have a tag of its own
+		pushed(t, s, repo, "top", index)
+		pushed(t, s, repo, "part", &origintest.Image{Top: part, Manifests: []origintest.Item{part}})
+		doc, _ := run(0, append(line, "--yes")...)
+		if stays := len(line) == 1; doc.Images[0].Part != stays || has(t, s, repo, "part") ||
+			has(t, s, repo, "top") != stays || has(t, s, repo, part.Digest.String()) != stays {
+			t.Errorf("%v: %+v", line, doc)
+		}
+	}
+	if _, errs := run(failed, "--yes", "apps.test/fixed:1"); !strings.Contains(errs, "cannot be changed") || !has(t, s, "apps.test/fixed", "1") {
+		t.Error(errs)
+	}
+}
+
+// TestDeleteRecalled deletes a recalled image, and others of its repository.
+func TestDeleteRecalled(t *testing.T) {
+	s := running(t, origintest.Serve(t, origintest.New()).URL, "access: {open: true}\nupstreams: {apps.test: {type: hosted}}\n")
+	const repo = "apps.test/app"
+	bad := origintest.Build(origintest.Spec{})
+	pushed(t, s, repo, "bad", bad)
+	pushed(t, s, repo, "1", origintest.Build(origintest.Spec{Seed: 1}))
+	if code, _, errs := says(t.Context(), "recall", repo+"@"+bad.Top.Digest.String(), "--because", "test", "--yes"); code != 0 {
+		t.Fatal(errs)
+	}
+	for _, tag := range []string{"1", "bad"} {
+		if code, out, errs := says(t.Context(), "delete", "--from", "http://"+s.Addr.String(), "--yes", repo+":"+tag); code != 0 {
+			t.Errorf("%s: %d %s %s", tag, code, out, errs)
+		}
+	}
+	if code, out, _ := says(t.Context(), "ls", repo); code != 0 || strings.Contains(out, repo+":") {
+		t.Errorf("%d %s", code, out)
+	}
+}
+
+// TestDeleteCopy says how to remove what was only pulled.
+func TestDeleteCopy(t *testing.T) {
+	o := origintest.New()
+	img := o.PutImage(repo, "1", origintest.Spec{})
+	s := running(t, origintest.Serve(t, o).URL, "")
+	pull(t, s, "1", img)
+	code, _, errs := says(t.Context(), "delete", "--from", "http://"+s.Addr.String(), "--yes", "app:1")
+	if code != failed || !strings.Contains(errs, "tidepool purge to remove it") {
+		t.Errorf("%d %s", code, errs)
+	}
+}
+
+// TestDeletePinned says that a pinned image stays.
+func TestDeletePinned(t *testing.T) {
+	s := running(t, origintest.Serve(t, origintest.New()).URL, "access: {open: true}\nupstreams: {apps.test: {type: hosted}}\n")
+	pushed(t, s, "apps.test/app", "1", origintest.Build(origintest.Spec{}))
+	if code, _, errs := says(t.Context(), "pin", "apps.test/app:1"); code != 0 {
+		t.Fatal(errs)
+	}
+	file := filepath.Join(t.TempDir(), "config.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "listen: %s\nadmin: %s\n", s.Addr, s.AdminAddr), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	code, out, errs := says(t.Context(), "delete", "--config", file, "--yes", "apps.test/app:1")
+	if code != 0 || !strings.Contains(out, "served until tidepool unpin") || !has(t, s, "apps.test/app", "1") {
+		t.Errorf("%d %s %s", code, out, errs)
+	}
+}
+
+// TestDeleteNeedsAllTags checks that nothing is deleted if one tag cannot be read: it may stand for the same image.
+func TestDeleteNeedsAllTags(t *testing.T) {
+	o := origintest.New()
+	const repo = "apps.test/app"
+	img := o.PutImage(repo, "1", origintest.Spec{})
+	o.Put(repo, "2", img)
+	o.When(origintest.Where(func(r *origintest.Request) bool { return strings.HasSuffix(r.Path, "/manifests/2") })).Status(http.StatusForbidden)
+	code, out, errs := says(t.Context(), "delete", "--from", origintest.Serve(t, o).URL, "--yes", repo+":1")
+	if n := o.Count(origintest.Method(http.MethodDelete)); code != failed || n > 0 {
+		t.Errorf("%d %s %s, %d requests to delete", code, out, errs, n)
+	}
+}

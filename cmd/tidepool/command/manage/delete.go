@@ -1,0 +1,82 @@
+package manage
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+)
+
+func deleteCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete IMAGE[:TAG|@DIGEST|:PATTERN]… | -f FILE",
+		Short: "Delete pushed images, with their signatures and SBOMs",
+		Long: `Delete images that were pushed or imported, with their signatures, attestations and SBOMs. If an image has tags other than those you
+specify, only the specified tags are deleted. An image specified by digest is deleted with all its tags.
+
+The command shows what it will delete and asks for confirmation, unless you pass --yes. It authenticates with docker's credentials, and needs
+the delete permission.
+
+To remove cached copies of upstream images, use tidepool purge.`,
+		Example: "  tidepool delete apps.corp/app:1.2 --dry-run\n  tidepool delete 'apps.corp/app:pr-*' --yes",
+	}
+	asJSON, files := cli.OutputFlags(cmd), imagelist.FileFlag(cmd.Flags())
+	registry := remote.AddFlags(cmd, "from", "`URL` of the registry that serves the images under their full names (default: the local server)",
+		"admin")
+	registry.AddAdminFlags(cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "only show what would be deleted")
+	yes := cli.YesFlag(cmd)
+	cmd.RunE = cli.WithShortDigests(registry.Admin, func(cmd *cobra.Command, args []string) error {
+		images, err := imagelist.ReadStrict(cmd, *files, args)
+		if err == nil && len(images) == 0 {
+			err = errors.New("specify images, as in tidepool delete apps.corp/app:1.2, or use -f FILE with one image per line")
+		}
+		if err != nil {
+			return cli.Misuse(err)
+		}
+		cfg, err := registry.Locate(cmd.Context(), false)
+		if err != nil {
+			return err
+		}
+		src, refs, err := registry.Find(cmd.Context(), cfg, images, 0, true)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = src.Close() }()
+		pins := registry.Pins(cmd.Context(), cfg)
+		cached, refs := registry.SplitCached(cmd.Context(), cfg, refs)
+		makePlan := func() *remote.Deletions {
+			plan := remote.DeletionsOf(cmd.Context(), src, refs)
+			plan.AddCached(cached)
+			plan.MarkPinned(pins)
+			return plan
+		}
+		plan := makePlan()
+		if !*yes && !*dryRun && !plan.IsEmpty() {
+			if !cli.CanAnswer(cmd.InOrStdin()) {
+				return cli.Misuse(errors.New("stdin is not a terminal: pass --yes to confirm, or --dry-run to see what would be removed"))
+			}
+			if err := plan.Show(cmd.ErrOrStderr()); err != nil {
+				return err
+			}
+			if sure, err := cli.Agrees(cmd, "Delete this?"); err != nil || !sure {
+				return err
+			}
+			plan = makePlan() // the image may have got another tag, for which it stays
+		}
+		plan.DryRun = *dryRun
+		if !*dryRun {
+			plan.CarryOut(cmd.Context(), src)
+		}
+		if *asJSON {
+			err = cli.PrintJSON(cmd.OutOrStdout(), plan)
+		} else {
+			err = plan.Show(cmd.OutOrStdout())
+		}
+		return errors.Join(err, plan.Failure(cmd.ErrOrStderr()))
+	})
+	return cmd
+}

@@ -1,0 +1,115 @@
+package manage
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+)
+
+var imageOrders = map[string]func(a, b server.StoredImage) int{
+	"name":      func(a, b server.StoredImage) int { return cmp.Compare(a.Image, b.Image) },
+	"size":      func(a, b server.StoredImage) int { return cmp.Compare(b.Size, a.Size) },
+	"last-pull": func(a, b server.StoredImage) int { return b.Pulled.Compare(a.Pulled) },
+}
+
+func lsCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "ls [TEXT]",
+		Aliases: []string{"list", "images"},
+		Short:   "List cached and pushed images",
+		Long: `List the tags that a running server and the other members of its cluster have stored, or only those whose names contain TEXT. STORED
+shows whether an image is complete, or else which of its platforms are. RETENTION shows whether it is cached (and may be evicted), pinned or
+pushed. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node gets, unless NOTE says
+that pulls fail.
+
+Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-. Images that
+were imported, pushed or pinned by digest have no tag; tidepool pin lists them.
+
+--since instead lists the images that clients have pulled within that period, by tag or by digest, one per line with its digest. To find the
+images of a Helm chart or an operator, install it once through tidepool and pass this list to tidepool export -f.`,
+		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json\n  tidepool ls --since 2h > images.txt",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	find, asJSON, here := cli.AdminFlags(cmd), cli.OutputFlags(cmd), cli.HereFlag(cmd, cli.OnlyHere)
+	since := cmd.Flags().String("since", "", "list the images that clients have pulled within this `DURATION`, such as 2h, for tidepool export -f")
+	by := cmd.Flags().String("sort", "name", "`ORDER` of the list: name, size (largest first) or last-pull (latest first)")
+	cmd.MarkFlagsMutuallyExclusive("since", "sort")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("since") {
+			return listPulled(cmd, find, *since, strings.Join(args, ""), *here, *asJSON)
+		}
+		order := imageOrders[*by]
+		if order == nil {
+			return cli.Misuse(fmt.Errorf("--sort: %q is none of name, size and last-pull", *by))
+		}
+		path := cli.PathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here)
+		isVerbatim := *asJSON && *by == "name" // the server's own order
+		return cli.Show(cmd, find, path, nil, isVerbatim, func(out io.Writer, list server.Images) error {
+			slices.SortStableFunc(list.Images, order)
+			if *asJSON {
+				return cli.PrintJSON(out, list)
+			}
+			return showImages(out, cmd.ErrOrStderr(), list)
+		})
+	}
+	return cmd
+}
+
+func showImages(out, notes io.Writer, list server.Images) error {
+	if len(list.Images) == 0 {
+		fmt.Fprintln(out, "no images found")
+		fmt.Fprintln(notes, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")
+		return cli.ReportSilent(out, list.Silent)
+	}
+	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE").Optional("DIGEST", "RETENTION", "STORED")
+	for _, i := range list.Images {
+		stored, kept, pulled := "complete", "cached", any("-")
+		if !i.Whole {
+			stored = "partial"
+		}
+		if !i.Whole && len(i.Platforms) > 0 {
+			stored = strings.Join(i.Platforms, ", ")
+		}
+		switch {
+		case i.Pushed:
+			kept = "pushed"
+		case i.Pinned:
+			kept = "pinned"
+		}
+		if !i.Pulled.IsZero() {
+			pulled = i.Pulled
+		}
+		note := noteOn(i.State, i.Fails)
+		if i.Rejected != "" {
+			note = strings.TrimPrefix(note+"; "+stillServed(i.Image, i.Digest, i.Rejected), "; ")
+		}
+		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, note)
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	if list.More {
+		fmt.Fprintln(out, "the list is truncated: narrow it with tidepool ls TEXT")
+	}
+	return cli.ReportSilent(out, list.Silent)
+}
+
+// noteOn explains why a tag does not simply resolve to what its upstream has.
+func noteOn(state string, fails bool) string {
+	words := strings.ReplaceAll(state, "_", " ")
+	switch {
+	case fails:
+		return "pulls fail: " + words
+	case state == "" || state == "deleted_upstream":
+		return words
+	}
+	return "newer image " + words
+}

@@ -1,0 +1,3 @@
+package run
+
+import _ "github.com/tidepool-oci/tidepool/cache/test/tunetest"

@@ -1,3 +1,0 @@
-package run
-
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

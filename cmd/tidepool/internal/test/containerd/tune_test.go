@@ -1,3 +1,0 @@
-package containerd
-
-import _ "github.com/tidepool-oci/tidepool/cache/tunetest"

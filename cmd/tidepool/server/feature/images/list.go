@@ -1,0 +1,92 @@
+package images
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
+)
+
+// Images is the document GET /api/v1/images.
+type Images struct {
+	Schema int           `json:"schema"`
+	Images []StoredImage `json:"images"`
+	More   bool          `json:"more"`             // there are more than are listed
+	Silent []string      `json:"silent,omitempty"` // members that did not answer
+}
+
+// StoredImage is a tag whose manifest is stored.
+type StoredImage struct {
+	Image     string    `json:"image"`
+	Digest    string    `json:"digest"`
+	Whole     bool      `json:"whole"`
+	Platforms []string  `json:"platforms,omitempty"` // of an image for several: those that are stored whole
+	Size      int64     `json:"size_bytes"`          // what is stored
+	Pinned    bool      `json:"pinned"`
+	Pushed    bool      `json:"pushed"`
+	Pulled    time.Time `json:"last_pull,omitzero"`
+	State     string    `json:"state,omitempty"`    // see feature.Outcome.State
+	Fails     bool      `json:"fails,omitempty"`    // otherwise, a new node gets Digest
+	Rejected  string    `json:"rejected,omitempty"` // a scanner's rejection of Digest, which is still served
+}
+
+// images returns the first stored images whose names contain a text.
+func (s *service) images(ctx context.Context, search string, most int) Images {
+	q := imagesQuery{search: warm.Clean(search), most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
+	if s.Bucket == nil {
+		return s.storedImages(ctx, q)
+	}
+	return s.withBucket(ctx, q, func() Images { return s.storedImages(ctx, q) })
+}
+
+func (s *service) storedImages(ctx context.Context, q imagesQuery) Images {
+	own := s.listImages(ctx, q)
+	if s.IsAboutAll(ctx, feature.ThisMember) {
+		return s.imagesOfAll(ctx, q, own)
+	}
+	doc := Images{Schema: feature.Schema, Images: []StoredImage{}, More: own.More}
+	for _, i := range own.Images {
+		doc.Images = append(doc.Images, i.StoredImage)
+	}
+	return doc
+}
+
+// mayBeOwnDigest reports whether a tag such as sha256-HEX may be an image that is tagged after its own digest, as oc-mirror's are.
+func mayBeOwnDigest(tag string) bool { return !strings.Contains(tag, ".") }
+
+// listImages returns the first images that are stored here. Signatures and the like belong to their images, and are listed only if
+// the text is a part of their tags.
+func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberImages) {
+	isHidden := func(tag string, digest content.Digest) bool {
+		return !strings.Contains(q.search, "sha256-") && s.isAttachment(tag, digest)
+	}
+	isListed := func(ref cache.Ref) bool {
+		name := ref.String()
+		isWanted := strings.Contains(name, q.search) && name > q.after && ref.Registry != content.ListsRegistry
+		return isWanted && (mayBeOwnDigest(ref.Tag) || !isHidden(ref.Tag, content.Digest{})) && (q.mayRead == nil || q.mayRead(ref))
+	}
+	s.Store.Images(ctx, isListed, func(i cache.Image) bool {
+		if isHidden(i.Ref.Tag, i.Digest) {
+			return true
+		}
+		if list.More = len(list.Images) == q.most; list.More {
+			return false
+		}
+		one := memberImage{StoredImage: StoredImage{
+			Image: i.Ref.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
+			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled,
+		}}
+		one.show(feature.OutcomeOf(cache.Found{Desc: content.Desc{Digest: i.Digest}, Reason: i.Reason}, i.Err))
+		for _, m := range i.Missing {
+			one.Missing = append(one.Missing, missingPart{m.Digest.String(), m.Size, m.Platform, m.Manifest})
+		}
+		list.Images = append(list.Images, one)
+		return true
+	})
+	return list
+}

@@ -1,0 +1,137 @@
+// Package inuse connects what package cache does for images in use with the configuration and with the other members, and reports how
+// many of those images would survive an outage of their registries.
+package inuse
+
+import (
+	"context"
+	_ "embed"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
+	"github.com/tidepool-oci/tidepool/proxy/upstream"
+)
+
+type service struct {
+	feature.Base
+	*feature.Host
+
+	records  atomic.Pointer[sharedRecords] // nil before Start, when the cache already runs
+	inBucket listsInBucket
+}
+
+// New makes the feature.
+func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
+	s := &service{Host: h}
+	completes := func() bool { return h.Live().Config.CompletesImages() }
+	w.Cache.InUse = &cache.InUseOptions{
+		Complete: completes, Prefetch: func() bool { return h.Live().Config.InUse.Prefetch && completes() }, HasPulls: s.hasPulls,
+	}
+	w.Cache.Listed = s.mayBeListed
+	if h.Config.Cluster.On() {
+		w.Cache.InUse.Peers = s
+	}
+	return s, nil
+}
+
+// hasPulls reports whether at least half of each known pull rate limit of a registry is left.
+func (s *service) hasPulls(registry string) bool {
+	isLow := func(a upstream.AccountStats) bool {
+		return a.Limit >= 0 && 2*a.Remaining < a.Limit || !a.Blocked.IsZero()
+	}
+	for _, u := range s.Live().Registries.Stats() {
+		for _, e := range u.Endpoints {
+			if u.Registry == registry && slices.ContainsFunc(e.Accounts, isLow) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// Start shares the records with the other members.
+func (s *service) Start() error {
+	records, failures := s.Store.InUse().Lists()
+	s.records.Store(shareRecords(s, records))
+	shared.ShareAs(s.Lists, failures, "failed-pulls")
+	shared.ShareAs(s.Lists, s.Store.RouteList(), "routes")
+	s.Metrics.InUse = s.counted
+	if s.Cluster != nil {
+		s.Go(s.followMembers)
+	}
+	return nil
+}
+
+//go:embed openapi.yaml
+var description string
+
+func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
+	r.Describe(description)
+	s.serveMembers(r.Members)
+	s.serveLists(l, r)
+	if s.Live() != l { // a reload may have changed the options, or repaired the credentials
+		r.Begin(s.Store.InUse().RecheckAll)
+	}
+	return nil
+}
+
+// Status returns the report for the whole cluster.
+func (s *service) Status(ctx context.Context) any {
+	ring := s.RingID()
+	report, ok := s.Store.InUse().Report(ctx, 0)
+	if !ok {
+		return nil
+	}
+	if s.Cluster != nil && !feature.IsFromMember(ctx) {
+		others, silent := shared.AskAll[*cache.InUseReport](ctx, s.Cluster, shared.Timeout, reportPath, reportRequest{ring})
+		for member, other := range others {
+			if other == nil {
+				silent = append(silent, member)
+			} else {
+				report.Add(*other)
+			}
+		}
+		report.Silent = shared.Union(slices.DeleteFunc(silent, func(member string) bool { return !s.Cluster.IsThere(member) }))
+	}
+	if report.InUse == 0 && len(report.Silent) == 0 {
+		return nil
+	}
+	if !feature.MayShowClients(ctx) {
+		s.hidePrivateNames(&report)
+	}
+	return &report
+}
+
+// hidePrivateNames leaves only the registry of the images that clients pull with their own credentials.
+func (s *service) hidePrivateNames(report *cache.InUseReport) {
+	report.AtRisk = slices.Clone(report.AtRisk) // the cache reuses its report
+	for i, risk := range report.AtRisk {
+		if registry, _, _ := strings.Cut(risk.Image, "/"); s.Live().Upstream(registry).Callers > 0 {
+			report.AtRisk[i].Image = registry + "/(hidden)"
+			report.AtRisk[i].Detail = ""
+		}
+	}
+}
+
+// scrapedEvery limits how often a member's metrics lead to questions to all others.
+const scrapedEvery = time.Minute
+
+// counted returns the report for this member's metrics, so that each image is counted once.
+func (s *service) counted() *cache.InUseReport {
+	var maxAge time.Duration
+	if s.Cluster != nil {
+		maxAge = scrapedEvery
+	}
+	return s.ownReport(s.Ends, maxAge)
+}
+
+func (s *service) ownReport(ctx context.Context, maxAge time.Duration) *cache.InUseReport {
+	if report, ok := s.Store.InUse().Report(ctx, maxAge); ok {
+		return &report
+	}
+	return nil
+}

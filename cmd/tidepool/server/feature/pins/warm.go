@@ -1,0 +1,106 @@
+package pins
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+// WarmEvent is a line of the answer to an order: the progress of one image.
+type WarmEvent struct {
+	Schema int    `json:"schema"`
+	Image  string `json:"image"`
+	State  string `json:"state"` // started, moving, fetched, unchanged, failed
+	Digest string `json:"digest,omitempty"`
+	Have   int64  `json:"have_bytes"`
+	Total  int64  `json:"total_bytes"`
+	Bytes  int64  `json:"fetched_bytes"`
+	Pinned bool   `json:"pinned"`
+	Error  string `json:"error,omitempty"`
+	// Missing are the parts of an image that the registry does not have.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// WarmSummary is the last line of the answer to an order.
+type WarmSummary struct {
+	Schema    int    `json:"schema"`
+	State     string `json:"state"` // over
+	Images    int    `json:"images"`
+	Fetched   int    `json:"fetched"`
+	Unchanged int    `json:"unchanged"`
+	Failed    int    `json:"failed"`
+	Partly    int    `json:"partly"` // of fetched and unchanged, those of which something is missing
+	Bytes     int64  `json:"fetched_bytes"`
+}
+
+// StateOver is the state of a WarmSummary.
+const StateOver = "over"
+
+// Warm fetches the images of an order. In a cluster, the members that own their tags pin them.
+func (s *service) Warm(ctx context.Context, o admin.WarmOrder, tell func(event any)) error {
+	order, err := readOrder(o)
+	if err != nil {
+		return err
+	}
+	if o.Cost || o.DryRun {
+		for _, cost := range s.costOf(ctx, order, o.DryRun) {
+			tell(cost)
+		}
+	}
+	o.Cost = false // pinAtOwners calls Warm again
+	if o.DryRun {
+		tell(WarmSummary{Schema: feature.Schema, State: StateOver})
+		return nil
+	}
+	if s.Cluster != nil && o.Pin && !o.Here {
+		return s.pinAtOwners(ctx, o, tell)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.Ends, cancel)()
+	sum := s.warmer().Run(ctx, order, func(e warm.Event) {
+		line := WarmEvent{
+			Schema: feature.Schema, Image: e.Image, State: e.State.String(), Digest: e.Digest,
+			Have: e.Have, Total: e.Total, Bytes: e.Bytes, Pinned: e.Pinned, Missing: e.Missing,
+		}
+		if e.Err != nil {
+			line.Error = e.Err.Error()
+		}
+		tell(line)
+	})
+	if o.Pin {
+		s.keeper.publish(ctx)
+	}
+	tell(WarmSummary{
+		Schema: feature.Schema, State: StateOver, Images: sum.Images, Fetched: sum.Fetched, Unchanged: sum.Unchanged,
+		Failed: sum.Failed, Partly: sum.Partly, Bytes: sum.Bytes,
+	})
+	return nil
+}
+
+// readOrder checks an order.
+func readOrder(o admin.WarmOrder) (order warm.Order, err error) {
+	order = warm.Order{Images: o.Images, Newest: o.Newest, Ask: true}
+	if len(o.Images) == 0 {
+		err = errors.New("specify images, such as alpine:3")
+	}
+	if o.Newest < 0 {
+		err = errors.Join(err, errors.New("newest: expected a number of tags, or 0 for all of them"))
+	}
+	for _, text := range o.Platforms {
+		p, e := warm.ParsePlatform(text)
+		order.Platforms, err = append(order.Platforms, p), errors.Join(err, e)
+	}
+	var r config.Referrers
+	err = errors.Join(err, r.UnmarshalText([]byte(cmp.Or(o.Referrers, "once"))))
+	order.Referrers = r.Mean()
+	if o.Pin {
+		order.Owner = manualOwner
+	}
+	return order, err
+}

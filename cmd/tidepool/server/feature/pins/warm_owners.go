@@ -1,0 +1,122 @@
+package pins
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+// pinAtOwners has each image pinned by the member that owns its tags, because the others ask that one for them. What such a member
+// does not carry out, this one does.
+func (s *service) pinAtOwners(ctx context.Context, o admin.WarmOrder, tell func(event any)) error {
+	o.Here = true
+	orders := map[string]admin.WarmOrder{} // by member
+	for _, image := range o.Images {
+		owner := s.ownerOf(ctx, image)
+		one, known := orders[owner]
+		if !known {
+			one, one.Images = o, nil
+		}
+		one.Images = append(one.Images, image)
+		orders[owner] = one
+	}
+	var mu sync.Mutex
+	sum := WarmSummary{Schema: feature.Schema, State: StateOver}
+	each := func(event any) {
+		mu.Lock()
+		defer mu.Unlock()
+		if part, ok := event.(WarmSummary); ok {
+			sum.Images, sum.Fetched, sum.Unchanged = sum.Images+part.Images, sum.Fetched+part.Fetched, sum.Unchanged+part.Unchanged
+			sum.Failed, sum.Partly, sum.Bytes = sum.Failed+part.Failed, sum.Partly+part.Partly, sum.Bytes+part.Bytes
+			return
+		}
+		tell(event)
+	}
+	var running sync.WaitGroup
+	for owner, order := range orders {
+		running.Go(func() {
+			if owner != s.Cluster.Name {
+				err := s.warmAt(ctx, owner, order, each)
+				if err == nil || ctx.Err() != nil {
+					return
+				}
+				s.warmer().Log.Warn("pinning images here, because the member that owns their tags does not do it", zap.String("member", owner), zap.Error(err))
+			}
+			_ = s.Warm(ctx, order, each) // the order was checked
+		})
+	}
+	running.Wait()
+	tell(sum)
+	return nil
+}
+
+// ownerOf returns the member that owns the tags of an image, or of several that a text describes. If the text is not valid, it is
+// this member, which says why.
+func (s *service) ownerOf(ctx context.Context, text string) string {
+	item, err := warm.Parse(text)
+	if err != nil {
+		return s.Cluster.Name
+	}
+	if !item.One() {
+		text = item.Name
+	}
+	_, places, err := s.find(text)
+	if err != nil {
+		return s.Cluster.Name
+	}
+	place := places[0]
+	if len(places) > 1 && item.One() {
+		place, _ = s.Follow(ctx, feature.DryRun{Names: places, Mode: content.Probing}, shared.Timeout)
+	} else if len(places) > 1 {
+		place = s.placeOfRepository(ctx, places)
+	}
+	return s.Cluster.Owner(place)
+}
+
+// placeOfRepository returns the first of some places that lists any tags.
+func (s *service) placeOfRepository(ctx context.Context, places []content.Ref) content.Ref {
+	i := slices.IndexFunc(places, func(place content.Ref) bool {
+		list, err := s.Store.Open(ctx, place.TagList(), content.Whole)
+		return err == nil && list.Close() == nil
+	})
+	return places[max(0, i)]
+}
+
+// warmAt has another member carry out an order, and passes on its events. If it returns an error, no summary was passed on.
+func (s *service) warmAt(ctx context.Context, member string, o admin.WarmOrder, tell func(event any)) error {
+	answer, err := s.Cluster.Request(ctx, member, http.MethodPost, "/api/v1/warm", o)
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	lines := bufio.NewScanner(answer)
+	for lines.Scan() {
+		var event WarmEvent
+		var sum WarmSummary
+		if err := json.Unmarshal(lines.Bytes(), &event); err != nil {
+			return err
+		}
+		if event.State != StateOver {
+			tell(event)
+			continue
+		}
+		err := json.Unmarshal(lines.Bytes(), &sum)
+		if err == nil {
+			tell(sum)
+		}
+		return err
+	}
+	return errors.Join(errors.New("the response is truncated"), lines.Err())
+}

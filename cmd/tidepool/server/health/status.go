@@ -1,0 +1,78 @@
+package health
+
+import (
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/logins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/nodes"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/shares"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/metrics"
+	"github.com/tidepool-oci/tidepool/proxy/admin"
+)
+
+// Status is the document GET /api/v1/status. It has no secrets. It names clients only in Vanished, Pulls, Nodes and their Problems.
+type Status struct {
+	Schema int `json:"schema"`
+	admin.Build
+	Now       time.Time                  `json:"now"`
+	Started   time.Time                  `json:"started"`
+	Hits      Hits                       `json:"hits"`
+	Saved     reports.SavedStatus        `json:"saved"`
+	Downloads int                        `json:"downloads"` // running downloads
+	Disk      TierStatus                 `json:"disk"`
+	Memory    TierStatus                 `json:"memory"`
+	Bucket    *buckets.BucketStatus      `json:"bucket,omitempty"`
+	Deltas    *metrics.Deltas            `json:"deltas,omitempty"`
+	Upstreams []upstreams.UpstreamStatus `json:"upstreams"`
+	Pulls     *shares.Pulls              `json:"pulls,omitempty"`  // who has spent the pull rate limits, and which tags are held back
+	Logins    *logins.LoginStatus        `json:"logins,omitempty"` // what has to be done about them
+	Cluster   *members.ClusterStatus     `json:"cluster,omitempty"`
+	Waiting   []newimages.WaitingImage   `json:"waiting,omitempty"`  // quarantined tags, see admit.rules
+	Rejected  []newimages.RejectedImage  `json:"rejected,omitempty"` // by a scanner, but still served
+	Vanished  *upstreams.VanishedImages  `json:"vanished,omitempty"` // images that their registries have deleted
+	Outage    *cache.InUseReport         `json:"outage,omitempty"`   // how many images in use would survive one, in the whole cluster
+	Nodes     *nodes.Report              `json:"nodes,omitempty"`    // whether a new Kubernetes node could start in one
+
+	Lost      []pins.LostImage `json:"lost,omitempty"`      // pinned and pushed images that this server cannot restore
+	Decisions string           `json:"decisions,omitempty"` // why it may lack some, now or after a restart
+
+	Problems []Problem `json:"problems"` // never nil in a response
+}
+
+// Hits are the answers since the start, by where their content came from.
+type Hits struct {
+	Memory   uint64 `json:"memory"`
+	Disk     uint64 `json:"disk"`
+	Flight   uint64 `json:"flight"` // a download that was under way already
+	Peer     uint64 `json:"peer"`   // another member of the cluster
+	Upstream uint64 `json:"upstream"`
+}
+
+// TierStatus is the size of the disk or memory cache.
+type TierStatus struct {
+	Used    int64  `json:"used_bytes"`
+	Budget  int64  `json:"budget_bytes"`
+	Entries *int   `json:"entries,omitempty"`
+	Pinned  *int64 `json:"pinned_bytes,omitempty"` // part of used that is never evicted
+	// Of pinned: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
+	Replaced int64  `json:"replaced_bytes,omitempty"`
+	Deleted  int64  `json:"deleted_bytes,omitempty"`
+	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
+	Error    string `json:"error,omitempty"`   // what is wrong with it
+
+	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
+}
+
+// Complete adds to a status what older servers do not say.
+func (s *Status) Complete() {
+	for i := range s.Upstreams {
+		s.Upstreams[i].Complete()
+	}
+}

@@ -1,0 +1,3 @@
+package containerd
+
+import _ "github.com/tidepool-oci/tidepool/cache/test/tunetest"

@@ -1,0 +1,47 @@
+package scenario
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// TestFailures checks that a failed request can be explained by its ID, and that only the last ones are kept.
+func TestFailures(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "failures", func(t *testing.T) {
+		w := inBubble(t, origintest.New())
+		failures := func(query string) (doc server.Failures) {
+			t.Helper()
+			a := w.admin("/api/v1/failures" + query)
+			if err := json.Unmarshal(a.body, &doc); err != nil {
+				t.Fatalf("%v: %v", a, err)
+			}
+			return doc
+		}
+		a := w.get("/v2/library/none/manifests/1", as("ann")...)
+		one := failures("?request=" + a.header.Get("X-Request-Id")).Failures
+		if len(one) != 1 || one[0].Status != 404 || one[0].Image != "docker.io/library/none:1" || !strings.Contains(one[0].Reason, "hub.test answered 404") ||
+			strings.Contains(fmt.Sprint(one[0]), "pass of ann") {
+			t.Errorf("%+v", one)
+		}
+		const maxFailures = 1000
+		for i := range maxFailures + 5 {
+			w.get(fmt.Sprintf("/v2/library/none/tags/%d", i)) // an address that nobody serves
+		}
+		all := failures("").Failures
+		if len(all) != maxFailures || !strings.HasSuffix(all[0].Image, "/1004") || !strings.HasSuffix(all[maxFailures-1].Image, "/5") {
+			t.Errorf("%d failures, from %s to %s", len(all), all[0].Image, all[len(all)-1].Image)
+		}
+		w.get("/v2/").is(t, 200)
+		if got := failures("?request=nothing").Failures; len(got) != 0 {
+			t.Errorf("%+v", got)
+		}
+	})
+}

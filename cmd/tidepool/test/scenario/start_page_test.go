@@ -1,0 +1,55 @@
+package scenario
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"testing"
+
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/proxy/origintest"
+)
+
+// TestStartPageRevealsNothing checks the invariant behind the start page: every response that the client listener gives for it is the same
+// on an empty server without rules and on one with users, private images and other upstreams, whoever asks. So whatever the page shows about
+// a server, it has from the registry API. The browser tests check that part.
+func TestStartPageRevealsNothing(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	files, err := os.ReadDir("../../../../proxy/admin/page")
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := []string{"/", "/?search=team", "/page/start.js", "/page/clients.json?url=https://registry.test"}
+	others := []string{"/page/traffic.svg", "/page/pulls.svg", "/page/", "/page/clients.json?url=http://a'b"}
+	for _, f := range files {
+		others = append(others, "/page/"+f.Name())
+	}
+	browser := []string{"Accept", "text/html,application/xhtml+xml,*/*;q=0.8"}
+	bubble(t, "two servers", func(t *testing.T) {
+		empty, busy := inBubble(t, origintest.New()), newRuled(t)
+		busy.get("/v2/team/deep/app/manifests/latest", as("bob")...).is(t, http.StatusOK)
+		for n, path := range append(served, others...) {
+			want := empty.get(path, browser...)
+			if n < len(served) {
+				want.is(t, http.StatusOK)
+			}
+			for _, who := range [][]string{nil, as("ann"), as("bob"), as("eve"), as("nobody")} {
+				got := busy.get(path, append(who, browser...)...)
+				if got.status != want.status || !bytes.Equal(got.body, want.body) || len(got.header) != len(want.header) {
+					t.Errorf("%s depends on the server or on the caller %q:\n got %s\nwant %s", path, who, got, want)
+				}
+			}
+		}
+		for _, path := range []string{"/api/v1/session", "/api/v1/tags", "/api/v1/status", "/page/../api/v1/tags"} {
+			if a := empty.get(path, browser...); a.status < http.StatusBadRequest {
+				t.Errorf("the client listener serves %s: %s", path, a)
+			}
+		}
+		for _, accept := range []string{"*/*", "application/json"} {
+			if a := empty.get("/", "Accept", accept); a.status != http.StatusOK || a.header.Get("Content-Type") != "text/plain" {
+				t.Errorf("a client that accepts %s gets %s, want the plain response to a health check", accept, a)
+			}
+		}
+	})
+}
