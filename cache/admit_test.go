@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/admission"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 const day = 24 * time.Hour
@@ -110,7 +110,7 @@ func TestAgeOfImages(t *testing.T) {
 		{name: "one pull a month, moves each week", days: 95, moves: 7 * day, every: 30 * day, bad: none, least: 3 * day, most: 10 * day},
 	} {
 		t.Run(one.name, func(t *testing.T) {
-			extended.Unless(t, one.days <= 12)
+			testenv.ExtendedUnless(t, one.days <= 12)
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				x := &agedTag{t: t, registry: newFakeRegistry(), rule: &AdmitRule{Rule: admission.Rule{Name: "a", Age: 3 * day, Refuse: one.refuse}},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // farRegistry is a registry whose connections are slow. It serves several ranges of a blob at the same time.
@@ -160,7 +160,7 @@ func TestSeveralConnections(t *testing.T) {
 		}, 1.1, 4, 1.01},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			extended.Unless(t, i == 0)
+			testenv.ExtendedUnless(t, i == 0)
 			synctest.Test(t, func(t *testing.T) {
 				h := &farRegistry{fakeRegistry: newFakeRegistry(), each: each, all: 1e10, limit: 4}
 				x.spoil(h)
@@ -183,7 +183,7 @@ func TestSeveralConnections(t *testing.T) {
 // If one of several connections brings wrong bytes, no client gets a clean response with them, and the next pull succeeds.
 func TestOneConnectionIsWrong(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	blob, other := newComputedContent(1, 64<<20), newComputedContent(2, 64<<20)
 	for name, spoil := range map[string]func(h *farRegistry, ref Ref, r request) fault{
 		"wrong bytes": func(_ *farRegistry, _ Ref, r request) fault {

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestBudgetUnderLoad pulls far more than the budget, with many clients at once, completely and in ranges. Some go on
 // reading while their content is evicted. The disk usage must never exceed the budget.
 func TestBudgetUnderLoad(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	const budget = 8 << 20
 	w := newTestObjects()
 	for i := range 60 {

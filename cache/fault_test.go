@@ -17,7 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // settleTime is the virtual time after which all delayed work of the store is done.
@@ -219,7 +219,7 @@ var acceptedErrors = []string{"data directory", "cannot be verified", pinsUnread
 // TestFaultForAWhile makes all operations fail from the nth one on. After some time they work again.
 func TestFaultForAWhile(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	each(t, func(t *testing.T, name string, fault error, n int) {
 		r := newTrial(t)
 		r.fs.when(func(a operation) error {
@@ -290,7 +290,7 @@ func each(t *testing.T, do func(t *testing.T, name string, fault error, n int)) 
 	total := operations(t)
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			extended.Unless(t, name == "EIO")
+			testenv.ExtendedUnless(t, name == "EIO")
 			for n := 1; n <= total; n += testStep(total) {
 				synctest.Test(t, func(t *testing.T) { do(t, name, fault, n) })
 			}

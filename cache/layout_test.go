@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be
@@ -41,7 +41,7 @@ func TestBadState(t *testing.T) {
 			}
 			do := kinds[kind]
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				extended.Unless(t, kind == "noise")
+				testenv.ExtendedUnless(t, kind == "noise")
 				synctest.Test(t, func(t *testing.T) {
 					w := newTestObjects(10, 100<<10)
 					w.image("latest")

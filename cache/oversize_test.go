@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestLargerThanTheDisk reads a blob that is too large to be stored, completely and in ranges. No other content may be
@@ -18,7 +18,7 @@ import (
 // reported as stored.
 func TestLargerThanTheDisk(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	const budget, size, part = 96 << 20, 100 << 20, 1 << 20
 	large := newComputedContent(9, size)
 	for name, do := range map[string]func(*fakeRegistry){

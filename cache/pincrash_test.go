@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // pinTrial pins two versions of an image, one after the other.
@@ -96,7 +96,7 @@ func (r *pinTrial) verify() error {
 // pin may be lost.
 func TestPinCrash(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	total := 0
 	synctest.Test(t, func(t *testing.T) {
 		r := newPinTrial(t)

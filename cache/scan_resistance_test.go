@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // missing returns how many of these blobs are not stored.
@@ -75,7 +75,7 @@ func TestOneOffContent(t *testing.T) {
 // until somebody requests the blob again.
 func TestLargeOneOff(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	const size, large = 1 << 20, 12 << 20
 	for _, part := range []int64{large, large / 4} {
 		synctest.Test(t, func(t *testing.T) {

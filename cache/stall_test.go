@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // longestStall is how long a pull may wait for a disk that has just begun to hang.
@@ -63,7 +63,7 @@ func wantStored(t *testing.T, c *Cache, objects *testObjects) {
 
 func TestPullsSurviveADiskThatFreezesAtAnyWrite(t *testing.T) {
 	raceOnlyInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	for write, hasFrozen := int64(0), true; hasFrozen && !t.Failed(); write++ {
 		synctest.Test(t, func(t *testing.T) {
 			objects := newTestObjects(10, 100<<10, 1<<20+7)

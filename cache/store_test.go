@@ -19,8 +19,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // stored returns a data directory with the files of an earlier process. It must be used inside a synctest bubble.
@@ -493,7 +493,7 @@ func TestDamaged(t *testing.T) {
 				}
 				for _, part := range []int64{-1, 900} {
 					t.Run(fmt.Sprintf("%s/%d/%s/%d", kind.name, size, when, part), func(t *testing.T) {
-						extended.Unless(t, size < 1<<20 && part < 0)
+						testenv.ExtendedUnless(t, size < 1<<20 && part < 0)
 						synctest.Test(t, func(t *testing.T) { testDamaged(t, size, when, part, kind.do) })
 					})
 				}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestHalfHeard checks pulls while only some members know of a change, in all combinations. There is no deadlock, each
@@ -16,7 +16,7 @@ func TestHalfHeard(t *testing.T) {
 	for _, change := range []string{"one joins", "one is gone"} {
 		for heard := range 1 << 3 { // of the three that stay
 			inBubble(t, fmt.Sprintf("%s, %03b", change, heard), func(t *testing.T) {
-				extended.Unless(t, heard == 0b011)
+				testenv.ExtendedUnless(t, heard == 0b011)
 				w := newWorld()
 				w.slow, w.pace = time.Second, 20*time.Millisecond
 				refs := w.corpus(3, 2, 80<<10)

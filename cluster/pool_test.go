@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
@@ -127,7 +127,7 @@ func TestJoin(t *testing.T) {
 // additional requests.
 func TestDisagreement(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel()
 	seeds := uint64(20)
 	if !long {

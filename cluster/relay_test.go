@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -90,7 +90,7 @@ func TestMembersShareNewBlob(t *testing.T) {
 // TestLateMembers checks that members which begin later get what others still have.
 func TestLateMembers(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
@@ -170,7 +170,7 @@ func (f *flippingAll) Write(p []byte) (int, error) {
 // try.
 func TestWrongRegistry(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
@@ -204,7 +204,7 @@ func TestWrongRegistry(t *testing.T) {
 // TestDyingReceivers checks that members which end in the middle cost the others little.
 func TestDyingReceivers(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel()
 	for _, x := range []struct {
 		name  string
@@ -241,7 +241,7 @@ func TestDyingReceivers(t *testing.T) {
 // TestReceiversWithoutRoom checks that members whose disk is too small for the blob serve it, and disturb nobody.
 func TestReceiversWithoutRoom(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		c := newTown(t, w, 6)
@@ -264,7 +264,7 @@ func TestReceiversWithoutRoom(t *testing.T) {
 // TestOldReceivers checks that members without Sharing, as of earlier versions, get the blob from the owner.
 func TestOldReceivers(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		c := newTown(t, w, 8)
@@ -289,7 +289,7 @@ func TestOldReceivers(t *testing.T) {
 // members, each client's permission is checked, and if the member that fetches ends, another one goes on with its own client.
 func TestShareWithCallersLogins(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	for _, dies := range []bool{false, true} {
 		inBubble(t, fmt.Sprint(dies), func(t *testing.T) {
 			w := slowWorld()

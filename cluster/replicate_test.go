@@ -12,7 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // kept returns how many times the content of the world is stored on average, without hot copies.
@@ -47,7 +47,7 @@ func TestReplicas(t *testing.T) {
 	t.Parallel()
 	for _, first := range []int{0, 3} {
 		inBubble(t, fmt.Sprintf("without %d", first), func(t *testing.T) {
-			extended.Unless(t, first == 0)
+			testenv.ExtendedUnless(t, first == 0)
 			w := newWorld()
 			refs := w.corpus(8, 3, 80<<10)
 			c := newTownOf(t, w, 5, 2)

@@ -22,7 +22,8 @@ func (h *Handler) servePull(ctx context.Context, resp *response) error {
 	if hasHeaderTimeout(field(resp.r, "User-Agent")) {
 		until = resp.began.Add(retryPrompt)
 	}
-	err := scope.Answer(ctx, until, func(ctx context.Context) error {
+	scope.Until = until
+	err := scope.Answer(ctx, func(ctx context.Context) error {
 		err := h.tryPull(ctx, resp)
 		if resp.headerSent || resp.needsChallenge(err) {
 			waiting.Commit(ctx)

@@ -13,8 +13,8 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
-	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 )
@@ -365,7 +365,7 @@ func (c *Cached) getAll(ctx context.Context, of content.Ref, key string) (data [
 	if o, err = c.get(ctx, of, key, 0, -1); err != nil {
 		return nil, o, err
 	}
-	data, err = io.ReadAll(backpressure.Reader(ctx, io.LimitReader(o.Body, maxRead), true))
+	data, err = io.ReadAll(inflight.Reader(ctx, io.LimitReader(o.Body, maxRead), true))
 	return data, o, errors.Join(err, o.Body.Close())
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // A pull makes several requests in a row. Once one of them is overdue, the registry gets only briefWait for the others, until silentFor

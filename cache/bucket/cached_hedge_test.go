@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // slowUpstream is a registry that takes some time to resolve a reference.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 )
 
@@ -179,7 +179,7 @@ func TestCleanUpLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 80) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			extended.Unless(t, seed == 0)
+			testenv.ExtendedUnless(t, seed == 0)
 			synctest.Test(t, func(t *testing.T) { cleanWhilePushing(t, seed) })
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -53,7 +53,7 @@ func purge(repo string) membership.Event {
 
 func TestEventsReachAll(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	for _, n := range []int{2, 5, 30} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {

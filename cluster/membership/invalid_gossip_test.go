@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -157,7 +157,7 @@ func stillHears(t *testing.T, one, two *membership.Members) {
 // Guards against HCSEC-2026-18, memberlist#357, memberlist#361, memberlist#362, memberlist#363, memberlist#368, memberlist#369.
 func TestGarbageWithTheKeyBreaksNothing(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	one, two, at := real(t)
 	heap := inUse()
 	all := append(garbage(), bomb(t, 64<<20), bomb(t, 30<<20)) // the limit is 40

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
@@ -144,7 +144,7 @@ func TestLeavingAlone(t *testing.T) {
 // TestAPartitionHeals checks that the ring agrees within ten seconds after a partition ends, however long it lasted.
 func TestAPartitionHeals(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	times := []time.Duration{5 * time.Second, 20 * time.Minute}
 	for i := range 16 { // at each point of a round, before and after memberlist has forgotten the dead members
 		times = append(times, 25*time.Second+time.Duration(i)*500*time.Millisecond, 90*time.Second+time.Duration(i)*500*time.Millisecond)
@@ -199,7 +199,7 @@ func TestOneWayOnly(t *testing.T) {
 
 func TestLossAndDelay(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.net.Lose(0.2)
 		f.net.Delay(10*time.Millisecond, 80*time.Millisecond)
@@ -278,7 +278,7 @@ func TestBackBeforeItWasMissed(t *testing.T) {
 
 func TestThirtyMembers(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel()
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(30)

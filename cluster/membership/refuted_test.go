@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -65,7 +65,7 @@ func waitsInUpdateNode() bool {
 // by lining UpdateNode up behind one refutation, with more accusations waiting, and tries until it has happened.
 func TestWhoRefutesIsHeard(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel() // memberlist waits three seconds for the change that it has dropped
 	r := &refutations{paused: make(chan struct{}, 1), resume: make(chan struct{})}
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}), zapcore.AddSync(io.Discard), zap.DebugLevel)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // model is a network of members whose links have the same rate. Their clocks count steps of a 250th of the time that
@@ -162,7 +162,7 @@ func TestModel(t *testing.T) {
 		{"10,000 members, a tenth ends", model{members: 10000, dying: 1000, hop: 3}, 1.6},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			extended.Unless(t, x.members <= 1000)
+			testenv.ExtendedUnless(t, x.members <= 1000)
 			if testing.Short() && x.members > 1000 {
 				t.Skip("slow: left out under -short")
 			}

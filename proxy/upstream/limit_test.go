@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/proxy/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -55,7 +55,7 @@ func TestLimited(t *testing.T) {
 // One refusal costs those who wait as long as it says, or about a second, and leaves nothing behind.
 func TestOneRefusal(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	for name, c := range map[string]struct {
 		spoil       func(*origintest.Rule)
 		least, most time.Duration

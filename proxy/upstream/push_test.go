@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -154,7 +154,7 @@ func TestPushBlob(t *testing.T) {
 // TestPushBlobWhole sends a blob by one request, to registries that take parts of any size, small ones, or none.
 func TestPushBlobWhole(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel()
 	const size = 20 << 20
 	blob := origintest.Synthetic(1, size)

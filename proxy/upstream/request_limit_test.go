@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -32,7 +32,7 @@ func (l *limiting) most(window time.Duration) (most int) {
 // Whatever is asked, and by how many, the pace is never exceeded, and is used; tokens count.
 func TestPaceIsKept(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
 		l.RequireToken(origintest.TokenServer{})
@@ -160,7 +160,7 @@ func TestRateIsLearned(t *testing.T) {
 // times in an hour, and more than half of what it allows is used.
 func TestBansAreFew(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
 		l.Ban(100, time.Minute, time.Minute)

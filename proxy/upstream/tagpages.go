@@ -14,8 +14,8 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
-	"github.com/tidepool-oci/tidepool/cache/backpressure"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 // A list of tags that is too long to be fetched whole is read page by page (content.Want.Page), in the registry's own order.
@@ -147,7 +147,7 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	buffered := bufio.NewReader(body)
 	_, _ = buffered.Peek(1) // the body repeats its error
 	r.releaseSlot()
-	if err := page.read(backpressure.Reader(ctx, buffered, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
+	if err := page.read(inflight.Reader(ctx, buffered, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
 		return page, invalidList("%s sent an invalid list of tags", e.origin)
 	} else if err != nil {
 		return page, err

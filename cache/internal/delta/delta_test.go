@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -123,7 +123,7 @@ func TestDeltaOfFirstVersion(t *testing.T) {
 
 // Whatever the content, its changes and the compressors are, the layer comes back.
 func TestAnyPairComesBack(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		parts := make([][]byte, 1+random.IntN(12))
@@ -156,7 +156,7 @@ func TestAnyPairComesBack(t *testing.T) {
 
 func TestOddGzipFiles(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	text := origintest.FilesVersion(2, 0, 100_000)
 	plain := gzipped(text, 6)
 	const header, trailer = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff", "CRC.SIZE"

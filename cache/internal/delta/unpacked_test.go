@@ -16,7 +16,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -188,7 +188,7 @@ func TestAnyUnpackedPairComesBack(t *testing.T) {
 
 // The history is moved, and the matches of several segments are ranked.
 func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}
@@ -201,7 +201,7 @@ func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
 
 func TestOddZstdFiles(t *testing.T) {
 	skipInShort(t)
-	extended.Only(t)
+	testenv.Extended(t)
 	text := origintest.FilesVersion(3, 0, 100_000)
 	plain := zstdOf(text)
 	withDictionary, hugeWindow := slices.Insert(slices.Clone(plain), 6, 7), slices.Clone(plain)

@@ -12,13 +12,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestEvictionInBatches evicts half of a large number of objects at once. Other requests must be answered before the
 // eviction has finished.
 func TestEvictionInBatches(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}

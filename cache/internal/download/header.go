@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // waitForHeader adds a reader, and waits until the source has accepted or refused a request. If the source has been silent for too

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // openWithin opens the blob as a client's request does. overdueAt has the times at which a pass has given up.

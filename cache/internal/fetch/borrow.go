@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
-	"github.com/tidepool-oci/tidepool/cache/internal/waiting"
+	"github.com/tidepool-oci/tidepool/cache/waiting"
 )
 
 // With access: caller, each member asks the registry for its own clients. If the registry fails or is slow, a caller with a saved grant

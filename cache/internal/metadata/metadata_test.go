@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"github.com/tidepool-oci/tidepool/cache/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // writtenDB creates a database with n records of random size, and returns its path and the records.
@@ -90,7 +90,7 @@ func within(t *testing.T, what string, do func()) {
 // also damages them during use. Opening must succeed, no wrong record may be returned, and new records must be
 // accepted.
 func TestTableDamaged(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	if testing.Short() {
 		t.Skip("slow: left out under -short")
 	}

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestClaimDoesNotWaitForFormerReplica stops the holder of a large repository while a former replica is still removing its files.
 func TestClaimDoesNotWaitForFormerReplica(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	skipIfShort(t)
 	const tags = 500
 	scripted(t, 2, 2, func(s script) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 )
 
 // script is a simulated cluster to which a test does one thing after the other.
@@ -214,7 +214,7 @@ func TestEmptyDiskIsMissing(t *testing.T) {
 
 // TestStopOfAllKeepsCopies stops the members one after the other, and loses the disk of the last one.
 func TestStopOfAllKeepsCopies(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	skipIfShort(t)
 	scripted(t, 3, 2, func(s script) {
 		repos := s.pushMany("releases/app", 12)

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/test/sim"
 )
 
@@ -41,7 +41,7 @@ func TestPushesByEvent(t *testing.T) {
 					t.Skip("-short runs only one event")
 				}
 				if copies != 2 || !slices.Contains(basicEvents, event) {
-					extended.Only(t)
+					testenv.Extended(t)
 				}
 				t.Parallel()
 				var sum sim.PushResult
@@ -60,7 +60,7 @@ func TestPushesByEvent(t *testing.T) {
 
 // TestImportsBeforeGossipNoticesDeaths requests imported images from a member that does not know yet that all their replicas are dead.
 func TestImportsBeforeGossipNoticesDeaths(t *testing.T) {
-	extended.Only(t)
+	testenv.Extended(t)
 	t.Parallel()
 	runPushes(t, sim.PushOptions{Seed: 3, Event: "import, kill of 4 in 5", Copies: 2, Gossip: true})
 	// Gossip has randomness of its own, so each of these seeds reaches the critical state only in some runs.
@@ -116,7 +116,7 @@ func checkCost(t *testing.T, event string, copies int, r sim.PushResult) {
 func TestPushesWithRandomEvents(t *testing.T) {
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			extended.Unless(t, seed == 0)
+			testenv.ExtendedUnless(t, seed == 0)
 			if testing.Short() {
 				t.Skip("-short runs only a single event")
 			}

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
-	"github.com/tidepool-oci/tidepool/cluster/internal/extended"
 	"github.com/tidepool-oci/tidepool/cluster/test/sim"
 )
 
@@ -50,7 +50,7 @@ func TestSeeds(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			skipInShort(t, seed)
 			if seed > 0 {
-				extended.Only(t)
+				testenv.Extended(t)
 			}
 			t.Parallel()
 			var r sim.Result

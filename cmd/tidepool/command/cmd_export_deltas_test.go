@@ -21,8 +21,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -132,7 +132,7 @@ func TestWhenLayersStayWhole(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Extended(t)
 	g, _ := visited(t)
-	r, err := site.ReadReceipt(g.read("receipt.txt"), nil)
+	r, err := airgap.ReadReceipt(g.read("receipt.txt"), nil)
 	g.must(err)
 	key, err := bundle.ReadPrivateKey(g.signer)
 	g.must(err)
@@ -309,7 +309,7 @@ func TestDeltasOfNewServicesAndOtherCompressions(t *testing.T) {
 	g.registry.Put("library/app", "1", version(2))
 	g.visit("1.tar", "first:1")
 
-	r, err := site.ReadReceipt(g.read("receipt.txt"), nil)
+	r, err := airgap.ReadReceipt(g.read("receipt.txt"), nil)
 	g.must(err)
 	key, err := bundle.ReadPrivateKey(g.signer)
 	g.must(err)

@@ -17,8 +17,8 @@ func TestWebhooks(t *testing.T) {
 	} {
 		l, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader("webhooks: [" + text + "]\n")})
 		switch {
-		case says == "" && (err != nil || len(l.WebhookTargets()) != 1):
-			t.Errorf("%s: %v, %v", text, err, l.WebhookTargets())
+		case says == "" && (err != nil || len(l.Webhooks) != 1):
+			t.Errorf("%s: %v, %v", text, err, l.Webhooks)
 		case says != "" && (err == nil || !strings.Contains(err.Error(), says)):
 			t.Errorf("%s: %v, want %q", text, err, says)
 		}

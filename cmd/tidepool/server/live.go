@@ -42,7 +42,7 @@ type live struct {
 func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) {
 	h := r.host
 	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
-	l.Webhooks = webhook.New(h.ID, cfg.WebhookTargets(), h.Transport(), h.Log.Named("webhook"))
+	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
 	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, h.Log.Named("access")); err != nil {
 		return nil, config.Unusable(err)
 	}
@@ -146,4 +146,15 @@ func (r *Server) retire(registries *upstream.Registries) {
 	if err := registries.Close(); err != nil {
 		r.host.Log.Warn("cannot close connections of the last configuration", zap.Error(err))
 	}
+}
+
+func webhookTargets(webhooks []config.Webhook) (all []webhook.Target) {
+	for _, w := range webhooks {
+		t := webhook.Target{URL: w.URL.String(), TokenFile: w.TokenFile}
+		for _, e := range w.Events {
+			t.Types = append(t.Types, string(e))
+		}
+		all = append(all, t)
+	}
+	return all
 }

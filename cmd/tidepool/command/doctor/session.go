@@ -17,7 +17,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/certfiles"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup/localca"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -185,7 +185,7 @@ func (e Examination) certificateRemedy(err error) string {
 		dir = filepath.Dir(filepath.Dir(cert))
 	}
 	command := "tidepool cert --renew --dir " + cli.ShellWord(dir)
-	for _, host := range append(certfiles.Hosts(mismatch.Certificate, e.Config.Door.TLSCert), mismatch.Host) {
+	for _, host := range append(localca.HostsOf(mismatch.Certificate, e.Config.Door.TLSCert), mismatch.Host) {
 		command += " " + cli.ShellWord(host)
 	}
 	return "correct access.url, or add this name to the certificate: at the CA that issued it or, if tidepool cert created it, with " + command

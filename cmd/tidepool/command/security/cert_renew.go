@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/certfiles"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup/localca"
 )
 
 // configuredCertificate returns the directory and the hosts with which tidepool cert has created the server's certificate.
@@ -44,8 +44,8 @@ func issuedHosts(dir, file string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	hosts := certfiles.Hosts(pair.Leaf, file)
-	if len(hosts) == 0 || file != filepath.Join(dir, certfiles.DirName(hosts[0]), "tls.crt") {
+	hosts := localca.HostsOf(pair.Leaf, file)
+	if len(hosts) == 0 || file != filepath.Join(dir, localca.DirName(hosts[0]), "tls.crt") {
 		return nil, errors.New("it is not in a directory of tidepool cert")
 	}
 	caFile := filepath.Join(dir, "ca.crt")

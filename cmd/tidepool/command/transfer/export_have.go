@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
 // siteHas is what the files of --have and --since say about a site.
@@ -96,13 +96,13 @@ func (x *exporting) holdings(cmd *cobra.Command) (has siteHas, err error) {
 }
 
 // readHave reads a receipt, or an inventory as a receipt that has only its blobs.
-func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (*site.Receipt, error) {
+func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (*airgap.Receipt, error) {
 	text, err := os.ReadFile(file)
 	switch {
 	case err != nil:
 		return nil, err
-	case site.IsReceipt(text):
-		r, err := site.ReadReceipt(text, trusted)
+	case airgap.IsReceipt(text):
+		r, err := airgap.ReadReceipt(text, trusted)
 		if err != nil {
 			return nil, err
 		}
@@ -110,12 +110,12 @@ func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (*site.Re
 	case len(trusted) > 0:
 		return nil, errors.New("it is not signed: --verify-key accepts only receipts from tidepool import")
 	}
-	r := &site.Receipt{}
+	r := &airgap.Receipt{}
 	return r, r.Have.Read(bytes.NewReader(text))
 }
 
 // checkReceipt returns an error if a receipt may be of another site than that of the list.
-func (x *exporting) checkReceipt(r *site.Receipt, isTrusted bool) error {
+func (x *exporting) checkReceipt(r *airgap.Receipt, isTrusted bool) error {
 	isOurs := false
 	for _, l := range r.Lists {
 		if l.Name == x.out.List {

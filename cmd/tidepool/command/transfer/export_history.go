@@ -15,9 +15,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
 // If a receipt does not come back, the one before it lists layers that the site may have deleted since: those that the bundle in between
@@ -27,7 +27,7 @@ import (
 const rememberedLists = 24
 
 // historyDir returns the directory for a list; "": this user has none.
-func historyDir(l site.ListNumber) string {
+func historyDir(l airgap.ListNumber) string {
 	dir, err := os.UserCacheDir()
 	if err != nil {
 		return ""
@@ -36,7 +36,7 @@ func historyDir(l site.ListNumber) string {
 }
 
 // writtenNumbers returns the numbers that this host has written of a list, sorted.
-func writtenNumbers(l site.ListNumber) (numbers []int64) {
+func writtenNumbers(l airgap.ListNumber) (numbers []int64) {
 	files, _ := os.ReadDir(historyDir(l)) // without them, export relies on the receipt
 	for _, f := range files {
 		if n, err := strconv.ParseInt(f.Name(), 10, 64); err == nil {
@@ -47,7 +47,7 @@ func writtenNumbers(l site.ListNumber) (numbers []int64) {
 	return numbers
 }
 
-func historyFile(l site.ListNumber, number int64) string {
+func historyFile(l airgap.ListNumber, number int64) string {
 	return filepath.Join(historyDir(l), strconv.FormatInt(number, 10))
 }
 
@@ -56,7 +56,7 @@ func rememberList(cmd *cobra.Command, l *bundle.List) {
 	if l.Site == nil {
 		return
 	}
-	id := site.ListNumber{Name: l.Site.Name, Number: l.Site.Number, Signer: fingerprintOf(l.Signer)}
+	id := airgap.ListNumber{Name: l.Site.Name, Number: l.Site.Number, Signer: fingerprintOf(l.Signer)}
 	numbers := writtenNumbers(id)
 	if n := len(numbers); n > 0 && numbers[n-1] > id.Number {
 		cli.Warn(cmd, []string{fmt.Sprintf("this list has the number %d, but this host has already written %d: check its clock. A site that has that "+
@@ -103,7 +103,7 @@ func commonBlobs(a, b *bundle.Inventory) *bundle.Inventory {
 
 // laterBundles returns the blobs of the bundles of a list that were written after the one of a receipt, by the file that has them. The
 // output file counts too, because the medium may come from another host.
-func (x *exporting) laterBundles(l site.ListNumber) map[string]*bundle.Inventory {
+func (x *exporting) laterBundles(l airgap.ListNumber) map[string]*bundle.Inventory {
 	later := map[string]*bundle.Inventory{}
 	for _, number := range writtenNumbers(l) {
 		if number > l.Number {
@@ -123,7 +123,7 @@ func (x *exporting) laterBundles(l site.ListNumber) map[string]*bundle.Inventory
 }
 
 // distrustOutdated takes out of a receipt the blobs that the site may have deleted for later bundles.
-func (x *exporting) distrustOutdated(cmd *cobra.Command, file string, r *site.Receipt) {
+func (x *exporting) distrustOutdated(cmd *cobra.Command, file string, r *airgap.Receipt) {
 	for _, l := range r.Lists {
 		later := x.laterBundles(l)
 		for _, blobs := range later {

@@ -9,7 +9,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
 // readLists reads which lists and versions the registry has been offered before.
@@ -24,7 +23,7 @@ func (x *importing) readLists(ctx context.Context) (*airgap.Import, error) {
 
 // listEvent is the list of a file that was imported.
 type listEvent struct {
-	site.ListNumber
+	airgap.ListNumber
 	Newest int64 `json:"newest"` // the highest number of this list that the site has
 
 	state airgap.ListState
@@ -36,7 +35,7 @@ func listsOf(archives []bundle.Archive, lists *airgap.Import) []listEvent {
 	for _, a := range archives {
 		if b, ok := a.(*bundle.Bundle); ok && b.Site != nil {
 			state := lists.StateOf(b)
-			number := site.ListNumber{Name: b.Site.Name, Number: max(b.Site.Number, state.Number), Signer: fingerprintOf(b.Signer)}
+			number := airgap.ListNumber{Name: b.Site.Name, Number: max(b.Site.Number, state.Number), Signer: fingerprintOf(b.Signer)}
 			all = append(all, listEvent{number, state.Newest, state})
 		}
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
 // recallsAt returns what the registry's server has recalled, and the client that has asked it.
@@ -95,7 +95,7 @@ func (x *importing) applyRecalls(cmd *cobra.Command) (events []recallEvent, err 
 
 // recallsOf applies the recalls of one file.
 func (x *importing) recallsOf(ctx context.Context, b *bundle.Bundle) (events []recallEvent) {
-	all, err := site.Recalls(ctx, x.to, b, x.dryRun)
+	all, err := airgap.Recalls(ctx, x.to, b, x.dryRun)
 	if err != nil { // without the record nothing is taken back: the file may be an old one
 		all = recallsIn(b)
 	}

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/site"
 )
 
 // maxReceipt is the size of the largest receipt, in bytes. Files of tidepool export may be much larger.
@@ -29,7 +29,7 @@ func receiptIn(file string) []byte {
 	defer func() { _ = f.Close() }()
 	start := make([]byte, 128) // enough for its title, also in UTF-16
 	n, err := io.ReadFull(f, start)
-	if err != nil && n == 0 || !site.IsReceipt(start[:n]) {
+	if err != nil && n == 0 || !airgap.IsReceipt(start[:n]) {
 		return nil
 	}
 	rest, err := io.ReadAll(f)
@@ -41,25 +41,25 @@ func receiptIn(file string) []byte {
 
 // receiptRecord is what verify prints of a receipt as JSON.
 type receiptRecord struct {
-	Schema   int               `json:"schema"`
-	File     string            `json:"file"`
-	Received time.Time         `json:"received"`
-	Signer   string            `json:"signer"`            // the fingerprint of the site's key
-	Trusted  bool              `json:"trusted"`           // it is one of --verify-key
-	Servers  []string          `json:"servers,omitempty"` // the IDs of the server, or of the members of its cluster
-	Lists    []site.ListNumber `json:"lists"`
-	There    []string          `json:"images"`
-	Lacks    []string          `json:"lacks"`
-	Removed  []string          `json:"removed"`
+	Schema   int                 `json:"schema"`
+	File     string              `json:"file"`
+	Received time.Time           `json:"received"`
+	Signer   string              `json:"signer"`            // the fingerprint of the site's key
+	Trusted  bool                `json:"trusted"`           // it is one of --verify-key
+	Servers  []string            `json:"servers,omitempty"` // the IDs of the server, or of the members of its cluster
+	Lists    []airgap.ListNumber `json:"lists"`
+	There    []string            `json:"images"`
+	Lacks    []string            `json:"lacks"`
+	Removed  []string            `json:"removed"`
 }
 
 func verifyReceipt(out io.Writer, file string, text []byte, trusted []ed25519.PublicKey, asJSON bool) error {
-	r, err := site.ReadReceipt(text, trusted)
+	r, err := airgap.ReadReceipt(text, trusted)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	doc := receiptRecord{server.Schema, file, r.Received, bundle.Fingerprint(r.Signer), len(trusted) > 0, r.Have.Servers,
-		append([]site.ListNumber{}, r.Lists...), append([]string{}, r.There...), append([]string{}, r.Lacks...), append([]string{}, r.Removed...)}
+		append([]airgap.ListNumber{}, r.Lists...), append([]string{}, r.There...), append([]string{}, r.Lacks...), append([]string{}, r.Removed...)}
 	if asJSON {
 		return cli.PrintJSON(out, doc)
 	}

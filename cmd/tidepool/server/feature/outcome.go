@@ -201,7 +201,7 @@ func (h *Host) statWithin(ctx context.Context, name content.Ref, limit time.Dura
 	if limit == 0 {
 		return h.Store.Stat(ctx, name)
 	}
-	err = new(waiting.Scope).Answer(ctx, time.Now().Add(limit), func(ctx context.Context) (err error) {
+	err = (&waiting.Scope{Until: time.Now().Add(limit)}).Answer(ctx, func(ctx context.Context) (err error) {
 		found, err = h.Store.Stat(ctx, name)
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
@@ -30,8 +30,8 @@ type Objects interface {
 
 // inBucket keeps a list in a bucket too: disks may be lost, and servers with one bucket need not be a cluster. If two of them write an
 // object at the same time, the one whose entries are lost finds that at its next comparison.
-type inBucket[E cache.KeyedEntry[E]] struct {
-	list    *cache.KeyedList[E]
+type inBucket[E keyed.Entry[E]] struct {
+	list    *keyed.List[E]
 	lists   *Lists
 	folder  string
 	nameOf  func(E) string
@@ -52,8 +52,8 @@ type inBucket[E cache.KeyedEntry[E]] struct {
 	isUnverified bool            // the last comparison has written something
 }
 
-func newInBucket[E cache.KeyedEntry[E]](l *List[E], kind Kind, o Options[E]) *inBucket[E] {
-	b := &inBucket[E]{list: l.KeyedList, lists: l.lists, folder: kind.Folder(), nameOf: o.Object, idle: o.Idle, lasting: l.lasting,
+func newInBucket[E keyed.Entry[E]](l *List[E], kind Kind, o Options[E]) *inBucket[E] {
+	b := &inBucket[E]{list: l.List, lists: l.lists, folder: kind.Folder(), nameOf: o.Object, idle: o.Idle, lasting: l.lasting,
 		isOwn: kind.Bucket == OwnInstance, log: l.log,
 		begun: make(chan struct{}), busy: make(chan struct{}, 1), pending: map[string]bool{}, stored: map[string]bool{}}
 	if !b.isOwn {
@@ -241,7 +241,7 @@ const writesAtOnce = 16
 
 // lacks reports whether entries have anything that an object does not.
 func (b *inBucket[E]) lacks(name string, entries []E) bool {
-	object, _ := cache.OpenKeyedList[E]("")
+	object, _ := keyed.Open[E]("", nil)
 	known, _ := object.Decode([]byte(b.objects.Known(name)))
 	_, _ = object.Merge(known...)
 	_, _ = object.Merge(known...) // a merge may normalize an entry, which must not count as news

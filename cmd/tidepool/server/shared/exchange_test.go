@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
@@ -31,8 +31,8 @@ func notes(prefix string, n int) (all []note) {
 	return all
 }
 
-func listOf(entries []note) *cache.KeyedList[note] {
-	list, _ := cache.OpenKeyedList[note]("")
+func listOf(entries []note) *keyed.List[note] {
+	list, _ := keyed.Open[note]("", nil)
 	_, _ = list.Merge(entries...)
 	return list
 }

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 )
 
 // Statement is an entry of which the later one counts.
@@ -51,7 +51,7 @@ type Statements[V any] struct {
 
 // OpenStatements shares the list that a directory has in NAME.jsonl. What cannot be read of it is logged.
 func OpenStatements[V any](lists *Lists, dir string, now func() time.Time, o Options[Statement[V]]) Statements[V] {
-	own, err := cache.OpenKeyedList[Statement[V]](filepath.Join(dir, o.Name+".jsonl"))
+	own, err := keyed.Open[Statement[V]](filepath.Join(dir, o.Name+".jsonl"), nil)
 	if err != nil {
 		lists.log.Error("a part of a list cannot be read", zap.String("list", o.Name), zap.Error(err))
 	}

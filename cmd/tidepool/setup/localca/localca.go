@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/internal/certfiles"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -41,7 +40,7 @@ func Issue(dir string, hosts []string, renew bool) (Issued, error) {
 func Replace(dir string, hosts []string) (Issued, error) { return issueIn(dir, hosts, true, true) }
 
 func issueIn(dir string, hosts []string, renew, newKey bool) (Issued, error) {
-	own := filepath.Join(dir, certfiles.DirName(hosts[0]))
+	own := filepath.Join(dir, DirName(hosts[0]))
 	if err := os.MkdirAll(own, 0o700); err != nil {
 		return Issued{}, unwritable(err)
 	}
@@ -145,7 +144,7 @@ func (i *Issued) keep(hosts []string) error {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
-	i.Hosts, i.Server.Expires = certfiles.Hosts(pair.Leaf, i.Server.Cert), pair.Leaf.NotAfter
+	i.Hosts, i.Server.Expires = HostsOf(pair.Leaf, i.Server.Cert), pair.Leaf.NotAfter
 	if time.Now().After(pair.Leaf.NotAfter) {
 		return fmt.Errorf("expired at %s", pair.Leaf.NotAfter.Format(time.RFC3339))
 	}

@@ -19,10 +19,10 @@ const module = "github.com/tidepool-oci/tidepool/"
 // layers orders the product's packages from the bottom up. A package may import only those on earlier lines, so features cannot import each
 // other, and neither can groups of commands. Patterns are globs with ** and {a,b}, separated by spaces.
 var layers = []string{
-	"cache/{content,system,trace} cache/internal/{bounded,testmode} cmd/tidepool/internal/certfiles deploy docs",
-	"cache/{merge,retry,signature,textfile} cache/internal/{inflight,keyed,manifest,metadata,vanished}",
-	"cache/backpressure cache/internal/{admission,catalog,disk,recall,waiting}",
-	"cache/waiting cache/internal/{download,hosted,policy}",
+	"cache/content cache/base/system cache/internal/{bounded,testmode} metrics/trace deploy docs",
+	"cache/base/* cache/{inflight,inspect,signature} cache/internal/{manifest,metadata,vanished} deploy/ownimage",
+	"cache/waiting cache/internal/{admission,catalog,disk,recall}",
+	"cache/internal/{download,hosted,policy}",
 
 	"cache/internal/delta/{bytediff,earlier,zblock}",
 	"cache/internal/delta/predict",
@@ -37,10 +37,10 @@ var layers = []string{
 	"cache/internal/tags",
 	"cache/internal/{admit,cleanup}",
 	"cache/internal/resolver",
-	"cache cache/test/replay",
+	"cache",
 	"cache/warm metrics",
 
-	"cluster/relay cluster/internal/{roster,zones}",
+	"cluster/relay cluster/internal/roster",
 	"cluster/membership",
 	"cluster/internal/transport",
 	"cluster/internal/claims",
@@ -52,26 +52,30 @@ var layers = []string{
 	"proxy/upstream",
 	"proxy proxy/upstream/cloud",
 
+	// What the server and the commands share.
+	"cmd/tidepool/{setup,setup/localca,workloads,airgap/scratch,config/hostname}",
+	"cmd/tidepool/{config,airgap/bundle}",
+	"cmd/tidepool/{config/convert,airgap}",
+
 	// The server.
-	"cmd/tidepool/{inspect,localca,logwriter,setup,webhook} cmd/tidepool/internal/{hostname,ownimage,scratch,shared,workloads}",
-	"cmd/tidepool/{bundle,config}",
-	"cmd/tidepool/config/convert cmd/tidepool/internal/{airgap,node}",
-	"cmd/tidepool/site cmd/tidepool/server/feature",
+	"cmd/tidepool/server/{logwriter,shared,webhook}",
+	"cmd/tidepool/server/node",
+	"cmd/tidepool/server/feature",
 	"cmd/tidepool/server/guard",
 	"cmd/tidepool/server/feature/*",
 	"cmd/tidepool/server/health",
-	"cmd/tidepool/server cmd/tidepool/command/transfer/restore",
+	"cmd/tidepool/server",
 
 	// The commands. tidepool demo runs the test registry.
 	"cache/test/networktest cmd/tidepool/command/cli",
-	"proxy/origintest cmd/tidepool/command/doctor cmd/tidepool/internal/{cli/remote,imagelist}",
+	"proxy/origintest cmd/tidepool/command/{doctor,cli/*,transfer/restore}",
 	"cmd/tidepool/command/*",
 	"cmd/tidepool/command",
 	"cmd/tidepool deploy/ownimage/write",
 }
 
 // testCode is above all layers.
-const testCode = "bench/** **/*test/** */internal/extended"
+const testCode = "bench/** **/*test/**"
 
 // prohibitions are direct imports that the layers alone would allow.
 var prohibitions = []struct{ packages, imports, why string }{
@@ -84,10 +88,10 @@ var prohibitions = []struct{ packages, imports, why string }{
 	{"proxy", "proxy/upstream/**", "all that a client's request can ask an upstream for is a content.Ref"},
 	{"proxy/upstream/**", "cache proxy/access/**", "it must not see the client's request, or more than a content.Ref could leave"},
 	{"proxy/{access,admin}/**", "cache", "it serves no content"},
-	{"cmd/tidepool/server cmd/tidepool/server/feature/**", "github.com/spf13/**", "the server has no command line"},
-	{"cmd/tidepool/command/**", "cache cache/bucket proxy cmd/tidepool/internal/{guard,node,shared}",
+	{"cmd/tidepool/server/**", "github.com/spf13/**", "the server has no command line"},
+	{"cmd/tidepool/command cmd/tidepool/command/{help,manage,monitor,run,security,transfer}", "cache cache/bucket proxy cmd/tidepool/server/{guard,node,shared}",
 		"commands reach a running server only through its listeners"},
-	{"proxy/{origintest,hubtest} cluster/test/clustertest cmd/tidepool/{networktest,programtest}",
+	{"proxy/origintest cache/test/networktest cluster/test/clustertest cmd/tidepool/test/{hubtest,programtest}",
 		"cache cluster cluster/membership proxy proxy/{access,upstream}/** cmd/tidepool/{config,server}",
 		"a test double that used the tested code would prove nothing about it"},
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
@@ -13,7 +13,7 @@ const recordsList = "in-use"
 
 // record is what this package needs from the cache's record of an image in use, whose type is internal to the cache.
 type record[R any] interface {
-	cache.KeyedEntry[R]
+	keyed.Entry[R]
 	Ref() content.Ref
 	IsListed(now time.Time) bool
 	ListedPart() (R, bool)
@@ -32,7 +32,7 @@ type sharedRecords struct {
 }
 
 // shareRecords replicates the records to the other members, and their listed parts to the bucket and to backups.
-func shareRecords[R record[R]](s *service, own *cache.KeyedList[R]) *sharedRecords {
+func shareRecords[R record[R]](s *service, own *keyed.List[R]) *sharedRecords {
 	list := shared.Share(s.Lists, own, shared.Options[R]{Name: recordsList, Lasting: func(r R) (R, bool) {
 		if s.Live().Upstream(r.Ref().Registry).Callers > 0 { // under access: caller, even the names of images are confidential
 			return r, false

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
@@ -54,7 +54,7 @@ func (f *fact) Merge(other *fact) *fact {
 }
 
 func (s *service) openFacts(name string) *shared.List[*fact] {
-	own, err := cache.OpenKeyedList[*fact](filepath.Join(s.Config.Data, name+".jsonl"))
+	own, err := keyed.Open[*fact](filepath.Join(s.Config.Data, name+".jsonl"), nil)
 	if err != nil {
 		s.Log.Error("a part of a list cannot be read", zap.String("list", name), zap.Error(err))
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
@@ -181,22 +182,22 @@ func (c *site) restart(i int) {
 }
 
 // spread gives a starting member the others' entries of a list, and from then on gives them its own.
-func spread[E cache.KeyedEntry[E]](ctx context.Context, s *server, own *cache.KeyedList[E]) {
-	theirs := func(do func(*cache.KeyedList[E])) {
+func spread[E keyed.Entry[E]](ctx context.Context, s *server, own *keyed.List[E]) {
+	theirs := func(do func(*keyed.List[E])) {
 		for _, other := range s.others() {
 			for _, list := range other.lists {
-				if list, ok := list.(*cache.KeyedList[E]); ok {
+				if list, ok := list.(*keyed.List[E]); ok {
 					do(list)
 				}
 			}
 		}
 	}
-	theirs(func(list *cache.KeyedList[E]) { _, _ = own.Merge(overWire(list.All())...) })
+	theirs(func(list *keyed.List[E]) { _, _ = own.Merge(overWire(list.All())...) })
 	s.work.Go(func() {
 		for sent := uint64(0); system.Sleep(ctx, 200*time.Millisecond) == nil; {
 			changed := own.Changed()
 			entries, version := own.Since(sent)
-			theirs(func(list *cache.KeyedList[E]) { _, _ = list.Merge(overWire(entries)...) })
+			theirs(func(list *keyed.List[E]) { _, _ = list.Merge(overWire(entries)...) })
 			sent = version.Change
 			select {
 			case <-changed:

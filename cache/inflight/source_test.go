@@ -1,4 +1,4 @@
-package backpressure
+package inflight
 
 import (
 	"bytes"
@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/cache/inflight"
 )
 
 const documentSize = 1 << 20
@@ -22,7 +20,7 @@ func readDocument(ctx context.Context) error {
 
 func TestSourceIsHeldToTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		budget := inflight.NewBudget(documentSize, time.Second)
+		budget := NewBudget(documentSize, time.Second)
 		ctx, fetch := budget.StartFetch(t.Context())
 		defer fetch.Close()
 		if err := readDocument(ctx); !errors.Is(err, ErrMustWait) || budget.Used() != 0 {
@@ -38,7 +36,7 @@ func TestSourceIsHeldToTheBudget(t *testing.T) {
 }
 
 func TestWaitingDownloadIsSeen(t *testing.T) {
-	var slots inflight.SlotQueue
+	var slots SlotQueue
 	defer AwaitSlot(slots.With(t.Context(), "hub.test", new(atomic.Int32)))()
 	if !slots.Yield("hub.test") {
 		t.Error("no download has to yield, want one to make way for the one that waits")

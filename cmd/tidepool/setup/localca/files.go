@@ -1,5 +1,4 @@
-// Package certfiles relates the host names of a certificate to its place in a directory of tidepool cert.
-package certfiles
+package localca
 
 import (
 	"crypto/x509"
@@ -13,8 +12,8 @@ func DirName(host string) string {
 	return strings.NewReplacer("*", "_wildcard", ":", "_").Replace(host) // Windows allows neither in names
 }
 
-// Hosts returns a certificate's names and addresses, beginning with the one that the directory of its file is named after.
-func Hosts(leaf *x509.Certificate, file string) []string {
+// HostsOf returns a certificate's names and addresses, beginning with the one that the directory of its file is named after.
+func HostsOf(leaf *x509.Certificate, file string) []string {
 	hosts := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {
 		hosts = append(hosts, ip.String())
