@@ -86,7 +86,7 @@ func (a *attempt) settle(ctx context.Context, kept, other tagAt) error {
 		Ref: name.At(other.Digest), Owner: cache.UnusedOwner, Unused: cache.Replaced, At: at, Subject: replaced.Subject, Parts: replaced.Contents(),
 	}
 	tag.At, tag.Parts[0].AsOf = at, at
-	a.stored(a.x, false)
+	a.storedOnlyHere(a.x)
 	if err := a.replica.Merge(ctx, a.x.repo, e); err != nil {
 		return err
 	}
