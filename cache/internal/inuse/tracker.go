@@ -1,7 +1,7 @@
 // Package inuse keeps the images that a site runs ready for an outage of their registries.
 //
 // Each image in use has a Record, which all members of a cluster share. The owner of its repository adds what the image consists of
-// (track.go). From the records, their ranks (rank.go) and its disk budget, each member computes a plan (plan.go), which says for every image
+// (check.go). From the records, their ranks (rank.go) and its disk budget, each member computes a plan (plan.go), which says for every image
 // whether to keep it, to fetch what is missing, or that there is no room. Eviction follows that plan (planner.go).
 // Charts and other artifacts count as images, with the differences in artifacts.go.
 //
