@@ -26,7 +26,7 @@ func BenchmarkRule(b *testing.B) {
 			}
 			if hasRule {
 				c.AddAdmissions(AdmissionRecord{Registry: "docker.io", Repo: "library/a", Tag: name,
-					Visits: []AdmissionVisit{{Digest: Sum(manifestOf(i)), First: time.Now().Add(-30 * day), Last: time.Now()}}})
+					Periods: []AdmissionPeriod{{Digest: Sum(manifestOf(i)), First: time.Now().Add(-30 * day), Last: time.Now()}}})
 			}
 		}
 		get := func(b *testing.B, ref Ref) {

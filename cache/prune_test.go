@@ -122,7 +122,7 @@ func TestEvictionForgetsNoDecision(t *testing.T) {
 		for _, repo := range []string{"denied", "deleted", "ruled", "frozen"} {
 			images[repo] = x.pull(x.publish(repo, "1"))
 		}
-		firstSeen := x.AdmissionOf(images["ruled"].tag).Visits[0].First
+		firstSeen := x.AdmissionOf(images["ruled"].tag).Periods[0].First
 		refusals := map[string]error{"denied": ErrDenied, "deleted": ErrNotFound}
 		wantRefusals := func(when string) {
 			for repo, want := range refusals {
@@ -153,8 +153,8 @@ func TestEvictionForgetsNoDecision(t *testing.T) {
 		if found, err := x.Stat(t.Context(), images["frozen"].tag); found.Digest != images["frozen"].digest {
 			t.Errorf("the frozen tag resolves to %v (%v), want its first digest", found.Digest, err)
 		}
-		if visits := x.AdmissionOf(images["ruled"].tag).Visits; len(visits) != 1 || !visits[0].First.Equal(firstSeen) {
-			t.Errorf("the visits are %v, want one since %v", visits, firstSeen)
+		if periods := x.AdmissionOf(images["ruled"].tag).Periods; len(periods) != 1 || !periods[0].First.Equal(firstSeen) {
+			t.Errorf("the periods are %v, want one since %v", periods, firstSeen)
 		}
 	})
 }

@@ -96,12 +96,12 @@ func TestLongHistory(t *testing.T) {
 	h, now := newHistory(), start
 	h.Name(tag, digest(0), now)
 	h.Name(tag, digest(0), now.Add(Settled))
-	for n := range 10 * maxVisits {
+	for n := range 10 * maxPeriods {
 		now = now.Add(time.Hour)
 		h.Name(tag, digest(1+n), now.Add(Settled))
 	}
-	if got := digestsOf(h.Choose(tag, rule, now)); !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Visits) != maxVisits {
-		t.Errorf("%v of %d", got, len(h.Of(tag).Visits))
+	if got := digestsOf(h.Choose(tag, rule, now)); !slices.Equal(got, []content.Digest{digest(0)}) || len(h.Of(tag).Periods) != maxPeriods {
+		t.Errorf("%v of %d", got, len(h.Of(tag).Periods))
 	}
 }
 
@@ -124,18 +124,18 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestOldVisitsKeepTheirOrder checks that members who each saw a part of the time before there was a rule agree on its last digest.
-func TestOldVisitsKeepTheirOrder(t *testing.T) {
-	hour := func(n, h int) Visit { return Visit{Digest: digest(n), Last: start.Add(time.Duration(h) * time.Hour)} }
-	parts := [][]Visit{{hour(1, 1)}, {hour(1, 0), hour(2, 2), hour(3, 5)}, {hour(2, 3)}, {hour(1, 1), hour(3, 4)}}
+// TestOldPeriodsKeepTheirOrder checks that members who each saw a part of the time before there was a rule agree on its last digest.
+func TestOldPeriodsKeepTheirOrder(t *testing.T) {
+	hour := func(n, h int) Period { return Period{Digest: digest(n), Last: start.Add(time.Duration(h) * time.Hour)} }
+	parts := [][]Period{{hour(1, 1)}, {hour(1, 0), hour(2, 2), hour(3, 5)}, {hour(2, 3)}, {hour(1, 1), hour(3, 4)}}
 	for seed := range uint64(10) {
 		rand.New(rand.NewPCG(seed, 1)).Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
 		h := newHistory()
-		for _, visits := range parts {
-			h.Old(tag, visits...)
+		for _, periods := range parts {
+			h.Old(tag, periods...)
 		}
 		if got := digestsOf(h.Choose(tag, rule, start)); !slices.Equal(got, []content.Digest{digest(3), digest(2), digest(1)}) {
-			t.Errorf("%v", h.Of(tag).Visits)
+			t.Errorf("%v", h.Of(tag).Periods)
 		}
 	}
 }
@@ -143,10 +143,10 @@ func TestOldVisitsKeepTheirOrder(t *testing.T) {
 // FuzzRecords checks that any file gives a history that can be asked, and that members stop sending each other its records.
 func FuzzRecords(f *testing.F) {
 	h := newHistory()
-	h.Old(tag, Visit{Digest: digest(0), Last: start})
+	h.Old(tag, Period{Digest: digest(0), Last: start})
 	h.Name(tag, digest(1), start)
 	h.Name(tag, digest(0), start.Add(Settled))
-	_, _ = h.Merge(Given(tag.At(digest(1)), start), Listed(tag, []string{"2", "0"}, start))
+	_, _ = h.Merge(Fallback(tag.At(digest(1)), start), Listed(tag, []string{"2", "0"}, start))
 	f.Add(h.Encode(h.All()))
 	f.Add([]byte(`{"registry":"r","repo":"a"}` + "\n" + `{"registry":"r","repo":"a","tag":"1","named":[{}],"admitted":{}}` + "\nnull"))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -56,7 +56,7 @@ const announceEvery = time.Hour
 // reportWithheldDigest tells that an image is refused which no tag has given, so that it is scanned too.
 func (c *Controller) reportWithheldDigest(ref Ref, rule *AdmitRule, from time.Time) {
 	req := Request{Ref: ref}
-	if ref.Kind != content.KindManifest || c.announced.IsActive(req.Key()) || len(c.admissions.history.Of(ref).Visits) == 0 {
+	if ref.Kind != content.KindManifest || c.announced.IsActive(req.Key()) || len(c.admissions.history.Of(ref).Periods) == 0 {
 		return
 	}
 	c.announced.Begin(req.Key(), announceEvery)

@@ -143,9 +143,9 @@ func TestAdmitInCluster(t *testing.T) {
 	all := membersOf(t, o, 3, "tags: [{match: '**', fresh: 0s}]\nadmit: {rules: [{on: 'docker.io/**', age: 3d, if_none: serve}]}")
 	tag := content.Ref{Registry: "docker.io", Repo: repo, Kind: content.KindManifest, Tag: "1"}
 	all[0].store.AddAdmissions(cache.AdmissionRecord{Registry: tag.Registry, Repo: repo, Tag: "1",
-		Visits: []cache.AdmissionVisit{{Digest: old.Top.Digest, First: time.Now().Add(-30 * day), Last: time.Now()}}})
+		Periods: []cache.AdmissionPeriod{{Digest: old.Top.Digest, First: time.Now().Add(-30 * day), Last: time.Now()}}})
 	for _, w := range all {
-		for deadline := time.Now().Add(time.Minute); len(w.store.AdmissionOf(tag).Visits) == 0; time.Sleep(20 * time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); len(w.store.AdmissionOf(tag).Periods) == 0; time.Sleep(20 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s has no admission record of %s, want the one added at the first member", w.cluster.Name, tag.Tag)
 			}

@@ -159,7 +159,7 @@ func (c *agreement) decisions(x *siteImage) (text string) {
 		if r, ok := records.Get(tag.String()); ok {
 			text += fmt.Sprintln(r.Used, r.Uses)
 		}
-		text += fmt.Sprintln(w.store.History(tag), len(w.store.AdmissionOf(tag).Visits), w.store.Pulled(tag), failures.Change())
+		text += fmt.Sprintln(w.store.History(tag), len(w.store.AdmissionOf(tag).Periods), w.store.Pulled(tag), failures.Change())
 	}
 	return text
 }
