@@ -17,10 +17,10 @@ func TestHalfHeard(t *testing.T) {
 		for heard := range 1 << 3 { // of the three that stay
 			inBubble(t, fmt.Sprintf("%s, %03b", change, heard), func(t *testing.T) {
 				testenv.ExtendedUnless(t, heard == 0b011)
-				w := newWorld()
+				w := newRegistry()
 				w.slow, w.pace = time.Second, 20*time.Millisecond
 				refs := w.corpus(3, 2, 80<<10)
-				c := newTown(t, w, 4)
+				c := newCluster(t, w, 4)
 				few, all := map[string]Member{}, map[string]Member{}
 				for i, n := range c.nodes {
 					all[n.Name] = n.Member

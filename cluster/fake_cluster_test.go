@@ -37,25 +37,25 @@ type node struct {
 	ran     sync.WaitGroup
 }
 
-// town is a cluster in one process without gossip. The test sets the views.
-type town struct {
-	t       *testing.T
-	net     *origintest.Net
-	world   *world
-	nodes   []*node
-	secrets [][]byte
-	copies  int    // of each object
-	guard   *guard // optional; requires client logins
-	disk    int64  // budget of the next members; 0: 1 GiB
+// fakeCluster is a cluster in one process without gossip. The test sets the views.
+type fakeCluster struct {
+	t            *testing.T
+	net          *origintest.Net
+	fakeRegistry *fakeRegistry
+	nodes        []*node
+	secrets      [][]byte
+	copies       int    // of each object
+	guard        *guard // optional; requires client logins
+	disk         int64  // budget of the next members; 0: 1 GiB
 
-	registries cache.Source         // of the next members, in place of world; optional
+	registries cache.Source         // of the next members, in place of fakeRegistry; optional
 	options    func(*cache.Options) // changes those of the next members; optional
 }
 
-func newTown(t *testing.T, w *world, n int) *town { return newTownOf(t, w, n, 1) }
+func newCluster(t *testing.T, w *fakeRegistry, n int) *fakeCluster { return newClusterOf(t, w, n, 1) }
 
-func newTownOf(t *testing.T, w *world, n, copies int) *town {
-	c := &town{t: t, net: new(origintest.Net), world: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}, copies: copies}
+func newClusterOf(t *testing.T, w *fakeRegistry, n, copies int) *fakeCluster {
+	c := &fakeCluster{t: t, net: new(origintest.Net), fakeRegistry: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}, copies: copies}
 	for range n {
 		c.add()
 	}
@@ -63,10 +63,10 @@ func newTownOf(t *testing.T, w *world, n, copies int) *town {
 	return c
 }
 
-// newFullTown returns n members that have all of a small corpus.
-func newFullTown(t *testing.T, w *world, n int) (*town, []cache.Ref) {
+// newFullCluster returns n members that have all of a small corpus.
+func newFullCluster(t *testing.T, w *fakeRegistry, n int) (*fakeCluster, []cache.Ref) {
 	refs := w.corpus(10, 3, 100<<10)
-	c := newTown(t, w, n)
+	c := newCluster(t, w, n)
 	for _, ref := range refs { // at the owners, so that there are no copies
 		c.pullAll([]*node{c.owner(ref, 0)}, []cache.Ref{ref})
 	}
@@ -75,7 +75,7 @@ func newFullTown(t *testing.T, w *world, n int) (*town, []cache.Ref) {
 	return c, refs
 }
 
-func (c *town) add() *node {
+func (c *fakeCluster) add() *node {
 	c.t.Helper()
 	n := &node{t: c.t, net: c.net, Member: Member{Name: fmt.Sprintf("m%d", len(c.nodes)), Addr: fmt.Sprintf("10.0.0.%d:7947", len(c.nodes)+1), Weight: 1, State: Ready}}
 	id, err := Identify(n.Name, c.secrets)
@@ -85,7 +85,7 @@ func (c *town) add() *node {
 	n.who = id
 	n.news.Store(new(make(chan struct{})))
 	n.router = &Router{View: n.view.Load, Remotes: &Remotes{Identity: id, Dial: c.net.DialContext, Traffic: &n.traffic},
-		Next: c.world, Replicas: c.copies,
+		Next: c.fakeRegistry, Replicas: c.copies,
 		Sharing: &Sharing{View: n.view.Load, Traffic: &n.traffic}}
 	if c.registries != nil {
 		n.router.Next = c.registries
@@ -110,7 +110,7 @@ func (c *town) add() *node {
 	}
 	n.copies.Store, n.router.Sharing.Store = n.store, n.store
 	n.server = (&Peer{Store: n.store, Identity: id, Traffic: &n.traffic,
-		Taker: &CopyReceiver{Store: n.store}, Sharing: n.router.Sharing}).Server()
+		Receiver: &CopyReceiver{Store: n.store}, Sharing: n.router.Sharing}).Server()
 	line, err := c.net.Listen(n.Addr)
 	if err != nil {
 		c.t.Fatal(err)
@@ -142,13 +142,13 @@ func (n *node) close() {
 }
 
 // owner returns the i-th owner of an object on the first member's ring.
-func (c *town) owner(ref cache.Ref, i int) *node {
+func (c *fakeCluster) owner(ref cache.Ref, i int) *node {
 	m := c.nodes[0].view.Load().Ring.Owners(KeyOf(ref), i+1)[i]
 	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.Name == m.Name })]
 }
 
 // agree gives all members a view of all.
-func (c *town) agree() {
+func (c *fakeCluster) agree() {
 	all := map[string]Member{}
 	for _, n := range c.nodes {
 		all[n.Name] = n.Member
@@ -164,7 +164,7 @@ func (n *node) sees(all map[string]Member) {
 }
 
 // part removes members from the views of the others.
-func (c *town) part(gone ...*node) {
+func (c *fakeCluster) part(gone ...*node) {
 	all := map[string]Member{}
 	for _, n := range c.nodes {
 		if !slices.Contains(gone, n) {
@@ -179,21 +179,21 @@ func (c *town) part(gone ...*node) {
 }
 
 // kill stops a member as in a crash and removes it from the views.
-func (c *town) kill(n *node) {
+func (c *fakeCluster) kill(n *node) {
 	n.end()
 	n.stop()
 	c.part(n)
 }
 
 // without returns all nodes except those in gone.
-func (c *town) without(gone ...*node) []*node {
+func (c *fakeCluster) without(gone ...*node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(gone, n) })
 }
 
 var pullBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // pull reads an object through a member and compares it.
-func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
+func (n *node) pull(ctx context.Context, w *fakeRegistry, ref cache.Ref) error {
 	b, err := n.store.Open(ctx, ref, cache.Whole)
 	if err != nil {
 		return fmt.Errorf("%s: %s: %w", n.Name, ref, err)
@@ -222,13 +222,13 @@ func (n *node) pull(ctx context.Context, w *world, ref cache.Ref) error {
 }
 
 // pullAll pulls all refs through each of the nodes.
-func (c *town) pullAll(nodes []*node, refs []cache.Ref) {
+func (c *fakeCluster) pullAll(nodes []*node, refs []cache.Ref) {
 	c.t.Helper()
 	var all sync.WaitGroup
 	errs := make(chan error, len(nodes)*len(refs))
 	for _, n := range nodes {
 		for _, i := range rand.New(rand.NewPCG(1, uint64(len(n.Name)))).Perm(len(refs)) {
-			all.Go(func() { errs <- n.pull(c.t.Context(), c.world, refs[i]) })
+			all.Go(func() { errs <- n.pull(c.t.Context(), c.fakeRegistry, refs[i]) })
 		}
 	}
 	all.Wait()

@@ -14,8 +14,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
-// world has the registries of a cluster. It serves the content that a test adds, and counts what it sends.
-type world struct {
+// fakeRegistry stands in for all registries of a cluster. It serves the content that a test adds, and counts what it sends.
+type fakeRegistry struct {
 	mu    sync.Mutex
 	blobs map[cache.Digest][]byte
 	tags  map[string]cache.Digest
@@ -29,18 +29,18 @@ type world struct {
 	sent  atomic.Int64 // bytes
 }
 
-func newWorld() *world {
-	return &world{blobs: map[cache.Digest][]byte{}, tags: map[string]cache.Digest{}, lists: map[cache.Digest]cache.Digest{}, gets: map[string]int{}, heads: map[string]int{}}
+func newRegistry() *fakeRegistry {
+	return &fakeRegistry{blobs: map[cache.Digest][]byte{}, tags: map[string]cache.Digest{}, lists: map[cache.Digest]cache.Digest{}, gets: map[string]int{}, heads: map[string]int{}}
 }
 
-func (w *world) blob(n int, seed uint64) cache.Ref {
+func (w *fakeRegistry) blob(n int, seed uint64) cache.Ref {
 	b := make([]byte, n)
 	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
 	_, _ = r.Read(b)
 	return w.put(cache.KindBlob, fmt.Sprintf("library/app%d", seed%7), b)
 }
 
-func (w *world) put(kind cache.Kind, repo string, b []byte) cache.Ref {
+func (w *fakeRegistry) put(kind cache.Kind, repo string, b []byte) cache.Ref {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	d := cache.Sum(b)
@@ -48,7 +48,7 @@ func (w *world) put(kind cache.Kind, repo string, b []byte) cache.Ref {
 	return cache.Ref{Registry: "docker.io", Repo: repo, Kind: kind, Digest: d}
 }
 
-func (w *world) image(repo, tag string, layers ...cache.Ref) cache.Ref {
+func (w *fakeRegistry) image(repo, tag string, layers ...cache.Ref) cache.Ref {
 	list := ""
 	for i, l := range layers {
 		if i > 0 {
@@ -64,7 +64,7 @@ func (w *world) image(repo, tag string, layers ...cache.Ref) cache.Ref {
 }
 
 // referrers returns the reference to a referrers list for a manifest. The list is never empty.
-func (w *world) referrers(of cache.Ref) cache.Ref {
+func (w *fakeRegistry) referrers(of cache.Ref) cache.Ref {
 	doc := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[],"annotations":{"of":%q}}`, of.Digest)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +73,7 @@ func (w *world) referrers(of cache.Ref) cache.Ref {
 	return cache.Ref{Registry: of.Registry, Repo: of.Repo, Kind: cache.KindReferrers, Digest: of.Digest}
 }
 
-func (w *world) find(ref cache.Ref, count map[string]int) (cache.Answer, []byte, error) {
+func (w *fakeRegistry) find(ref cache.Ref, count map[string]int) (cache.Answer, []byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	count[ref.String()]++
@@ -101,7 +101,7 @@ func (w *world) find(ref cache.Ref, count map[string]int) (cache.Answer, []byte,
 	return a, b, nil
 }
 
-func (w *world) Resolve(ctx context.Context, ref cache.Ref, want cache.Want) (cache.Answer, error) {
+func (w *fakeRegistry) Resolve(ctx context.Context, ref cache.Ref, want cache.Want) (cache.Answer, error) {
 	if system.Sleep(ctx, w.slow) != nil {
 		return cache.Answer{}, ctx.Err()
 	}
@@ -112,7 +112,7 @@ func (w *world) Resolve(ctx context.Context, ref cache.Ref, want cache.Want) (ca
 	return a, err
 }
 
-func (w *world) Open(ctx context.Context, ref cache.Ref, want cache.Want) (cache.Answer, error) {
+func (w *fakeRegistry) Open(ctx context.Context, ref cache.Ref, want cache.Want) (cache.Answer, error) {
 	a, b, err := w.find(ref, w.gets)
 	if system.Sleep(ctx, w.slow) != nil {
 		return cache.Answer{}, ctx.Err()
@@ -165,7 +165,7 @@ func most(m map[string]int) (n int, what string) {
 	return n, what
 }
 
-func (w *world) forget() {
+func (w *fakeRegistry) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.gets)
@@ -173,7 +173,7 @@ func (w *world) forget() {
 }
 
 // corpus returns references to some images and all their parts.
-func (w *world) corpus(images, layers, size int) (refs []cache.Ref) {
+func (w *fakeRegistry) corpus(images, layers, size int) (refs []cache.Ref) {
 	for i := range images {
 		repo := fmt.Sprintf("library/image%d", i)
 		var blobs []cache.Ref

@@ -14,8 +14,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
-// evil is a member that gives a wrong response to each request, each time in another way.
-type evil struct {
+// faultyMember is a member that gives a wrong response to each request, each time in another way.
+type faultyMember struct {
 	http.Handler
 	answers *atomic.Int64
 }
@@ -80,7 +80,7 @@ var wrongs = []func(w http.ResponseWriter, r *http.Request, a *httptest.Response
 	},
 }
 
-func (e evil) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e faultyMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	honest := httptest.NewRecorder()
 	honest.Code = 0
 	e.Handler.ServeHTTP(final{honest}, r)
@@ -106,10 +106,10 @@ func TestEvilMember(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTown(t, w, 3)
+		w := newRegistry()
+		c := newCluster(t, w, 3)
 		liar, answers := c.nodes[0], new(atomic.Int64)
-		liar.server.Handler = evil{Handler: liar.server.Handler, answers: answers}
+		liar.server.Handler = faultyMember{Handler: liar.server.Handler, answers: answers}
 		asked, want := 0, int64(10_000)
 		if !long {
 			want = 300
@@ -149,8 +149,8 @@ func (r *Remotes) forgive(m Member) { r.clientOf(m).Health.Reset() }
 // a minute. Each member keeps its own count.
 func TestLiarsAreLeftAlone(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTown(t, w, 3)
+		w := newRegistry()
+		c := newCluster(t, w, 3)
 		liar, n, asked := c.nodes[0], c.nodes[1], new(atomic.Int64)
 		honest, mended := liar.server.Handler, new(atomic.Bool)
 		liar.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -10,9 +10,9 @@ import (
 // response. The connection does not break in this case.
 func TestGoneWhileItAsks(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(5, 3, 100<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		c.nodes[2].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusEarlyHints)
 			<-r.Context().Done()
@@ -30,10 +30,10 @@ func TestSigns(t *testing.T) {
 	skipInShort(t)
 	for _, slow := range []time.Duration{2 * time.Second, 5 * keepaliveTimeout} {
 		inBubble(t, slow.String(), func(t *testing.T) {
-			w := newWorld()
+			w := newRegistry()
 			w.slow = slow
 			refs := w.corpus(4, 2, 100<<10)
-			c := newTown(t, w, 4)
+			c := newCluster(t, w, 4)
 			c.pullAll(c.nodes, refs)
 			if n, what := most(w.gets); n != 1 {
 				t.Errorf("%s was fetched %d times", what, n)

@@ -29,9 +29,9 @@ func (o older) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // that did not respond.
 func TestPinned(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(2, 2, 100<<10)
-		c := newTownOf(t, w, 5, 2)
+		c := newClusterOf(t, w, 5, 2)
 		c.nodes[4].server.Handler = older{c.nodes[4].server.Handler}
 		c.pullAll(c.nodes, refs)
 		mine := c.nodes[0]
@@ -73,7 +73,7 @@ func TestPinned(t *testing.T) {
 // length.
 func TestPinnedForMany(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		c := newTown(t, newWorld(), 2)
+		c := newCluster(t, newRegistry(), 2)
 		n := c.nodes[1]
 		long := func(n int) string { return strings.Repeat("x", n) }
 		ref := cache.Ref{Registry: long(59) + ".com", Repo: "a/" + long(250), Kind: cache.KindManifest, Tag: long(128)}

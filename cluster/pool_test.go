@@ -24,9 +24,9 @@ func TestEachByteOnce(t *testing.T) {
 			continue
 		}
 		inBubble(t, fmt.Sprint(n), func(t *testing.T) {
-			w := newWorld()
+			w := newRegistry()
 			refs := w.corpus(8, 3, 200<<10)
-			c := newTown(t, w, n)
+			c := newCluster(t, w, n)
 			for range 2 { // uncached, then cached
 				c.pullAll(c.nodes, refs)
 			}
@@ -65,10 +65,10 @@ func TestEachByteOnce(t *testing.T) {
 func TestSlowRegistry(t *testing.T) {
 	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		w.slow, w.pace = 20*time.Second, 10*time.Millisecond
 		refs := w.corpus(4, 2, 500<<10)
-		c := newTown(t, w, 5)
+		c := newCluster(t, w, 5)
 		c.pullAll(c.nodes, refs)
 		if n, what := most(w.gets); n != 1 {
 			t.Errorf("%s was fetched %d times", what, n)
@@ -79,15 +79,15 @@ func TestSlowRegistry(t *testing.T) {
 // TestDeadMembers checks that requests are served quickly if the owner is dead or does not respond.
 func TestDeadMembers(t *testing.T) {
 	raceOnlyInShort(t)
-	for name, kill := range map[string]func(c *town, n *node){
-		"gone": func(_ *town, n *node) { n.stop() },
+	for name, kill := range map[string]func(c *fakeCluster, n *node){
+		"gone": func(_ *fakeCluster, n *node) { n.stop() },
 		// It accepts connections, but does not respond.
-		"stopped": func(c *town, n *node) { n.stop(); _, _ = c.net.Listen(n.Addr) },
+		"stopped": func(c *fakeCluster, n *node) { n.stop(); _, _ = c.net.Listen(n.Addr) },
 	} {
 		inBubble(t, name, func(t *testing.T) {
-			w := newWorld()
+			w := newRegistry()
 			refs := w.corpus(10, 3, 100<<10)
-			c := newTown(t, w, 3)
+			c := newCluster(t, w, 3)
 			dead := c.nodes[2]
 			kill(c, dead)
 			began := time.Now()
@@ -112,8 +112,8 @@ func TestDeadMembers(t *testing.T) {
 func TestJoin(t *testing.T) {
 	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c, refs := newFullTown(t, w, 3)
+		w := newRegistry()
+		c, refs := newFullCluster(t, w, 3)
 		c.add()
 		c.agree()
 		c.pullAll(c.nodes, refs)
@@ -135,10 +135,10 @@ func TestDisagreement(t *testing.T) {
 	}
 	for seed := range seeds {
 		inBubble(t, fmt.Sprint(seed), func(t *testing.T) {
-			w := newWorld()
+			w := newRegistry()
 			w.slow, w.pace = time.Second, 20*time.Millisecond
 			refs := w.corpus(4, 2, 1<<20)
-			c := newTown(t, w, 4)
+			c := newCluster(t, w, 4)
 			r := rand.New(rand.NewPCG(seed, 0))
 			for _, n := range c.nodes { // each sees itself and some of the others
 				all := map[string]Member{n.Name: n.Member}
@@ -160,11 +160,11 @@ func TestDisagreement(t *testing.T) {
 		})
 	}
 	inBubble(t, "two, each of the other", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		w.slow, w.pace = time.Second, 20*time.Millisecond
 		ref := w.blob(2<<20, 5)
 		tag := w.image("library/x", "1", ref)
-		c := newTown(t, w, 2)
+		c := newCluster(t, w, 2)
 		for i, n := range c.nodes { // each believes that the other owns everything
 			other := c.nodes[1-i].Member
 			self := n.Member
@@ -185,9 +185,9 @@ func TestDisagreement(t *testing.T) {
 // TestLyingMember checks that corrupt bytes of a member reach no client.
 func TestLyingMember(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(6, 3, 300<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		liar := c.nodes[0]
 		liar.server.Handler = lying{liar.server.Handler}
 		for _, n := range c.nodes[1:] {
@@ -233,8 +233,8 @@ func (f *flipping) Write(p []byte) (int, error) {
 // TestErrors checks that all members return the error that the registry returned to the owner.
 func TestErrors(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTown(t, w, 3)
+		w := newRegistry()
+		c := newCluster(t, w, 3)
 		missing := cache.Ref{Registry: "docker.io", Repo: "library/none", Kind: cache.KindManifest, Tag: "1"}
 		for _, n := range c.nodes {
 			if err := n.pull(t.Context(), w, missing); !errors.Is(err, cache.ErrNotFound) {
@@ -256,9 +256,9 @@ func TestErrors(t *testing.T) {
 func TestPinnedHere(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(3, 3, 200<<10)
-		c := newTown(t, w, 5)
+		c := newCluster(t, w, 5)
 		c.pullAll(c.nodes, refs)
 		n := c.nodes[0]
 		ahead := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming))
@@ -298,9 +298,9 @@ func TestPinnedHere(t *testing.T) {
 func TestRotationBreaksNoQuestion(t *testing.T) {
 	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(10, 3, 50<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		old, young := c.secrets[0], []byte("another secret of sixteen bytes and more")
 		for _, secrets := range [][][]byte{{old, young}, {young, old}, {young}} {
 			for _, n := range c.nodes {
@@ -322,7 +322,7 @@ func TestRotationBreaksNoQuestion(t *testing.T) {
 }
 
 // allSay checks that all members respond to status requests of all others.
-func (c *town) allSay(t *testing.T) {
+func (c *fakeCluster) allSay(t *testing.T) {
 	t.Helper()
 	for _, n := range c.nodes {
 		if said := n.router.Remotes.Doing(t.Context(), n.view.Load()); len(said) != len(c.nodes)-1 {

@@ -13,13 +13,13 @@ import (
 // no longer has it, and no member may serve it.
 func TestCopyOfPrivateContentExpiresWithTheOriginal(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		small := w.blob(100, 1)
 		large := w.blob(2<<20, 2)
 		tag := w.image("library/app", "1", small, large)
 		refs := []cache.Ref{small, large, tag.At(w.tags["library/app:1"])}
 		var skipped atomic.Int64
-		c := newTown(t, w, 0)
+		c := newCluster(t, w, 0)
 		c.options = func(o *cache.Options) {
 			o.Private = func(string) bool { return true }
 			o.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }

@@ -17,14 +17,14 @@ import (
 )
 
 // rollout pulls a blob through all nodes at the same time. It returns the errors, and how long the last one took.
-func (c *town) rollout(nodes []*node, ref cache.Ref) (errs map[string]error, took time.Duration) {
+func (c *fakeCluster) rollout(nodes []*node, ref cache.Ref) (errs map[string]error, took time.Duration) {
 	began := time.Now()
 	errs = map[string]error{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for _, n := range nodes {
 		all.Go(func() {
-			err := n.pull(c.t.Context(), c.world, ref)
+			err := n.pull(c.t.Context(), c.fakeRegistry, ref)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -38,7 +38,7 @@ func (c *town) rollout(nodes []*node, ref cache.Ref) (errs map[string]error, too
 }
 
 // busiest returns how many bytes the member has sent that has sent most.
-func (c *town) busiest() (most uint64) {
+func (c *fakeCluster) busiest() (most uint64) {
 	for _, n := range c.nodes {
 		most = max(most, n.traffic.Sent.Load())
 	}
@@ -51,8 +51,8 @@ const (
 	paceTime   = 64 * 100 * time.Millisecond
 )
 
-func slowWorld() *world {
-	w := newWorld()
+func slowWorld() *fakeRegistry {
+	w := newRegistry()
 	w.slow, w.pace = 100*time.Millisecond, 100*time.Millisecond
 	return w
 }
@@ -66,7 +66,7 @@ func TestMembersShareNewBlob(t *testing.T) {
 		inBubble(t, fmt.Sprint(n), func(t *testing.T) {
 			w := slowWorld()
 			ref := w.blob(sharedBlob, 1)
-			c := newTown(t, w, n)
+			c := newCluster(t, w, n)
 			errs, took := c.rollout(c.nodes, ref)
 			if len(errs) > 0 || took > paceTime*11/10 {
 				t.Errorf("it took %v, the registry %v: %v", took, paceTime, errs)
@@ -94,7 +94,7 @@ func TestLateMembers(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
-		c := newTown(t, w, 12)
+		c := newCluster(t, w, 12)
 		var early sync.WaitGroup
 		early.Go(func() {
 			if errs, _ := c.rollout(c.nodes[:6], ref); len(errs) > 0 {
@@ -119,7 +119,7 @@ func TestFlippingMember(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
-		c := newTown(t, w, 12)
+		c := newCluster(t, w, 12)
 		bad := c.without(c.owner(ref, 0))[3]
 		bad.server.Handler = flippingBlocks{bad.server.Handler}
 		errs, took := c.rollout(c.nodes, ref)
@@ -175,7 +175,7 @@ func TestWrongRegistry(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
 		w.wrong = 1
-		c := newTown(t, w, 12)
+		c := newCluster(t, w, 12)
 		errs, _ := c.rollout(c.nodes, ref)
 		for name, err := range errs {
 			if !errors.Is(err, cache.ErrCorrupt) && !errors.Is(err, cache.ErrUnavailable) {
@@ -208,16 +208,16 @@ func TestDyingReceivers(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		name  string
-		dying func(c *town, ref cache.Ref) []*node
+		dying func(c *fakeCluster, ref cache.Ref) []*node
 		most  time.Duration
 	}{
-		{"three of twenty", func(c *town, ref cache.Ref) []*node { return c.without(c.owner(ref, 0))[2:5] }, paceTime * 15 / 10},
-		{"the owner", func(c *town, ref cache.Ref) []*node { return []*node{c.owner(ref, 0)} }, paceTime * 22 / 10},
+		{"three of twenty", func(c *fakeCluster, ref cache.Ref) []*node { return c.without(c.owner(ref, 0))[2:5] }, paceTime * 15 / 10},
+		{"the owner", func(c *fakeCluster, ref cache.Ref) []*node { return []*node{c.owner(ref, 0)} }, paceTime * 22 / 10},
 	} {
 		inBubble(t, x.name, func(t *testing.T) {
 			w := slowWorld()
 			ref := w.blob(sharedBlob, 1)
-			c := newTown(t, w, 20)
+			c := newCluster(t, w, 20)
 			dying := x.dying(c, ref)
 			time.AfterFunc(paceTime/2, func() {
 				for _, n := range dying {
@@ -244,7 +244,7 @@ func TestReceiversWithoutRoom(t *testing.T) {
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
-		c := newTown(t, w, 6)
+		c := newCluster(t, w, 6)
 		c.disk = sharedBlob / 2
 		c.add()
 		c.add()
@@ -267,7 +267,7 @@ func TestOldReceivers(t *testing.T) {
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
-		c := newTown(t, w, 8)
+		c := newCluster(t, w, 8)
 		for i, n := range c.nodes {
 			if i%2 > 0 {
 				n.server.Handler.(*Peer).Sharing, n.router.Sharing = nil, nil
@@ -294,8 +294,8 @@ func TestShareWithCallersLogins(t *testing.T) {
 		inBubble(t, fmt.Sprint(dies), func(t *testing.T) {
 			w := slowWorld()
 			ref := w.blob(sharedBlob, 1)
-			c := &town{t: t, net: new(origintest.Net), world: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
-			c.guard = &guard{world: w, may: map[cache.Caller]bool{"alice": true}, seen: map[cache.Caller]int{}}
+			c := &fakeCluster{t: t, net: new(origintest.Net), fakeRegistry: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
+			c.guard = &guard{fakeRegistry: w, may: map[cache.Caller]bool{"alice": true}, seen: map[cache.Caller]int{}}
 			for range 8 {
 				c.add()
 			}

@@ -11,9 +11,9 @@ func TestMinTimeout(t *testing.T) {
 	const delay = 5 * time.Second
 	for minTimeout, wantSkipped := range map[time.Duration]bool{0: true, time.Minute: false} {
 		inBubble(t, minTimeout.String(), func(t *testing.T) {
-			w := newWorld()
+			w := newRegistry()
 			refs := w.corpus(4, 2, 1<<10)
-			c := newTown(t, w, 2)
+			c := newCluster(t, w, 2)
 			asker, slow := c.nodes[0], c.nodes[1]
 			asker.router.Remotes.pool().MinTimeout = minTimeout
 			peer := slow.server.Handler

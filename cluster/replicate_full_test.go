@@ -28,9 +28,9 @@ func (s evictingStore) Open(ctx context.Context, ref cache.Ref, want cache.Want)
 
 func TestPartsOfAReplicatedPinDoNotEvictEachOther(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(1, 4, 100<<10)
-		c := newTown(t, w, 1)
+		c := newCluster(t, w, 1)
 		sender := c.nodes[0]
 		sender.pin(t, refs)
 		sender.end() // or it would hand over content by itself

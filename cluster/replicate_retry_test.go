@@ -26,8 +26,8 @@ func (n *node) deaf(path string) *atomic.Bool {
 // not change.
 func TestMissedCopies(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTownOf(t, w, 2, 2)
+		w := newRegistry()
+		c := newClusterOf(t, w, 2, 2)
 		deaf := c.nodes[1].deaf(takePath)
 		time.Sleep(time.Hour) // the passes after the start are over
 		deaf.Store(true)
@@ -48,8 +48,8 @@ func TestMissedCopies(t *testing.T) {
 // TestNamesNotHeard checks that the sender notices if tags reached no member.
 func TestNamesNotHeard(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTownOf(t, w, 2, 2)
+		w := newRegistry()
+		c := newClusterOf(t, w, 2, 2)
 		deaf := c.nodes[1].deaf(namesPath)
 		deaf.Store(true)
 		c.pullAll(c.nodes[:1], []cache.Ref{w.image("library/app", "1")})
@@ -66,7 +66,7 @@ func TestNamesNotHeard(t *testing.T) {
 // TestGivenPinsAreForgotten checks that the memory for sent pins is bounded if the same pins are made again and again.
 func TestGivenPinsAreForgotten(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		c := newTownOf(t, newWorld(), 2, 2)
+		c := newClusterOf(t, newRegistry(), 2, 2)
 		given := map[string]time.Time{"long ago": time.Now(), "just now": time.Now().Add(rebalanceInterval)}
 		c.nodes[0].copies.replicatePins(t.Context(), c.nodes[0].view.Load(), c.nodes[0].store.Pins(), given)
 		if len(given) != 1 || given["just now"].IsZero() {

@@ -15,10 +15,10 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
-// kept returns how many times the content of the world is stored on average, without hot copies.
-func (c *town) kept(nodes []*node) float64 {
+// kept returns how many times the content of the registry is stored on average, without hot copies.
+func (c *fakeCluster) kept(nodes []*node) float64 {
 	var kept, distinct int64
-	for _, b := range c.world.blobs {
+	for _, b := range c.fakeRegistry.blobs {
 		distinct += int64(len(b))
 	}
 	for _, n := range nodes {
@@ -33,7 +33,7 @@ func (c *town) kept(nodes []*node) float64 {
 }
 
 // none fails if anything was fetched since the last call of w.forget.
-func (w *world) none(t *testing.T, when string) {
+func (w *fakeRegistry) none(t *testing.T, when string) {
 	t.Helper()
 	for what, n := range w.gets {
 		t.Errorf("%s: %s was fetched %d times", when, what, n)
@@ -48,9 +48,9 @@ func TestReplicas(t *testing.T) {
 	for _, first := range []int{0, 3} {
 		inBubble(t, fmt.Sprintf("without %d", first), func(t *testing.T) {
 			testenv.ExtendedUnless(t, first == 0)
-			w := newWorld()
+			w := newRegistry()
 			refs := w.corpus(8, 3, 80<<10)
-			c := newTownOf(t, w, 5, 2)
+			c := newClusterOf(t, w, 5, 2)
 			c.pullAll(c.nodes, refs)
 			if n, what := most(w.gets); n != 1 {
 				t.Errorf("%s was fetched %d times", what, n)
@@ -82,12 +82,12 @@ func TestReplicas(t *testing.T) {
 // copy of the content knows it.
 func TestNamesOutliveTheirOwner(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		var refs []cache.Ref
 		for i := range 6 {
 			refs = append(refs, w.image(fmt.Sprintf("library/image%d", i), "1"))
 		}
-		c := newTownOf(t, w, 4, 2)
+		c := newClusterOf(t, w, 4, 2)
 		for _, ref := range refs { // through its owner, so that no other member learns it from a request
 			owner := c.nodes[0].view.Load().Ring.Owners(KeyOf(ref), 1)[0]
 			for _, n := range c.nodes {
@@ -109,8 +109,8 @@ func TestNamesOutliveTheirOwner(t *testing.T) {
 func TestRepair(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c, refs := newFullTown(t, w, 2)
+		w := newRegistry()
+		c, refs := newFullCluster(t, w, 2)
 		for range 4 { // one after the other, without any requests
 			c.add()
 			c.agree()
@@ -149,8 +149,8 @@ func TestRepair(t *testing.T) {
 func TestHandOver(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c, refs := newFullTown(t, w, 3)
+		w := newRegistry()
+		c, refs := newFullCluster(t, w, 3)
 		n := c.nodes[0]
 		n.State = Draining
 		c.agree()
@@ -172,8 +172,8 @@ func TestHandOver(t *testing.T) {
 		w.none(t, "after a leave")
 	})
 	inBubble(t, "cut short", func(t *testing.T) {
-		w := newWorld()
-		c := newTown(t, w, 2)
+		w := newRegistry()
+		c := newCluster(t, w, 2)
 		n, other := c.nodes[0], c.nodes[1]
 		var own []cache.Ref
 		for seed := uint64(0); len(own) < 20; seed++ {
@@ -213,9 +213,9 @@ func TestHandOver(t *testing.T) {
 func TestPinsElsewhere(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(3, 2, 100<<10)
-		c := newTownOf(t, w, 4, 2)
+		c := newClusterOf(t, w, 4, 2)
 		c.pullAll(c.nodes, refs)
 		n := c.nodes[0]
 		var lists []cache.Ref

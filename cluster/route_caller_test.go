@@ -17,7 +17,7 @@ import (
 
 // guard is a registry that requires each client's own login.
 type guard struct {
-	*world
+	*fakeRegistry
 	mu   sync.Mutex
 	may  map[cache.Caller]bool
 	seen map[cache.Caller]int // number of requests by caller
@@ -38,14 +38,14 @@ func (g *guard) Resolve(ctx context.Context, ref cache.Ref, want cache.Want) (ca
 	if err := g.admit(ctx, ref); err != nil {
 		return cache.Answer{}, err
 	}
-	return g.world.Resolve(ctx, ref, want)
+	return g.fakeRegistry.Resolve(ctx, ref, want)
 }
 
 func (g *guard) Open(ctx context.Context, ref cache.Ref, want cache.Want) (cache.Answer, error) {
 	if err := g.admit(ctx, ref); err != nil {
 		return cache.Answer{}, err
 	}
-	return g.world.Open(ctx, ref, want)
+	return g.fakeRegistry.Open(ctx, ref, want)
 }
 
 // TestCallersOfMembers checks a registry that requires client logins. Content is downloaded once for all members, no
@@ -53,10 +53,10 @@ func (g *guard) Open(ctx context.Context, ref cache.Ref, want cache.Want) (cache
 func TestCallersOfMembers(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(3, 3, 200<<10)
-		c := &town{t: t, net: new(origintest.Net), world: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
-		c.guard = &guard{world: w, may: map[cache.Caller]bool{"alice": true, "carol": true}, seen: map[cache.Caller]int{}}
+		c := &fakeCluster{t: t, net: new(origintest.Net), fakeRegistry: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
+		c.guard = &guard{fakeRegistry: w, may: map[cache.Caller]bool{"alice": true, "carol": true}, seen: map[cache.Caller]int{}}
 		for range 4 {
 			c.add()
 		}
@@ -145,9 +145,9 @@ func TestVouched(t *testing.T) {
 // TestCallersAskFew checks that only members that probably have the content are asked, however many members there are.
 func TestCallersAskFew(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := &town{t: t, net: new(origintest.Net), world: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
-		c.guard = &guard{world: w, may: map[cache.Caller]bool{"alice": true}, seen: map[cache.Caller]int{}}
+		w := newRegistry()
+		c := &fakeCluster{t: t, net: new(origintest.Net), fakeRegistry: w, secrets: [][]byte{[]byte("a secret of sixteen bytes and more")}}
+		c.guard = &guard{fakeRegistry: w, may: map[cache.Caller]bool{"alice": true}, seen: map[cache.Caller]int{}}
 		for range 9 {
 			c.add()
 		}

@@ -21,7 +21,7 @@ func TestRouterIsSource(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { _ = registries.Close() })
-				c := newTown(t, nil, 0)
+				c := newCluster(t, nil, 0)
 				c.registries = registries
 				c.add()
 				c.add()

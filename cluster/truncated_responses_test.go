@@ -14,9 +14,9 @@ import (
 func TestBreakingMember(t *testing.T) {
 	raceOnlyInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(6, 3, 300<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		h := c.nodes[0].server.Handler
 		c.nodes[0].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(breaking{w}, r) })
 		began := time.Now()
@@ -42,9 +42,9 @@ func (b breaking) Write(p []byte) (int, error) {
 func TestDoubtedWithoutRegistry(t *testing.T) {
 	skipInShort(t)
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(6, 3, 300<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		var lies atomic.Bool
 		honest := c.nodes[0].server.Handler
 		c.nodes[0].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -72,9 +72,9 @@ func TestDoubtedWithoutRegistry(t *testing.T) {
 // TestRefusedSoon checks that the retries of two members do not multiply if the registry is down.
 func TestRefusedSoon(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(3, 3, 100<<10)
-		c := newTown(t, w, 2)
+		c := newCluster(t, w, 2)
 		w.down, w.slow = true, 15*time.Second
 		for _, ref := range refs {
 			w.forget()

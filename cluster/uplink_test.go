@@ -13,9 +13,9 @@ import (
 // the object.
 func TestOwnerWithoutUplink(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
+		w := newRegistry()
 		refs := w.corpus(5, 3, 100<<10)
-		c := newTown(t, w, 3)
+		c := newCluster(t, w, 3)
 		c.nodes[2].router.Next = nowhere{}
 		c.pullAll(c.nodes[:2], refs)
 		for _, n := range c.nodes[:2] {
@@ -30,8 +30,8 @@ func TestOwnerWithoutUplink(t *testing.T) {
 // many members there are. The owner asks its two predecessors before the registry, and again after it.
 func TestRegistryDown(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
-		w := newWorld()
-		c := newTown(t, w, 9)
+		w := newRegistry()
+		c := newCluster(t, w, 9)
 		for _, n := range c.nodes {
 			n.router.Next = nowhere{}
 		}

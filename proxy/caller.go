@@ -64,7 +64,7 @@ func (h *Handler) identify(ctx context.Context, a *response) (context.Context, e
 		return ctx, err
 	}
 	a.caller = kind
-	a.mapper = h.Stead
+	a.mapper = h.LoginMapper
 	sentNothing := kind == anonymous && len(a.r.Header["Authorization"]) == 0
 	isSite := a.clientKind().has(chained) // it would take the 401 for a denial, and withdraw its own copies
 	a.awaitsChallenge = sentNothing && !isSite
@@ -112,8 +112,8 @@ func (h *Handler) challengePing(ctx context.Context, a *response) error {
 		return nil
 	case len(a.r.Header["Authorization"]) > 0:
 		return h.checkLogin(ctx, a, registries)
-	case h.Stead != nil && slices.ContainsFunc(registries, func(registry string) bool {
-		l, _, err := h.Stead.Login(a.r, registry)
+	case h.LoginMapper != nil && slices.ContainsFunc(registries, func(registry string) bool {
+		l, _, err := h.LoginMapper.Login(a.r, registry)
 		return err == nil && l != (content.Login{})
 	}):
 		return nil // it need not send one

@@ -45,7 +45,7 @@ func TestRestarts(t *testing.T) {
 	for _, change := range changes {
 		after, now := sum("config: {" + change + "}")
 		now.Cluster = started.Cluster // it has the paths of this test
-		now.Door.TLSCert, now.Door.TLSKey = started.Door.TLSCert, started.Door.TLSKey
+		now.Access.TLSCert, now.Access.TLSKey = started.Access.TLSCert, started.Access.TLSKey
 		if _, waiting := now.Over(started); (len(waiting) > 0) != (before != after) {
 			t.Errorf("%s restarts pods: %t; what takes effect at a start only: %v", change, before != after, waiting)
 		}

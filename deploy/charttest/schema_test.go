@@ -24,7 +24,7 @@ extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, value: b}]`)
 	must(t, err)
 	text := only[*core.ConfigMap](objects(t, o))[0].Data["config.yaml"]
 	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(text), Env: []string{"TIDEPOOL_PASSWORD_GHCR_IO=b"}})
-	if err != nil || len(loaded.Door.Rules[0].On) != 1 {
+	if err != nil || len(loaded.Access.Rules[0].On) != 1 {
 		t.Errorf("%v\n%s", err, text)
 	}
 }

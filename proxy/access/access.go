@@ -32,10 +32,10 @@ type Rule struct {
 
 // Options has the known authorities and the rules. With the zero value, no client is known.
 type Options struct {
-	Door    *ListenerTLS      // verifies client certificates; nil: none
-	Issuers map[string]Issuer // token issuers by their configured name
-	Rules   map[string][]Rule // by registry; the first matching rule is used
-	Log     *zap.Logger       // optional
+	ListenerTLS *ListenerTLS      // verifies client certificates; nil: none
+	Issuers     map[string]Issuer // token issuers by their configured name
+	Rules       map[string][]Rule // by registry; the first matching rule is used
+	Log         *zap.Logger       // optional
 }
 
 // Callers maps clients to upstream logins. It is safe for concurrent use.
@@ -56,7 +56,7 @@ func New(o Options) (*Callers, error) {
 	if o.Log == nil {
 		o.Log = zap.NewNop()
 	}
-	c := &Callers{tls: o.Door, rules: map[string][]rule{}}
+	c := &Callers{tls: o.ListenerTLS, rules: map[string][]rule{}}
 	for name, i := range o.Issuers {
 		c.issuers = append(c.issuers, newIssuer(name, i, o.Log))
 	}
@@ -81,7 +81,7 @@ type credential struct {
 	issuer  string   // of the token
 }
 
-// Login returns the login that the client's certificate or token maps to at a registry. It implements proxy.Stead. ok
+// Login returns the login that the client's certificate or token maps to at a registry. It implements proxy.LoginMapper. ok
 // is false if the request has a login of its own, or a token that no issuer here made. If ok is true and the login is
 // empty, the client is anonymous. The error is content.ErrDenied if the token is not valid. Other errors mean that it
 // could not be checked.

@@ -106,7 +106,7 @@ func open(t *testing.T) *site {
 	rule := func(subject access.Subject) access.Rule {
 		return access.Rule{Certificate: subject, Username: string(subject), PasswordFile: password}
 	}
-	c, err := access.New(access.Options{Door: s.tls, Rules: map[string][]access.Rule{
+	c, err := access.New(access.Options{ListenerTLS: s.tls, Rules: map[string][]access.Rule{
 		"corp.test": {rule("node-*.corp"), rule("system:node:**"), rule("**.wide.corp")}}})
 	if err != nil {
 		t.Fatal(err)

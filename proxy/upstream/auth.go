@@ -227,7 +227,7 @@ func (d *loginRequest) authorize(ctx context.Context, r *response) error {
 			d.e.learn(func(l *quirks) { l.login = cmp.Or(l.login, d.asked) })
 		}
 	case isVisibilityCheck(ctx):
-	case r == nil && !(d.conf.Guests > 0 && errors.Is(err, content.ErrDenied)): // which would say nothing of the endpoint
+	case r == nil && !(d.conf.CallerTTL > 0 && errors.Is(err, content.ErrDenied)): // which would say nothing of the endpoint
 		d.e.learn(func(l *quirks) { l.login = challenge{} }) // what it said may no longer be true: the next request finds out
 	}
 	return err
@@ -281,7 +281,7 @@ func (d *loginRequest) authError(ctx context.Context, r *response) error {
 		return err
 	case d.verdict == registryDown, who.anonymous() && c.shared.NoProxy: // a command gives advice of its own
 		return err
-	case who.anonymous() && c.conf.Guests > 0:
+	case who.anonymous() && c.conf.CallerTTL > 0:
 		return explain(err, "it does not exist there, or needs credentials, and the request has none")
 	case who.anonymous() && c.docker != nil:
 		return explain(err, "it does not exist there, or needs credentials: the docker_config under upstreams.%s has none for %s", c.name, d.e.origin)

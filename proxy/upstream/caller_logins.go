@@ -10,7 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// A registry may be asked with each client's own login, or none (Config.Guests). The login comes with the request and
+// A registry may be asked with each client's own login, or none (Config.CallerTTL). The login comes with the request and
 // is not stored; only recently refused logins are remembered.
 
 // identify returns the login for q at e, with its grant.
@@ -18,7 +18,7 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*g
 	if isVisibilityCheck(ctx) || q.anonymous {
 		return c.grantFor(ctx, e, q, credential{})
 	}
-	if c.conf.Guests == 0 {
+	if c.conf.CallerTTL == 0 {
 		return c.pickLogin(ctx, e, q)
 	}
 	var who credential
@@ -32,11 +32,11 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*g
 	return p, err
 }
 
-// CheckLogin asks a registry whether it accepts credentials. With Config.Guests they are those in ctx (content.WithLogin), and the error
+// CheckLogin asks a registry whether it accepts credentials. With Config.CallerTTL they are those in ctx (content.WithLogin), and the error
 // for a rejection is content.ErrDenied. Otherwise they are the configured ones, and Stats reports a rejection.
 func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 	one := r.configured[registry]
-	if one == nil || one.conf.Guests == 0 && len(one.conf.Credentials) == 0 && one.docker == nil {
+	if one == nil || one.conf.CallerTTL == 0 && len(one.conf.Credentials) == 0 && one.docker == nil {
 		return nil
 	}
 	if err := one.offlineError(); err != nil {
@@ -57,7 +57,7 @@ func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	ctx, cancel := c.withDocumentTimeout(ctx, e)
 	defer cancel()
 	q := query{method: http.MethodGet}
-	if c.conf.Guests == 0 {
+	if c.conf.CallerTTL == 0 {
 		q.repo = "library/alpine" // some token servers deny every request without a scope, which would suspend good credentials
 	}
 	// A caller's pulls may work although this check fails, so its rejection is remembered under a key of its own.
@@ -68,7 +68,7 @@ func (c *registryClient) checkLogin(ctx context.Context, e *endpoint) error {
 	}
 	r, err := c.send(ctx, e, q)
 	if err != nil {
-		if c.conf.Guests > 0 && !checked.anonymous() && errors.Is(err, content.ErrDenied) {
+		if c.conf.CallerTTL > 0 && !checked.anonymous() && errors.Is(err, content.ErrDenied) {
 			c.logins.suspend(e, checked)
 		}
 		return err

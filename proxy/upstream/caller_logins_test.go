@@ -35,7 +35,7 @@ func visited(t *testing.T, setup func(*origintest.Origin)) (*origintest.Origin, 
 	n := new(origintest.Net)
 	origintest.ServeIn(t, n, "reg.test:80", o)
 	return o, registries(t, upstream.Options{Dial: n.DialContext}, upstream.Config{
-		Endpoints: []string{"http://reg.test"}, Guests: 5 * time.Minute})
+		Endpoints: []string{"http://reg.test"}, CallerTTL: 5 * time.Minute})
 }
 
 func withTokens(o *origintest.Origin) { o.RequireToken(origintest.TokenServer{Life: time.Hour}) }

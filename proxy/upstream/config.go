@@ -27,11 +27,11 @@ type Config struct {
 	// Kubernetes mounts a pull secret.
 	DockerConfig string
 
-	// DeniedIsMissing says that the registry answers 401 or 403 for what it does not have. It has no effect with Guests.
+	// DeniedIsMissing says that the registry answers 401 or 403 for what it does not have. It has no effect with CallerTTL.
 	DeniedIsMissing bool
-	// Guests makes the registry be asked with each client's own login (content.WithLogin), or without one. The value is
+	// CallerTTL makes the registry be asked with each client's own login (content.WithLogin), or without one. The value is
 	// how long a token made from such a login is used. 0: the credentials above are used.
-	Guests time.Duration
+	CallerTTL time.Duration
 
 	// Realms are token servers that the credentials may be sent to, besides those known to belong to the registry:
 	// "auth.corp", "auth.corp:8443", or "http://auth.corp:8080" without TLS.

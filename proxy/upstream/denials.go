@@ -54,7 +54,7 @@ func (c *registryClient) doubt(ctx context.Context, ref content.Ref, refusal err
 	ask askFunc) (content.Answer, error) {
 	evidence := content.RequestOf(ctx, ref).Evidence
 	isExplained := errors.Is(refusal, content.ErrWithheld)
-	if evidence == nil || c.conf.Guests > 0 || isExplained { // the refusal of a client's own credentials is final
+	if evidence == nil || c.conf.CallerTTL > 0 || isExplained { // the refusal of a client's own credentials is final
 		return content.Answer{}, refusal
 	}
 	surprising := evidence.Contradicts(ref, refusal)

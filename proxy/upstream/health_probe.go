@@ -15,7 +15,7 @@ import (
 // chooseProbeTarget picks the manifest for the probes that an overdue attempt triggers. Callers' credentials are not kept, so an upstream that
 // uses those has none.
 func (a *attempt) chooseProbeTarget() {
-	if a.evidence == nil || a.client.conf.Guests > 0 {
+	if a.evidence == nil || a.client.conf.CallerTTL > 0 {
 		return
 	}
 	known := a.evidence.Controls(a.ref)

@@ -84,7 +84,7 @@ func (c *registryClient) questionOf(q query, foreign bool) question {
 }
 
 // hides reports whether a refusal means that there is no such object. Clients that send their own logins must be asked for them.
-func (c *registryClient) hides() bool { return c.conf.DeniedIsMissing && c.conf.Guests == 0 }
+func (c *registryClient) hides() bool { return c.conf.DeniedIsMissing && c.conf.CallerTTL == 0 }
 
 // attachedTo returns the image that a tag or a list of referrers belongs to.
 func attachedTo(ref content.Ref) (content.Digest, bool) {

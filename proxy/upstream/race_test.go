@@ -431,7 +431,7 @@ func TestLoginCheckLeavesAnEndpointThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.first.When().Hang()
-		conf := upstream.Config{Endpoints: []string{"http://first.test", "http://second.test"}, Guests: time.Minute}
+		conf := upstream.Config{Endpoints: []string{"http://first.test", "http://second.test"}, CallerTTL: time.Minute}
 		h := registries(t, upstream.Options{Dial: p.DialContext}, conf)
 		mustTake(t, 10*time.Second, "the check", func() error { return h.CheckLogin(t.Context(), "reg.test") })
 	})

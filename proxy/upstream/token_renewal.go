@@ -77,7 +77,7 @@ func (d *loginRequest) shouldRenew(ctx context.Context, r *response) bool {
 	if d.sent.fresh || d.refused != "" {
 		return false
 	}
-	if d.conf.Guests > 0 && r.StatusCode == http.StatusUnauthorized {
+	if d.conf.CallerTTL > 0 && r.StatusCode == http.StatusUnauthorized {
 		return true // clients would request as many tokens without tidepool, and expect a new permission to apply at once
 	}
 	if d.logins.wasRejected(d.in.login) {

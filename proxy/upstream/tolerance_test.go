@@ -159,7 +159,7 @@ func TestLockedAccountAffectsOnlyItself(t *testing.T) {
 	})
 	inVirtualTime(t, "clients' credentials", func(t *testing.T) {
 		o, options := lockedHub(t)
-		h := registries(t, options, upstream.Config{Endpoints: []string{"http://hub.test"}, Guests: time.Minute})
+		h := registries(t, options, upstream.Config{Endpoints: []string{"http://hub.test"}, CallerTTL: time.Minute})
 		as := func(user string) context.Context {
 			return content.WithLogin(content.WithCaller(asCache(t.Context()), cache.Caller(user)), cache.Login{Username: user, Password: canary})
 		}

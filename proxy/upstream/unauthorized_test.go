@@ -62,7 +62,7 @@ func TestRegistryMaySwitchFromTokensToBasic(t *testing.T) {
 }
 
 func TestCallersWrongPasswordIsCheckedOnce(t *testing.T) {
-	s, h := serveSwitchable(t, upstream.Config{Guests: time.Minute})
+	s, h := serveSwitchable(t, upstream.Config{CallerTTL: time.Minute})
 	ctx := content.WithLogin(content.WithCaller(t.Context(), "ann"), content.Login{Username: "ann", Password: "bad"})
 	for range 20 {
 		if err := h.CheckLogin(ctx, tagRef("latest").Registry); !errors.Is(err, content.ErrDenied) {

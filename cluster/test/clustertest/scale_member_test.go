@@ -172,7 +172,7 @@ func (m *member) start(c *simCluster) error {
 	}
 	copies.Store, sharing.Store = m.store, m.store
 	server := (&cluster.Peer{Store: m.store, Identity: identity, Traffic: traffic, Sharing: sharing,
-		Taker: &cluster.CopyReceiver{Store: m.store}}).Server()
+		Receiver: &cluster.CopyReceiver{Store: m.store}}).Server()
 	handler := server.Handler
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m.count[requests].Add(1)

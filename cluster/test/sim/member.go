@@ -129,7 +129,7 @@ func (s *Sim) start(m *member) error {
 	}
 	r.copies.Store = r.store
 	receiver := &cluster.CopyReceiver{Store: r.store, Log: log}
-	peer := &cluster.Peer{Store: r.store, Identity: id, Traffic: &r.traffic, Taker: receiver, Log: log}
+	peer := &cluster.Peer{Store: r.store, Identity: id, Traffic: &r.traffic, Receiver: receiver, Log: log}
 	if s.pushCopies > 0 {
 		s.serveClients(r, peer)
 	}

@@ -32,7 +32,7 @@ func TestPurgeCommand(t *testing.T) {
 	code, out, errs = says(t.Context(), "purge", "old/app:1", "app:~1", "--yes", "--output", "json")
 	var doc server.Purged
 	if err := json.Unmarshal([]byte(out), &doc); code != partlyDone || err != nil || doc.Schema != 1 || doc.DryRun || len(doc.Images) != 2 ||
-		doc.Images[0].Names != 1 || doc.Images[0].Things != 1+len(one.Blobs) || doc.Images[1].Error == "" || !strings.Contains(errs, "1 of 2 images") {
+		doc.Images[0].Names != 1 || doc.Images[0].Objects != 1+len(one.Blobs) || doc.Images[1].Error == "" || !strings.Contains(errs, "1 of 2 images") {
 		t.Errorf("%d %s %v %s", code, out, err, errs)
 	}
 	if n := held(); n != all-1-len(one.Blobs) {

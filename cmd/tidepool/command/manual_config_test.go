@@ -25,6 +25,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup/localca"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -203,7 +204,7 @@ func startOnLoopback(t *testing.T, cfg config.Config, origin string) {
 	for i := range cfg.Webhooks {
 		cfg.Webhooks[i].URL = config.Endpoint(*at)
 	}
-	s, err := server.Start(t.Context(), cfg, zap.NewNop(), server.Environment{Build: cli.Build()})
+	s, err := server.Start(t.Context(), cfg, zap.NewNop(), server.Environment{Build: cli.Build(), Timing: deployed.Patient})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -30,7 +31,7 @@ func running(t *testing.T, registry, file string) *server.Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build()})
+	s, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build(), Timing: deployed.Patient})
 	if err != nil {
 		t.Fatal(err)
 	}

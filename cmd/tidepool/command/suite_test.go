@@ -7,12 +7,8 @@ import (
 	"os"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // repoRoot is the top of the repository, relative to this package.
@@ -37,8 +33,6 @@ func (m suite) Run() int {
 		fmt.Fprintln(os.Stderr, "cannot create a home directory for the tests:", err)
 		return 1
 	}
-	// The clusters of these tests run on the real clock, and must not mistake a busy host for a failed member.
-	shared.Timeout, shared.StartTimeout, node.MinTimeout = time.Minute, time.Minute, time.Minute
 	// tidepool debug allows five seconds for a server's heap profile. Here that would cover all earlier tests, and take seconds on a busy host.
 	if flag.Parse(); flag.Lookup("test.memprofile").Value.String() == "" {
 		runtime.MemProfileRate = 0

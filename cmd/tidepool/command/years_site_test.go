@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/transfer"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -99,7 +100,7 @@ func startSite(t *testing.T, now func() time.Time, members int, disk, hub, file 
 		}
 		loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader("scrub: off\n" + file), Flags: flags})
 		s.must(err)
-		member, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build(), Now: now})
+		member, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build(), Now: now, Timing: deployed.Patient})
 		s.must(err)
 		s.members = append(s.members, member)
 	}

@@ -31,7 +31,7 @@ func (l *loader) checkExceptions(key string, r AdmitRule) {
 		switch kind := w.Kind(); {
 		case w == access.Anyone || kind == "network":
 			l.wrong(key, "%q is not an authenticated identity: use the scanner's, such as token:scanner", w)
-		case (kind == "certificate" || kind == "issuer") && len(l.Door.Rules) == 0:
+		case (kind == "certificate" || kind == "issuer") && len(l.Access.Rules) == 0:
 			l.wrong(key, "%q matches nobody while there are no access.rules: add them, such as {who: anyone, may: pull}", w)
 		default:
 			l.checkWho(key, w)

@@ -7,13 +7,13 @@ const auditInLog = "log"
 
 // Audit returns where the audit log goes: to a file, or to the program's log. Neither: there is none.
 func (c Config) Audit() (file string, inLog bool) {
-	switch c.Door.Audit {
+	switch c.Access.Audit {
 	case "", string(Off):
 		return "", false
 	case auditInLog:
 		return "", true
 	}
-	return c.Door.Audit, false
+	return c.Access.Audit, false
 }
 
 func (l *loader) checkAudit() {

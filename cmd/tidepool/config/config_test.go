@@ -532,7 +532,7 @@ func TestFileOfNoBytes(t *testing.T) {
 
 func TestCertificateIsNotDroppedByAReload(t *testing.T) {
 	running := config.Default()
-	running.Door.TLSCert, running.Door.ClientCA = "tls.crt", "ca.crt"
+	running.Access.TLSCert, running.Access.ClientCA = "tls.crt", "ca.crt"
 	if err := config.Default().CheckAfter(running); err == nil || !strings.Contains(err.Error(), "no longer has access.tls_cert or access.client_ca") {
 		t.Error(err)
 	}

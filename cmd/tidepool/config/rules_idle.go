@@ -10,24 +10,24 @@ import (
 
 // warnRules finds rules that allow less than they say. They are no faults, because the server is right in spite of them: it refuses.
 func (l *loader) warnRules() {
-	rules := l.Door.Rules
+	rules := l.Access.Rules
 	allows := func(a access.Action) bool {
 		return slices.ContainsFunc(rules, func(p Permission) bool { return slices.Contains(p.May, a) })
 	}
 	switch {
 	case len(rules) == 0:
 		return
-	case l.Door.Tokens != "": // a token may allow something by itself
+	case l.Access.Tokens != "": // a token may allow something by itself
 	case !slices.ContainsFunc(rules, func(p Permission) bool { return len(p.May) > 0 }):
 		l.warn("access.rules", errors.New("these rules allow nothing, and a request that matches no rule is denied: "+
 			"add {who: anyone, may: [pull]} as the last one"))
 		return
 	}
-	if l.Door.Tokens == "" && !allowsPulls(rules) {
+	if l.Access.Tokens == "" && !allowsPulls(rules) {
 		l.warn("access.rules", errors.New("nobody may pull anything: the first matching rule decides, and a request that matches none is denied. "+
 			"Put a rule with may: [pull] before those that deny all pulls"))
 	}
-	if l.Door.Tokens == "" && l.Admin != Off && !allows(access.Admin) {
+	if l.Access.Tokens == "" && l.Admin != Off && !allows(access.Admin) {
 		l.warn("access.rules", errors.New(`no rule allows admin, so commands such as tidepool status are denied even on this host: `+
 			`add {who: "network:127.0.0.1", may: [admin]}`))
 	}

@@ -37,7 +37,7 @@ func (f importFinder) importStandsIn(ctx context.Context, skipped []content.Ref,
 		return true
 	}
 	isHere, _ := f.isImported(ctx, place)
-	return isHere || shared.AskAny[bool](ctx, f.host.Cluster, importedPath, place)
+	return isHere || shared.AskAny[bool](ctx, f.host.Cluster, f.host.Timing.MemberTimeout, importedPath, place)
 }
 
 func (f importFinder) isImported(_ context.Context, tag content.Ref) (bool, error) {

@@ -40,11 +40,11 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 	if err != nil {
 		return nil, err
 	}
-	h := feature.NewHost()
+	h := feature.NewHost(w.Timing)
 	r := &Server{Addr: open.clients.Addr(), environment: w, host: h, secret: rand.Text(), serveErrors: make(chan error, maxServers),
 		pushed: proxy.NewRecentPushes(), asked: upstream.NewCounters()}
 	h.Config, h.ID, h.Addr, h.Started = cfg, "tidepool-"+strings.ToLower(rand.Text()[:8]), r.Addr, time.Now()
-	h.Log, h.Build, h.Now, h.Dial, h.Reload = log, w.Build, w.Now, w.Dial, w.Reload
+	h.Log, h.Build, h.Now, h.Dial, h.Reload, h.IsSample = log, w.Build, w.Now, w.Dial, w.Reload, w.IsSample
 	h.Live = func() *feature.Live { return r.live.Load().Live }
 	ctx = context.WithoutCancel(ctx)
 	h.Ends, r.stopWork = context.WithCancel(ctx)
@@ -63,7 +63,7 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 // connect makes everything between the listeners and the upstreams, beginning with the upstreams.
 func (r *Server) connect(ctx context.Context) (err error) {
 	h := r.host
-	hook := feature.TestHookOf(ctx)
+	hook := r.environment.Hook
 	h.Resolver = hook.Resolver
 	if h.TLS, err = guard.OpenTLS(h.Config, h.Log.Named("access")); err != nil {
 		return config.Unusable(err)

@@ -252,7 +252,7 @@ func TestFindsTheCause(t *testing.T) {
 		}, part: "certificate", cause: "no subject alternative name, so clients reject it"},
 		"TLS by flags": {breaks: func(p *patient) {
 			p.serveTLS()
-			p.change = func(e *doctor.Examination) { e.Config.Door.TLSCert, e.Config.Door.TLSKey = "", "" }
+			p.change = func(e *doctor.Examination) { e.Config.Access.TLSCert, e.Config.Access.TLSKey = "", "" }
 		}, part: "server", cause: "it responds at https://"},
 		"client without TLS": {breaks: func(p *patient) {
 			p.serveTLS()

@@ -65,7 +65,7 @@ func (e Examination) certificate(cert, key string) Finding {
 		return well(part) // it is readable for the server, in a form that is not plain PEM
 	}
 	found := e.expiry(part, pair.Leaf)
-	isOnlyCheck := e.Config.Door.URL.Host == "" // otherwise the check of that address finds it, unless a proxy is in between
+	isOnlyCheck := e.Config.Access.URL.Host == "" // otherwise the check of that address finds it, unless a proxy is in between
 	if isOnlyCheck && hasNoNames(pair.Leaf) && (found.Problem == "" || found.Mild) {
 		return noNames.finding(part)
 	}

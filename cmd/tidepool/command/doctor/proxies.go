@@ -17,8 +17,8 @@ import (
 // programs here may do more than others, and whoever reaches such a proxy looks like one of them. Caddy, Traefik and Apache always say it.
 func (e Examination) proxies() (found []Finding) {
 	isLocal := func(w access.Who) bool { return strings.HasPrefix(string(w), "network:127.") || w == "network:::1" }
-	byRule := slices.ContainsFunc(e.Config.Door.Rules, func(p config.Permission) bool { return len(p.May) > 0 && slices.ContainsFunc(p.Who, isLocal) })
-	if e.Config.Door.Open || len(e.Config.Door.Rules) > 0 && !byRule {
+	byRule := slices.ContainsFunc(e.Config.Access.Rules, func(p config.Permission) bool { return len(p.May) > 0 && slices.ContainsFunc(p.Who, isLocal) })
+	if e.Config.Access.Open || len(e.Config.Access.Rules) > 0 && !byRule {
 		return nil
 	}
 	var ports []string

@@ -69,7 +69,7 @@ func (e Examination) newSession() *session {
 		return s
 	}
 	s.transport.Proxy = nil // the server's proxy is for its upstreams
-	announced := url.URL(e.Config.Door.URL)
+	announced := url.URL(e.Config.Access.URL)
 	if announced.Host == "" {
 		s.guessed = own.Host
 		return s
@@ -181,11 +181,11 @@ func (e Examination) certificateRemedy(err error) string {
 		return renewalAdvice()
 	}
 	dir := "DIR"
-	if cert := e.Config.Door.TLSCert; cert != "" && e.adminURL == "" {
+	if cert := e.Config.Access.TLSCert; cert != "" && e.adminURL == "" {
 		dir = filepath.Dir(filepath.Dir(cert))
 	}
 	command := "tidepool cert --renew --dir " + cli.ShellWord(dir)
-	for _, host := range append(localca.HostsOf(mismatch.Certificate, e.Config.Door.TLSCert), mismatch.Host) {
+	for _, host := range append(localca.HostsOf(mismatch.Certificate, e.Config.Access.TLSCert), mismatch.Host) {
 		command += " " + cli.ShellWord(host)
 	}
 	return "correct access.url, or add this name to the certificate: at the CA that issued it or, if tidepool cert created it, with " + command

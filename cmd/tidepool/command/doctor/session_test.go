@@ -33,7 +33,7 @@ func (p *patient) announce(url, certifiedName string) {
 func TestFailsWheneverAClientWould(t *testing.T) {
 	t.Parallel()
 	const image = "corp.test/team/app:1"
-	forgetURL := func(e *doctor.Examination) { e.Config.Door.URL = config.Endpoint{} }
+	forgetURL := func(e *doctor.Examination) { e.Config.Access.URL = config.Endpoint{} }
 	for name, c := range map[string]struct {
 		arrange func(*patient)
 		cause   string // "": pulls work

@@ -161,7 +161,7 @@ func (e Examination) login(ctx context.Context, part string, conf upstream.Confi
 	}
 	defer func() { _ = registries.Close() }() // it only closes connections
 	_, err = registries.Resolve(ctx, content.Ref{Registry: conf.Name, Repo: "library/alpine", Kind: content.KindManifest, Tag: "latest"}, content.Whole)
-	if conf.Guests == 0 && !errors.Is(err, content.ErrUnavailable) {
+	if conf.CallerTTL == 0 && !errors.Is(err, content.ErrUnavailable) {
 		_ = registries.CheckLogin(ctx, conf.Name) // Harbor treats a wrong password as anonymous; the statistics have the result
 	}
 	stats := registries.Stats()[0]

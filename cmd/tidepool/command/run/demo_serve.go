@@ -19,7 +19,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -87,8 +86,8 @@ func (s *sampleSite) restart(ctx context.Context, ago time.Duration) error {
 	if err != nil {
 		return err
 	}
-	s.server, err = server.Start(about.WithSampleData(ctx), loaded.Config, zap.NewNop(),
-		server.Environment{Build: cli.Build(), Dial: dialLoopback, Now: func() time.Time { return time.Now().Add(-ago) }})
+	s.server, err = server.Start(ctx, loaded.Config, zap.NewNop(),
+		server.Environment{Build: cli.Build(), IsSample: true, Dial: dialLoopback, Now: func() time.Time { return time.Now().Add(-ago) }})
 	return err
 }
 

@@ -13,7 +13,7 @@ import (
 
 // clientURL returns the address that the banner and setup give to clients: access.url, or else that of the listener.
 func clientURL(cfg config.Config, listen string) string {
-	u := url.URL(cfg.Door.URL)
+	u := url.URL(cfg.Access.URL)
 	switch {
 	case u.Host == "":
 		return server.SchemeOf(cfg) + "://" + localAddress(cfg, listen)

@@ -27,7 +27,7 @@ func TestLocalAddress(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cfg.Door.TLSCert = issued.Server.Cert
+			cfg.Access.TLSCert = issued.Server.Cert
 		}
 		if got := localAddress(cfg, c.listen); got != c.want {
 			t.Errorf("%v at %s: %s, want %s", c.certificate, c.listen, got, c.want)

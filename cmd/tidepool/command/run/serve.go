@@ -178,7 +178,7 @@ func logStartup(cfg config.Loaded, log *zap.Logger) {
 
 // warnOpen says what others than the operator may do, unless rules decide that.
 func warnOpen(cfg config.Config, log *zap.Logger) {
-	if len(cfg.Door.Rules) > 0 {
+	if len(cfg.Access.Rules) > 0 {
 		return
 	}
 	if cfg.Listen.Public() {
@@ -186,7 +186,7 @@ func warnOpen(cfg config.Config, log *zap.Logger) {
 		if cfg.HasLogins() {
 			who += " with tidepool's upstream credentials"
 		}
-		if cfg.Door.Htpasswd != "" {
+		if cfg.Access.Htpasswd != "" {
 			who += ", even without authenticating, and all users may push"
 		}
 		log.Warn(who+": use access.rules to restrict that", zap.String("listen", string(cfg.Listen)))

@@ -38,7 +38,7 @@ func withRunningServer(cmd *cobra.Command, load func() (config.Loaded, error)) f
 	if err == nil {
 		local := remote.FindLocal(cmd.Context(), cfg)
 		cfg = local.Loaded
-		if local.Mismatch != nil && cfg.Door.URL.Host == "" {
+		if local.Mismatch != nil && cfg.Access.URL.Host == "" {
 			cli.Warn(cmd, []string{local.Mismatch.Error() + ": specify tidepool's address with --address HOST:PORT"})
 		}
 	}

@@ -26,7 +26,7 @@ func rulesOf(t *testing.T, name, text string) string {
 		t.Fatalf("%v in %s", err, out)
 	}
 	var rules []string
-	for _, r := range cfg.Door.Rules {
+	for _, r := range cfg.Access.Rules {
 		words, actions := []string{string(r.Who[0]), "may"}, r.May
 		if len(r.Deny) > 0 {
 			words[1], actions = "deny", r.Deny
@@ -43,7 +43,7 @@ func rulesOf(t *testing.T, name, text string) string {
 	if got == nobody && !strings.Contains(string(out), "are denied, because") {
 		t.Errorf("want a note that says why everything is denied:\n%s", out)
 	}
-	if cfg.Door.Open {
+	if cfg.Access.Open {
 		return "open"
 	}
 	return got

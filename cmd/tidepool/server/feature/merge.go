@@ -73,7 +73,7 @@ func Merged[D any](h *Host, byDefault Scope, own func(*http.Request) (D, error),
 
 // AddOthers makes a request at all other members, and merges their documents into doc. That of a member that refuses it is empty.
 func AddOthers[D any](ctx context.Context, h *Host, method, path string, order any, doc *D, merge Merge[D]) {
-	others, silent := shared.Gather(ctx, h.Cluster, shared.Timeout, func(ctx context.Context, member string, other *D) error {
+	others, silent := shared.Gather(ctx, h.Cluster, h.Timing.MemberTimeout, func(ctx context.Context, member string, other *D) error {
 		if err := h.Cluster.Call(ctx, member, method, path, order, other); !node.IsRefusal(err) {
 			return err
 		}

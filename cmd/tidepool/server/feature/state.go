@@ -16,11 +16,7 @@ import (
 
 // A state file has a small state in the data directory. It may be lost, so an error is logged and stops nothing.
 
-// StateEvery is how often a changing state is saved, and so how much of it a crash loses. Only tests change it, before they start
-// a server.
-var StateEvery = 10 * time.Second
-
-// statisticsEvery is StateEvery for statistics. Their files are large and change with every request, which would wear out flash storage.
+// statisticsEvery is Timing.StateEvery for statistics. Their files are large and change with every request, which would wear out flash storage.
 const statisticsEvery = 15 * time.Minute
 
 // maxState is the largest state file that is read.
@@ -44,11 +40,13 @@ func (h *Host) ReadState(name string) []byte {
 }
 
 // KeepState saves a state file regularly, and at Close. changed returns its content; nil if the file has that already.
-func (h *Host) KeepState(name string, changed func() []byte) { h.keepFile(name, StateEvery, changed) }
+func (h *Host) KeepState(name string, changed func() []byte) {
+	h.keepFile(name, h.Timing.StateEvery, changed)
+}
 
 // KeepStatistics is KeepState for a file of which a crash may lose minutes.
 func (h *Host) KeepStatistics(name string, changed func() []byte) {
-	h.keepFile(name, max(StateEvery, statisticsEvery), changed)
+	h.keepFile(name, max(h.Timing.StateEvery, statisticsEvery), changed)
 }
 
 func (h *Host) keepFile(name string, every time.Duration, changed func() []byte) {

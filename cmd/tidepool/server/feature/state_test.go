@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 func TestStatisticsAreSavedLessOftenThanState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := NewHost()
+		h := NewHost(shared.Timing{})
 		var state, statistics atomic.Int32
 		h.KeepState("state", func() []byte { state.Add(1); return nil })
 		h.KeepStatistics("statistics", func() []byte { statistics.Add(1); return nil })

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// TestHook lets tests outside package server reach into a server, without making its parts a released API.
+// TestHook lets tests outside package server reach into a server.
 type TestHook struct {
 	Features []New         // the test's features, which come before the server's own
 	Resolver *net.Resolver // for the registries' names
@@ -18,19 +18,4 @@ type TestHook struct {
 	Clients  *http.Server                // serves clients without the fast path
 	Draining *atomic.Bool                // makes /readyz fail
 	Serves   func(context.Context) error // the check of systemd's watchdog
-}
-
-type testHookKey struct{}
-
-// WithTestHook returns a context in which a starting server uses hook.
-func WithTestHook(ctx context.Context, hook *TestHook) context.Context {
-	return context.WithValue(ctx, testHookKey{}, hook)
-}
-
-// TestHookOf returns the hook that WithTestHook has set, or an empty one.
-func TestHookOf(ctx context.Context) *TestHook {
-	if hook, ok := ctx.Value(testHookKey{}).(*TestHook); ok {
-		return hook
-	}
-	return new(TestHook)
 }

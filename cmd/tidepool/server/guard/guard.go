@@ -23,8 +23,8 @@ import (
 
 // Open reads the files that identify clients, and returns what identifies them and what decides who may do what.
 func Open(cfg config.Config, listener *access.ListenerTLS, log *zap.Logger) (*access.Callers, *access.Guard, error) {
-	known := cfg.Access()
-	known.Door, known.Log = listener, log
+	known := cfg.AccessOptions()
+	known.ListenerTLS, known.Log = listener, log
 	callers, err := access.New(known)
 	if err != nil {
 		return nil, nil, err

@@ -39,7 +39,7 @@ func listOf(entries []note) *keyed.List[note] {
 
 // startWith starts a member that has entries already.
 func (n *network) startWith(name string, entries []note) *List[note] {
-	lists := NewLists(n.t.Context(), view{n, name}, zap.NewNop())
+	lists := NewLists(n.t.Context(), view{n, name}, Timing{}, zap.NewNop())
 	n.t.Cleanup(lists.Close)
 	l := Share(lists, listOf(entries), Options[note]{Name: "notes"})
 	n.change(func() { n.members[name] = Answer(l.Answer) })
@@ -51,7 +51,7 @@ func (n *network) costs(what string, limit int, do func()) {
 	n.t.Helper()
 	n.change(func() { n.bytes = 0 })
 	do()
-	pass(20 * RoundEvery)
+	pass(20 * roundEvery)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.t.Logf("%s: %d bytes", what, n.bytes)
@@ -115,7 +115,7 @@ func TestALargeExchangeIsPagedAndResumes(t *testing.T) {
 	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		passive := Share(NewLists(t.Context(), alone{}, zap.NewNop()), listOf(notes("b", 2500)), Options[note]{Name: "notes"})
+		passive := Share(NewLists(t.Context(), alone{}, Timing{}, zap.NewNop()), listOf(notes("b", 2500)), Options[note]{Name: "notes"})
 		requests := 0
 		n.members["b"] = Answer(func(ctx context.Context, q Question) (Reply, error) {
 			if requests++; requests%8 == 0 {
@@ -178,7 +178,7 @@ func TestListsConvergeAfterPartitionsAndRestarts(t *testing.T) {
 				time.Sleep(time.Duration(1+random.IntN(300)) * time.Millisecond)
 			}
 			n.change(func() { clear(n.cut) })
-			pass(3 * RoundEvery)
+			pass(3 * roundEvery)
 			for i, l := range all {
 				if l.Version().Sum != want.Version().Sum {
 					t.Errorf("seed %d: member %d lacks changes; it has %d of %d entries", seed, i, l.Len(), want.Len())

@@ -27,12 +27,6 @@ type Members interface {
 	Each(ctx context.Context, limit time.Duration, ask func(ctx context.Context, member string) error) (silent []string)
 }
 
-// Timeout is how long the other members may usually take to answer. The commands wait for five seconds. Tests have more time.
-var Timeout = 2500 * time.Millisecond
-
-// StartTimeout is how long a member that starts waits for the lists of the others. Tests have more time.
-var StartTimeout = 3 * time.Second
-
 // ErrUnknownQuestion means that a member runs an earlier version, which does not know a question.
 var ErrUnknownQuestion = errors.New("it runs an earlier version, which does not support this request")
 
@@ -66,11 +60,11 @@ func Union(lists ...[]string) []string {
 }
 
 // AskAny asks all members at the same time, and returns the first answer that is not zero.
-func AskAny[A comparable](ctx context.Context, members Members, path string, question any) (first A) {
+func AskAny[A comparable](ctx context.Context, members Members, limit time.Duration, path string, question any) (first A) {
 	ctx, found := context.WithCancel(ctx)
 	defer found()
 	var once sync.Once
-	members.Each(ctx, Timeout, func(ctx context.Context, member string) error {
+	members.Each(ctx, limit, func(ctx context.Context, member string) error {
 		var a, zero A
 		err := members.Ask(ctx, member, path, question, &a)
 		if err == nil && a != zero {

@@ -15,8 +15,8 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// fire is clients that pull images without end.
-type fire struct {
+// clientLoad is clients that pull images without end.
+type clientLoad struct {
 	t               *testing.T
 	o               *origintest.Origin
 	repo            string
@@ -32,7 +32,7 @@ type fire struct {
 }
 
 // well says who is well from now on, by sides that do not reach each other.
-func (f *fire) well(sides ...[]*tidepool) {
+func (f *clientLoad) well(sides ...[]*tidepool) {
 	f.t.Helper()
 	f.exclusions()
 	f.sides = sides
@@ -41,7 +41,7 @@ func (f *fire) well(sides ...[]*tidepool) {
 
 // exclusions is how often members that were well have excluded one another since the start: each time what one of them owns
 // may have been fetched once more.
-func (f *fire) exclusions() int {
+func (f *clientLoad) exclusions() int {
 	f.t.Helper()
 	n := f.count()
 	f.excluded += max(0, n-f.seen) // less: one that was away has come back, and is counted again
@@ -49,7 +49,7 @@ func (f *fire) exclusions() int {
 	return f.excluded
 }
 
-func (f *fire) count() (n int) {
+func (f *clientLoad) count() (n int) {
 	f.t.Helper()
 	for _, side := range f.sides {
 		n += exclusions(f.t, side...)
@@ -57,9 +57,9 @@ func (f *fire) count() (n int) {
 	return n
 }
 
-// ignite puts images into a registry.
-func ignite(t *testing.T, o *origintest.Origin, repo string, n int) *fire {
-	f := &fire{t: t, o: o, repo: repo}
+// startLoad puts images into a registry.
+func startLoad(t *testing.T, o *origintest.Origin, repo string, n int) *clientLoad {
+	f := &clientLoad{t: t, o: o, repo: repo}
 	for i := range n {
 		f.images = append(f.images, o.PutImage(repo, fmt.Sprint(i), origintest.Spec{Seed: uint64(i) + 1<<20*uint64(crc32.ChecksumIEEE([]byte(repo))), Layers: []origintest.Layer{{Size: 300 << 10, Form: origintest.Raw}}}))
 	}
@@ -67,7 +67,7 @@ func ignite(t *testing.T, o *origintest.Origin, repo string, n int) *fire {
 }
 
 // at has n clients pull from a member, with a pause after each image.
-func (f *fire) at(p *tidepool, n int, pause time.Duration) {
+func (f *clientLoad) at(p *tidepool, n int, pause time.Duration) {
 	f.t.Cleanup(f.quench) // before the members are stopped, where the test ends early
 	for k := range n {
 		f.clients.Go(func() {
@@ -83,13 +83,13 @@ func (f *fire) at(p *tidepool, n int, pause time.Duration) {
 }
 
 // quench has the clients stop, and waits for them.
-func (f *fire) quench() {
+func (f *clientLoad) quench() {
 	f.stop.Store(true)
 	f.clients.Wait()
 }
 
 // pull pulls an image at the first try.
-func (f *fire) pull(addr string, i int) error {
+func (f *clientLoad) pull(addr string, i int) error {
 	img := f.images[i]
 	base := "http://" + addr + "/v2/" + f.repo
 	if err := f.get(base+"/manifests/"+strconv.Itoa(i), img.Top.Content); err != nil {
@@ -104,7 +104,7 @@ func (f *fire) pull(addr string, i int) error {
 	return nil
 }
 
-func (f *fire) get(url string, want *origintest.Content) error {
+func (f *clientLoad) get(url string, want *origintest.Content) error {
 	began := time.Now()
 	err := getOnce(url, want)
 	took := int64(time.Since(began))
@@ -115,7 +115,7 @@ func (f *fire) get(url string, want *origintest.Content) error {
 }
 
 // all pulls every image from each of some members, all members at once.
-func (f *fire) all(members ...*tidepool) {
+func (f *clientLoad) all(members ...*tidepool) {
 	f.t.Helper()
 	var crowd sync.WaitGroup
 	for _, p := range members {
@@ -133,9 +133,9 @@ func (f *fire) all(members ...*tidepool) {
 
 // out ends it, once there were at least so many pulls. Each blob may have been sent so often, and once more for each time
 // that a member which was well was excluded; no request may have taken longer.
-func (f *fire) out(least, most int, longest time.Duration) {
+func (f *clientLoad) out(least, most int, longest time.Duration) {
 	f.t.Helper()
-	eventually(f.t, fmt.Sprintf("%d pulls, of which fewer are no fire", least), func() bool { return f.pulls.Load() >= int64(least) || f.t.Failed() })
+	eventually(f.t, fmt.Sprintf("at least %d pulls", least), func() bool { return f.pulls.Load() >= int64(least) || f.t.Failed() })
 	f.quench()
 	excluded := f.exclusions()
 	f.t.Logf("%s: %d pulls, %d failed, the slowest request took %v; excluded: %d", f.repo,
@@ -154,7 +154,7 @@ func (f *fire) out(least, most int, longest time.Duration) {
 
 // once fails unless the registry has sent each of some sides every blob about once, while no member excluded another of its
 // own side.
-func (f *fire) once(sides ...[]*station) {
+func (f *clientLoad) once(sides ...[]*station) {
 	f.t.Helper()
 	blobs, again := 0, 0
 	for _, img := range f.images {
@@ -173,7 +173,7 @@ func (f *fire) once(sides ...[]*station) {
 }
 
 // sent is how many bytes of a blob the registry has sent to some stations.
-func (f *fire) sent(d cache.Digest, to []*station) (n int64) {
+func (f *clientLoad) sent(d cache.Digest, to []*station) (n int64) {
 	for _, r := range f.o.Requests() {
 		host, _, _ := net.SplitHostPort(r.From) // it is an address with a port
 		if r.Digest == d && slices.ContainsFunc(to, func(s *station) bool { return s.ip == host }) {
@@ -184,7 +184,7 @@ func (f *fire) sent(d cache.Digest, to []*station) (n int64) {
 }
 
 // fetched is how many blobs the registry has sent: one that was sent in two pieces is one.
-func (f *fire) fetched() (n int) {
+func (f *clientLoad) fetched() (n int) {
 	for _, img := range f.images {
 		for _, b := range img.Blobs {
 			n += int((f.o.Sent(b.Digest).Total() + b.Size - 1) / b.Size)

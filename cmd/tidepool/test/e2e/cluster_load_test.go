@@ -30,7 +30,7 @@ func (p *tidepool) ring(t *testing.T, query string) (r ring) {
 }
 
 // share is how many of f's blobs a member owns.
-func (f *fire) share(p *tidepool) (n int) {
+func (f *clientLoad) share(p *tidepool) (n int) {
 	f.t.Helper()
 	self := p.ring(f.t, "").Self
 	for _, img := range f.images {
@@ -48,7 +48,7 @@ func lasting(d time.Duration) { <-time.After(d) }
 
 // besides does something, while clients pull, and says how many blobs were fetched meanwhile. Each time that a member which
 // was well was excluded, every blob may have been.
-func (f *fire) besides(most int, what string, do func()) {
+func (f *clientLoad) besides(most int, what string, do func()) {
 	f.t.Helper()
 	excluded := f.exclusions() // a member is excluded before something is fetched for that
 	before, seen := f.fetched(), len(f.o.Requests())
@@ -62,7 +62,7 @@ func (f *fire) besides(most int, what string, do func()) {
 }
 
 // blobs is how many there are.
-func (f *fire) blobs() (n int) {
+func (f *clientLoad) blobs() (n int) {
 	for _, img := range f.images {
 		n += len(img.Blobs)
 	}
@@ -70,7 +70,7 @@ func (f *fire) blobs() (n int) {
 }
 
 // again are the requests for what was asked for more than once since the first n.
-func (f *fire) again(n int) (s string) {
+func (f *clientLoad) again(n int) (s string) {
 	times := map[cache.Digest]int{}
 	for _, count := range []bool{true, false} {
 		for _, r := range f.o.Requests()[n:] {
@@ -94,7 +94,7 @@ func TestClusterUnderFire(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	o := origintest.New()
-	f := ignite(t, o, "library/fire", 24)
+	f := startLoad(t, o, "library/load", 24)
 	registry := origintest.Serve(t, o)
 	c := gather(t, 3, registry.URL)
 	f.all(c.members...)
@@ -133,7 +133,7 @@ func TestClusterStandsStill(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	o := origintest.New()
-	f, cold := ignite(t, o, "library/still", 12), ignite(t, o, "library/cold", 12)
+	f, cold := startLoad(t, o, "library/still", 12), startLoad(t, o, "library/cold", 12)
 	c := gather(t, 3, origintest.Serve(t, o).URL)
 	f.all(c.members...)
 	f.well(c.members[:2])
@@ -160,7 +160,7 @@ func TestClusterSlowRegistry(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	o := origintest.New()
-	f := ignite(t, o, "library/thinks", 3)
+	f := startLoad(t, o, "library/thinks", 3)
 	o.When(origintest.Blob, origintest.GET).Delay(2 * time.Second)
 	c := gather(t, 3, origintest.Serve(t, o).URL)
 	f.well(c.members)
@@ -174,7 +174,7 @@ func TestClusterThirdRestarts(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	o := origintest.New()
-	f := ignite(t, o, "library/third", 24)
+	f := startLoad(t, o, "library/third", 24)
 	c := gather(t, 6, origintest.Serve(t, o).URL)
 	f.all(c.members...)
 	for _, p := range c.members[:4] {
@@ -207,7 +207,7 @@ func TestClusterRotates(t *testing.T) {
 	needs(t)
 	t.Parallel()
 	o := origintest.New()
-	f := ignite(t, o, "library/rotates", 12)
+	f := startLoad(t, o, "library/rotates", 12)
 	c := gather(t, 3, origintest.Serve(t, o).URL)
 	f.well(c.members)
 	var views []float64

@@ -52,9 +52,9 @@ func partition(t *testing.T) {
 	o := origintest.New()
 	l := newLAN(t, o)
 	l.gather(5, nil)
-	f, during := ignite(t, o, "library/before", 6), ignite(t, o, "library/in-between", 6)
-	unseen := ignite(t, o, "library/not-seen-yet", 24)
-	for _, one := range []*fire{f, during, unseen} {
+	f, during := startLoad(t, o, "library/before", 6), startLoad(t, o, "library/in-between", 6)
+	unseen := startLoad(t, o, "library/not-seen-yet", 24)
+	for _, one := range []*clientLoad{f, during, unseen} {
 		one.well(l.members[:2], l.members[2:])
 	}
 	for _, p := range l.members {
@@ -80,7 +80,7 @@ func oneWay(t *testing.T) {
 	o := origintest.New()
 	l := newLAN(t, o)
 	l.gather(3, nil)
-	f := ignite(t, o, "library/one-way", 12)
+	f := startLoad(t, o, "library/one-way", 12)
 	f.well([]*tidepool{l.members[0], l.members[2]}, l.members[1:])
 	l.stations[1].deaf(t, l.stations[0])
 	var before []float64
@@ -103,7 +103,7 @@ func noUDP(t *testing.T) {
 	o := origintest.New()
 	l := newLAN(t, o)
 	l.gather(3, func(s *station) { s.rule(t, "-A", "INPUT", "-p", "udp", "-j", "DROP") })
-	f := ignite(t, o, "library/no-udp", 12)
+	f := startLoad(t, o, "library/no-udp", 12)
 	f.well(l.members)
 	f.all(l.members...)
 	f.out(36, 1, 10*time.Second)
@@ -128,7 +128,7 @@ func loss(t *testing.T) {
 	for _, s := range l.stations {
 		s.rule(t, "-A", "INPUT", "-m", "statistic", "--mode", "random", "--probability", "0.1", "-j", "DROP")
 	}
-	f := ignite(t, o, "library/loss", 12)
+	f := startLoad(t, o, "library/loss", 12)
 	f.well(l.members) // and at times too late for each other: what is lost comes a fifth of a second later, or two fifths
 	for _, p := range l.members {
 		f.at(p, 1, breath)
@@ -142,11 +142,11 @@ func slowOwner(t *testing.T) {
 	o := origintest.New()
 	l := newLAN(t, o)
 	l.gather(3, nil)
-	f := ignite(t, o, "library/slow", 12)
+	f := startLoad(t, o, "library/slow", 12)
 	f.all(l.members...)
 	l.slow(l.stations[0], l.stations[2], 400*time.Millisecond)
 	l.slow(l.stations[1], l.stations[2], 400*time.Millisecond)
-	cold := ignite(t, o, "library/slow-and-cold", 12)
+	cold := startLoad(t, o, "library/slow-and-cold", 12)
 	f.well(l.members[:2])
 	cold.well(l.members[:2])
 	for _, p := range l.members[:2] {
@@ -163,7 +163,7 @@ func cutOff(t *testing.T) {
 	o := origintest.New()
 	l := newLAN(t, o)
 	l.gather(3, nil)
-	f := ignite(t, o, "library/cut-off", 12)
+	f := startLoad(t, o, "library/cut-off", 12)
 	f.all(l.members...)
 	for _, p := range l.members {
 		f.at(p, 2, breath)

@@ -3,18 +3,12 @@
 package scenario
 
 import (
-	"testing"
 	"time"
 
 	_ "github.com/tidepool-oci/tidepool/cache/test/tunetest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
-// idlePolling replaces the ten seconds between the checks of an idle server. Many tests let weeks pass in virtual time, and would
-// spend most of their CPU time in these checks.
-const idlePolling = time.Hour
-
-func TestMain(m *testing.M) {
-	feature.StateEvery = idlePolling
-	m.Run()
-}
+// defaultTiming waits long for members, which share a host that may be busy. It also makes the checks of an idle server rare: many tests
+// let weeks pass in virtual time, and would spend most of their CPU time in them.
+var defaultTiming = shared.Timing{MemberTimeout: time.Minute, StartTimeout: time.Minute, MinTimeout: time.Minute, StateEvery: time.Hour}

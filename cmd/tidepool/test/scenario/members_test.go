@@ -17,16 +17,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
-
-// Members of these tests share a machine that may be busy, and disks that may be slow. Only a member that hangs is waited for so
-// long, and there is none.
-func init() {
-	shared.Timeout, shared.StartTimeout, node.MinTimeout = time.Minute, time.Minute, time.Minute
-}
 
 // membersOf starts n servers on loopback that are members of one cluster. file is their configuration.
 func membersOf(t *testing.T, o *origintest.Origin, n int, file string, more ...feature.New) []*pool {

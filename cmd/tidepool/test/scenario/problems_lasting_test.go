@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -175,9 +174,9 @@ func (c slowConn) Read(p []byte) (int, error) {
 
 func TestMemberThatDiesBeforeTheRepairEndsIsCritical(t *testing.T) {
 	testenv.Extended(t)
-	// The search for missing files has to run as often as in production, so this test is not parallel.
-	feature.StateEvery = 10 * time.Second
-	t.Cleanup(func() { feature.StateEvery = idlePolling })
+	t.Parallel()
+	timing := defaultTiming
+	timing.StateEvery = 0 // The search for missing files has to run as often as in production.
 	for name, hinder := range map[string]func(w *pool){
 		"a slow link": func(w *pool) {
 			w.plan.environment.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -191,7 +190,7 @@ func TestMemberThatDiesBeforeTheRepairEndsIsCritical(t *testing.T) {
 		"a small disk": func(w *pool) { w.plan.flags["disk"] = []string{"2MiB"} },
 	} {
 		bubble(t, name, func(t *testing.T) {
-			f := startFleet(t, origintest.New(), 3, fleetSetup{})
+			f := startFleet(t, origintest.New(), 3, fleetSetup{timing: timing})
 			image := origintest.Build(origintest.Spec{Layers: []origintest.Layer{{Size: 8 << 20, Form: origintest.Raw}}})
 			keepers, others := f.pushKept(image)
 			w := others[0]

@@ -92,6 +92,7 @@ func (o *office) start() {
 		o.t.Fatal(err)
 	}
 	o.Server, err = server.Start(o.t.Context(), loaded.Config, o.log, server.Environment{
+		Timing: defaultTiming,
 		FS:     new(steadyFS),
 		Listen: func(_, addr string) (net.Listener, error) { return o.net.Listen(addr) },
 		Dial:   func(ctx context.Context, _, addr string) (net.Conn, error) { return o.net.Dial(ctx, "tidepool", addr) },

@@ -17,7 +17,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -292,7 +291,7 @@ func TestRecallInCluster(t *testing.T) {
 		w.pulls("1", bad)
 	}
 	began := time.Now()
-	if doc := all[1].recall("app", bad.Top.Digest.String(), ""); doc.Confirmed != 3 || len(doc.Silent) > 0 || time.Since(began) > shared.Timeout ||
+	if doc := all[1].recall("app", bad.Top.Digest.String(), ""); doc.Confirmed != 3 || len(doc.Silent) > 0 || time.Since(began) > defaultTiming.MemberTimeout ||
 		len(doc.Tags) != 1 || doc.Tags[0].Now != good.Top.Digest.String() {
 		t.Errorf("%+v after %v", doc, time.Since(began))
 	}

@@ -194,7 +194,7 @@ func TestChangedAccounts(t *testing.T) {
 		for _, c := range [][]string{ann, annSession, ci} {
 			w.get(path, c...).is(t, http.StatusOK)
 		}
-		dir := filepath.Dir(w.host.Config.Door.Htpasswd)
+		dir := filepath.Dir(w.host.Config.Access.Htpasswd)
 		change := func(name string, by func([]byte) ([]byte, error)) {
 			t.Helper()
 			if err := accounts.Change(filepath.Join(dir, name), by); err != nil {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -61,7 +60,7 @@ func TestDamagedStateFiles(t *testing.T) {
 		w := inBubble(t, o)
 		w.pulls("latest", img)
 		w.pulls("latest", img)
-		time.Sleep(feature.StateEvery + time.Second)
+		time.Sleep(defaultTiming.StateEvery + time.Second)
 		if b, err := os.ReadFile(filepath.Join(w.plan.dir, "saved.json")); err != nil || !strings.Contains(string(b), repo) {
 			t.Errorf("%q, %v", b, err)
 		}

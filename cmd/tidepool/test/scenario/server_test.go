@@ -127,9 +127,10 @@ func (w *pool) open() {
 		p.environment.Listen = w.listener
 	}
 	w.hook = &feature.TestHook{Features: p.features}
-	ctx := feature.WithTestHook(node.WithTransport(w.t.Context(), p.gossip), w.hook)
+	p.environment.Hook, p.environment.Gossip = w.hook, p.gossip
+	p.environment.Timing = cmp.Or(p.environment.Timing, defaultTiming)
 	var err error
-	if w.Server, err = server.Start(ctx, w.configuration(), p.log, p.environment); err != nil {
+	if w.Server, err = server.Start(w.t.Context(), w.configuration(), p.log, p.environment); err != nil {
 		w.t.Fatal(err)
 	}
 	w.host = w.hook.Host

@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -24,6 +25,7 @@ type fleetSetup struct {
 	hasBucket    bool
 	takesPushes  bool // under the name docker.io
 	isFull       bool
+	timing       shared.Timing
 	disk         string           // if it is not full from the start
 	clockOffsets []time.Duration  // by member
 	now          func() time.Time // of all other members; optional
@@ -85,6 +87,7 @@ func (f *fleet) addOn(dir string) *pool {
 	n := len(f.members)
 	host := fmt.Sprint("127.0.1.", n+1)
 	p := plan{net: f.network, dir: dir, fromLoopback: true, flags: map[string][]string{"listen": {host + ":5000"}, "admin": {host + ":5001"}}}
+	p.environment.Timing = f.timing
 	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true")) + f.file
 	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
 	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)

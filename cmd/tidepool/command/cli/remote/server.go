@@ -93,7 +93,7 @@ func (r *Flags) follow(ctx context.Context, t *cli.AdminClient) (err error) {
 	r.Address, err = ClientURL(ctx, t)
 	running := askListener(ctx, t)
 	actual, isHere := listeningHere(ctx, config.Loaded{}, running)
-	if cert := actual.Door.TLSCert; isHere && (cert == "" || isReadable(cert)) {
+	if cert := actual.Access.TLSCert; isHere && (cert == "" || isReadable(cert)) {
 		own := listenerURL(actual.Config)
 		if err != nil || r.Address == own || !identify(ctx, r.Address).is(running) {
 			r.Address = own

@@ -38,7 +38,7 @@ func (r *Flags) openUpstreams(cfg config.Loaded, names []string, o upstream.Opti
 	for i, one := range all {
 		if file != "" && slices.Contains(names, one.Name) && mayUseDocker(cfg.Upstreams[one.Name]) {
 			all[i].DockerConfig = file
-			all[i].Guests = 0 // With access: caller, the caller is this user.
+			all[i].CallerTTL = 0 // With access: caller, the caller is this user.
 			c.usesDocker[one.Name] = true
 		}
 	}

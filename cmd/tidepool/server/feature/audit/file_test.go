@@ -49,7 +49,7 @@ func TestAuditCannotBeOpened(t *testing.T) {
 		filepath.Join(t.TempDir(), "missing", "audit.jsonl"): "no such file or directory",
 		t.TempDir(): "is a directory",
 	} {
-		_, err := open(config.Config{Door: config.ClientAccess{Audit: path}}, zap.NewNop())
+		_, err := open(config.Config{Access: config.ClientAccess{Audit: path}}, zap.NewNop())
 		if err == nil || !strings.Contains(err.Error(), "access.audit") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v", err)
 		}

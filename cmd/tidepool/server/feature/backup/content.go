@@ -117,14 +117,14 @@ func (s *service) locate(ctx context.Context, ref content.Ref) (location, error)
 
 // locateElsewhere asks all members only if the owner of the repository lacks the content.
 func (s *service) locateElsewhere(ctx context.Context, ref content.Ref) (at location) {
-	brief, cancel := context.WithTimeout(ctx, shared.Timeout)
+	brief, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout)
 	defer cancel()
 	if owner := s.Cluster.Owner(ref.Repository()); owner != s.Cluster.Self() {
 		if s.Cluster.Ask(brief, owner, locatePath, ref, &at) == nil && at.Member != "" {
 			return at
 		}
 	}
-	return shared.AskAny[location](ctx, s.Cluster, locatePath, ref)
+	return shared.AskAny[location](ctx, s.Cluster, s.Timing.MemberTimeout, locatePath, ref)
 }
 
 type readCloser struct {

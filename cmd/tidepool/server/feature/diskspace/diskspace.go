@@ -137,7 +137,7 @@ func (s *service) Status(ctx context.Context) any {
 	if s.Cluster == nil {
 		return Shortages{"": s.shortage()}
 	}
-	all, _ := shared.AskAll[Shortage](ctx, s.Cluster, shared.Timeout, memberPath, struct{}{}) // silent members are a problem of their own
+	all, _ := shared.AskAll[Shortage](ctx, s.Cluster, s.Timing.MemberTimeout, memberPath, struct{}{}) // silent members are a problem of their own
 	all[s.Cluster.Self()] = s.shortage()
 	return Shortages(all)
 }

@@ -35,7 +35,7 @@ const (
 
 // Start enables the forward proxy if it is configured. The data directory is locked by now.
 func (s *service) Start() error {
-	if !s.Config.Door.ForwardProxy {
+	if !s.Config.Access.ForwardProxy {
 		return nil
 	}
 	ca, err := openAuthority(s.Config.Data)

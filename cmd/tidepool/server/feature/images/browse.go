@@ -162,7 +162,7 @@ func (s *service) gather(ctx context.Context, q listQuery, wereSilent []string) 
 
 // askOthers is shared.AskAll that does not wait for a silent member twice.
 func askOthers[A any](ctx context.Context, s *service, wereSilent []string, path string, question any) (map[string]A, []string) {
-	answers, silent := shared.Gather(ctx, s.Cluster, shared.Timeout, func(ctx context.Context, member string, a *A) error {
+	answers, silent := shared.Gather(ctx, s.Cluster, s.Timing.MemberTimeout, func(ctx context.Context, member string, a *A) error {
 		if slices.Contains(wereSilent, member) {
 			return shared.ErrSilent
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // SilentMembers begins the first line of an inventory that lacks what some members have. Their names follow.
@@ -37,7 +36,7 @@ func (s *service) inventory(w http.ResponseWriter, req *http.Request) {
 // addInventories adds those of the other members. Each may be large, so none is kept until all have answered.
 func (s *service) addInventories(req *http.Request, all *bundle.Inventory) (silent []string) {
 	var mu sync.Mutex
-	return s.Cluster.Each(req.Context(), shared.Timeout, func(ctx context.Context, member string) error {
+	return s.Cluster.Each(req.Context(), s.Timing.MemberTimeout, func(ctx context.Context, member string) error {
 		answer, err := s.Cluster.Request(ctx, member, http.MethodGet, feature.PathHere(req), nil)
 		if err != nil {
 			return err

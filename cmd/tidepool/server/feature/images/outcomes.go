@@ -9,7 +9,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // serving is the outcome of a dry run, as an image's page shows it.
@@ -34,7 +33,7 @@ func (s *service) servingOf(name content.Ref, o feature.Outcome) serving {
 
 // outcomes makes dry runs for names that are stored with some digests, without any upstream request.
 func (s *service) outcomes(ctx context.Context, names []content.Ref, stored []content.Digest, silent []string) []feature.Outcome {
-	all := s.DryRun(ctx, feature.DryRun{Names: names, Mode: content.AsLastSeen}, shared.Timeout, silent)
+	all := s.DryRun(ctx, feature.DryRun{Names: names, Mode: content.AsLastSeen}, s.Timing.MemberTimeout, silent)
 	for i, o := range all {
 		isAboutStored := o.Digest == stored[i] || o.Reason != nil && o.Reason.Newest == stored[i]
 		if s.Live().Hosted(names[i].Registry) && !isAboutStored { // the bucket or another member has a push that the owner has not read yet

@@ -87,7 +87,7 @@ func (s *service) Status(ctx context.Context) any {
 		return nil
 	}
 	if s.Cluster != nil && !feature.IsFromMember(ctx) {
-		others, silent := shared.AskAll[*cache.InUseReport](ctx, s.Cluster, shared.Timeout, reportPath, reportRequest{ring})
+		others, silent := shared.AskAll[*cache.InUseReport](ctx, s.Cluster, s.Timing.MemberTimeout, reportPath, reportRequest{ring})
 		for member, other := range others {
 			if other == nil {
 				silent = append(silent, member)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -43,15 +44,15 @@ func TestCompleteImageIsCheckedAtItsOwnersOnly(t *testing.T) {
 	for n := range 10 {
 		q.Parts = append(q.Parts, content.Ref{Registry: "r.test", Repo: "app", Kind: content.KindBlob, Digest: content.Sum([]byte{byte(n)})})
 	}
-	reply, isSettled := askOwners(t.Context(), others, others.ring, q)
+	reply, isSettled := askOwners(t.Context(), others, time.Minute, others.ring, q)
 	if !isSettled || len(reply) != 10 || !reply[9].Servable || others.asked.Load() > 10 {
 		t.Errorf("want ten servable parts by ten requests at most, got %v by %d", reply, others.asked.Load())
 	}
-	if _, isSettled := askOwners(t.Context(), others, others.ring, cache.InUseQuestion{Parts: q.Parts, Handed: true}); isSettled {
+	if _, isSettled := askOwners(t.Context(), others, time.Minute, others.ring, cache.InUseQuestion{Parts: q.Parts, Handed: true}); isSettled {
 		t.Error("only the owners were asked whether a node runs an image")
 	}
 	others.missing = q.Parts[3]
-	if _, isSettled := askOwners(t.Context(), others, others.ring, q); isSettled {
+	if _, isSettled := askOwners(t.Context(), others, time.Minute, others.ring, q); isSettled {
 		t.Error("only its owner was asked for a missing part")
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // These methods tell the cache where the second copies of images in use belong.
@@ -44,7 +43,7 @@ func (s *service) HaveTwoCopies(ctx context.Context, parts []content.Ref) []bool
 			positions[name] = append(positions[name], i)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout)
 	defer cancel()
 	copies := make([]atomic.Int32, len(parts))
 	var requests errgroup.Group

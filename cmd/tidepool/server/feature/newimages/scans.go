@@ -167,8 +167,8 @@ func (s *service) reportScan(ctx context.Context, o ScanOrder, find feature.Find
 		s.record(q)
 		s.quarantine.Tell(ctx)
 	}
-	pull := feature.DryRun{Names: []content.Ref{image}, Mode: content.Probing, Within: shared.Timeout}
-	next := s.DryRun(ctx, pull, 2*shared.Timeout, nil)[0]
+	pull := feature.DryRun{Names: []content.Ref{image}, Mode: content.Probing, Within: s.Timing.MemberTimeout}
+	next := s.DryRun(ctx, pull, 2*s.Timing.MemberTimeout, nil)[0]
 	isServed := next.Failure == "" || !next.IsBlocked() && s.isRejectedButServed(q) // an outage does not hold it back for long
 	return Scanned{feature.Schema, image.String(), q.Scan, isServed}, nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // WaitingImage is a tag that does not give what its registry names, or a digest that is refused.
@@ -54,7 +53,7 @@ func (s *service) Status(ctx context.Context) any {
 	for _, q := range suspects {
 		pulls.Names = append(pulls.Names, q.ref())
 	}
-	outcomes := s.DryRun(ctx, pulls, shared.Timeout/4, nil) // the rest of the status waits for silent members too
+	outcomes := s.DryRun(ctx, pulls, s.Timing.MemberTimeout/4, nil) // the rest of the status waits for silent members too
 	var status Status
 	for i, x := range held {
 		if served, isWaiting := servedInstead(x, outcomes[i]); isWaiting {

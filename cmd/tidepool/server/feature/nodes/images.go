@@ -11,7 +11,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
 
@@ -82,7 +81,7 @@ const dryRunsAtOnce = 8
 // checkImages adds to a verdict whether all boot images are known to be safe. Unless a boot has shown that nodes pull them, they may be
 // preloaded, so an unsafe one is only a doubt.
 func (s *service) checkImages(ctx context.Context, v *Verdict, c *workloads.Cluster, images *cache.InUseReport, showsNames bool) {
-	ctx, cancel := context.WithTimeout(ctx, shared.Timeout/2) // the rest of the status has used up the other half
+	ctx, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout/2) // the rest of the status has used up the other half
 	defer cancel()
 	find := feature.Finder(s.Live().Config)
 	names := slices.Clone(c.BootImages)
@@ -138,7 +137,7 @@ func (s *service) whyUnsafe(ctx context.Context, image string, places []content.
 		}
 	}
 	if len(places) > 0 {
-		if _, o := s.Follow(ctx, feature.DryRun{Names: places, Mode: content.InOutage}, shared.Timeout/4); o.Failure == "" {
+		if _, o := s.Follow(ctx, feature.DryRun{Names: places, Mode: content.InOutage}, s.Timing.MemberTimeout/4); o.Failure == "" {
 			return ""
 		}
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -177,7 +176,7 @@ func (s *service) maintainSightings(ctx context.Context) {
 	for changed := s.sightings.Changed(); ctx.Err() == nil; {
 		select {
 		case <-changed:
-			_ = system.Sleep(ctx, feature.StateEvery)
+			_ = system.Sleep(ctx, s.Timing.StateEvery)
 		case <-ctx.Done():
 		}
 		changed = s.sightings.Changed()

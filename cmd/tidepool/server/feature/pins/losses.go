@@ -51,7 +51,7 @@ func (k *keeper) watchFiles(ctx context.Context) {
 	var scanned time.Time
 	period := time.Duration(0)
 	membersChanged := k.Cluster.Changed()
-	for system.Sleep(ctx, feature.StateEvery) == nil {
+	for system.Sleep(ctx, k.Timing.StateEvery) == nil {
 		stats := k.Store.Stats()
 		if stats.Corrupt != corrupt {
 			period = min(period, rescanAfter)
@@ -111,7 +111,7 @@ func (k *keeper) withoutReplicas(ctx context.Context, missing []loss) (lost []lo
 	for _, x := range missing {
 		digests = append(digests, x.part)
 	}
-	stored, silent := shared.AskAll[[]content.Digest](ctx, k.Cluster, shared.Timeout, storedPath, digests)
+	stored, silent := shared.AskAll[[]content.Digest](ctx, k.Cluster, k.Timing.MemberTimeout, storedPath, digests)
 	if slices.ContainsFunc(silent, k.Cluster.IsThere) || k.Cluster != nil && !k.Cluster.IsSettled() {
 		return nil, false
 	}

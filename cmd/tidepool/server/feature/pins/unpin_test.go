@@ -37,8 +37,8 @@ func amid(t *testing.T, self string) (*service, cache.Ref) {
 	})
 	c := &node.Node{Name: self, Gossip: members, Router: &cluster.Router{Remotes: new(cluster.Remotes)}}
 	live := func() *feature.Live { return new(feature.Live) }
-	s := &service{Host: &feature.Host{Store: store, Cluster: c, Now: time.Now, Live: live}, log: zap.NewNop()}
-	lists := shared.NewLists(t.Context(), c, s.log)
+	s := &service{Host: &feature.Host{Store: store, Cluster: c, Now: time.Now, Live: live, Timing: shared.Timing{}.WithDefaults()}, log: zap.NewNop()}
+	lists := shared.NewLists(t.Context(), c, s.Timing, s.log)
 	t.Cleanup(lists.Close)
 	s.keeper = &keeper{Host: s.Host, records: shared.OpenStatements(lists, t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}
 	return s, cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}

@@ -3,6 +3,7 @@ package pins
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -17,6 +18,7 @@ const (
 type warmStore struct {
 	announcingStore
 	hasBucketCache bool
+	timeout        time.Duration // for other members
 }
 
 // Lacking takes refs that are not on this disk, and returns those that are known to be stored nowhere else.
@@ -40,7 +42,7 @@ func (s warmStore) lackingInCluster(ctx context.Context, refs []content.Ref) []c
 		owner := s.cluster.Owner(ref)
 		owned[owner] = append(owned[owner], ref.Digest)
 	}
-	stored, silent := shared.Gather(ctx, s.cluster, shared.Timeout, func(ctx context.Context, member string, has *[]content.Digest) error {
+	stored, silent := shared.Gather(ctx, s.cluster, s.timeout, func(ctx context.Context, member string, has *[]content.Digest) error {
 		if len(owned[member]) == 0 {
 			return nil
 		}
@@ -57,7 +59,7 @@ func (s warmStore) lackingInCluster(ctx context.Context, refs []content.Ref) []c
 	for i, ref := range refs {
 		rest[i] = ref.Digest
 	}
-	stored, _ = shared.AskAll[[]content.Digest](ctx, s.cluster, shared.Timeout, storedPath, rest)
+	stored, _ = shared.AskAll[[]content.Digest](ctx, s.cluster, s.timeout, storedPath, rest)
 	return withoutStored(refs, stored)
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -78,7 +77,7 @@ func (s *service) ownerOf(ctx context.Context, text string) string {
 	}
 	place := places[0]
 	if len(places) > 1 && item.One() {
-		place, _ = s.Follow(ctx, feature.DryRun{Names: places, Mode: content.Probing}, shared.Timeout)
+		place, _ = s.Follow(ctx, feature.DryRun{Names: places, Mode: content.Probing}, s.Timing.MemberTimeout)
 	} else if len(places) > 1 {
 		place = s.placeOfRepository(ctx, places)
 	}

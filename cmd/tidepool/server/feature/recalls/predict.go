@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // maxProbes is for how many tags a prediction asks the registries. If more are affected, it assumes that they respond as they last did.
@@ -19,7 +18,7 @@ func (x *spread) predict(ctx context.Context) {
 		for _, tag := range x.tags[first:end] {
 			q.Names = append(q.Names, feature.TagOf(tag.Image))
 		}
-		for i, o := range x.DryRun(ctx, q, 2*shared.Timeout, x.silent) {
+		for i, o := range x.DryRun(ctx, q, 2*x.Timing.MemberTimeout, x.silent) {
 			switch tag := &x.tags[first+i]; {
 			case o.Fails():
 				tag.Now = ""

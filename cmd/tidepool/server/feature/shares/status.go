@@ -31,7 +31,7 @@ func (s *service) Status(ctx context.Context) any {
 		doc.Spenders = anonymized(doc.Spenders)
 	}
 	if s.Cluster != nil && !feature.IsFromMember(ctx) && s.hasPullLimit() {
-		others, _ := shared.AskAll[[]cache.HeldBackTag](ctx, s.Cluster, shared.Timeout, heldBackPath, struct{}{})
+		others, _ := shared.AskAll[[]cache.HeldBackTag](ctx, s.Cluster, s.Timing.MemberTimeout, heldBackPath, struct{}{})
 		for _, tags := range others {
 			doc.HeldBack = append(doc.HeldBack, tags...)
 		}

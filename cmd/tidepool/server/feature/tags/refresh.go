@@ -65,7 +65,7 @@ func (s *service) refresh(ctx context.Context, find feature.Find, image string) 
 		return Refreshed{}, fmt.Errorf("cannot refresh %s: %s", ref, strings.TrimPrefix(result.Error, ref.String()+": "))
 	}
 	_, _ = s.adopt(ctx, result.Refreshed) // it never fails
-	_, result.Silent = shared.AskAll[struct{}](ctx, s.Cluster, shared.Timeout, memberAdoptPath, result.Refreshed)
+	_, result.Silent = shared.AskAll[struct{}](ctx, s.Cluster, s.Timing.MemberTimeout, memberAdoptPath, result.Refreshed)
 	return result.Refreshed, nil
 }
 

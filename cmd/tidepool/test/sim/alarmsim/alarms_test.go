@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
@@ -101,7 +100,7 @@ func TestLostPushedImageIsReported(t *testing.T) {
 			return err
 		}))
 		s.Start(m)
-		time.Sleep(feature.StateEvery + time.Second)
+		time.Sleep(deployed.RareChores.StateEvery + time.Second)
 		s.wantProblems("after the first round of periodic work", health.ImagesLost)
 	})
 }

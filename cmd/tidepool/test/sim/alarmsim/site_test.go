@@ -19,11 +19,6 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-func TestMain(m *testing.M) {
-	deployed.SlowDownChores()
-	m.Run()
-}
-
 type site struct {
 	*deployed.Site
 	turn int
@@ -31,6 +26,7 @@ type site struct {
 
 func newSite(t *testing.T, members int) *site {
 	l := deployed.NewLauncher(t, deployed.NewNetwork(t))
+	l.Timing = deployed.RareChores
 	l.FixMembership()
 	return &site{Site: deployed.NewSite(l, members)}
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -23,11 +22,6 @@ import (
 // hostName is the name under which clients reach the registry through tidepool. Their credentials are for the registry there, even if the
 // site has users of its own.
 const hostName = "registry.tidepool.corp"
-
-func TestMain(m *testing.M) {
-	deployed.SlowDownChores()
-	m.Run()
-}
 
 // member is a complete server.
 type member struct {
@@ -46,6 +40,7 @@ func must(t *testing.T, err error) {
 // newLauncher returns a launcher in whose network a connection across a partition fails immediately.
 func newLauncher(t *testing.T) *deployed.Launcher {
 	l := deployed.NewLauncher(t, deployed.NewNetwork(t))
+	l.Timing = deployed.RareChores
 	l.FixMembership()
 	dialFrom := l.DialFrom
 	l.DialFrom = func(from string) origintest.DialFunc {
@@ -61,9 +56,7 @@ func newLauncher(t *testing.T) *deployed.Launcher {
 
 func (w *world) startCluster(size int, isDeployed bool) {
 	if size > 4 { // A member tells only three others of a change, so it takes the regular rounds to reach everybody.
-		slow := shared.RoundEvery
-		shared.RoundEvery = settling / 4
-		w.t.Cleanup(func() { shared.RoundEvery = slow })
+		w.Timing.RoundEvery = settling / 4
 	}
 	var servers []*deployed.Instance
 	if isDeployed {

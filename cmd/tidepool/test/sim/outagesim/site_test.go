@@ -139,7 +139,7 @@ func (c *site) start(i int) {
 	c.check(err)
 	s.handler = &proxy.Handler{Store: s.cache, Names: proxy.Names{Default: registry, Upstreams: map[string]proxy.Upstream{registry: {}}}}
 	s.copies.Store = s.cache
-	s.peers = (&cluster.Peer{Store: s.cache, Identity: id, Taker: &cluster.CopyReceiver{Store: s.cache, Leaving: s.isLeaving.Load}}).Server()
+	s.peers = (&cluster.Peer{Store: s.cache, Identity: id, Receiver: &cluster.CopyReceiver{Store: s.cache, Leaving: s.isLeaving.Load}}).Server()
 	line, err := c.net.Listen(s.name + ":5002")
 	c.check(err)
 	s.work.Go(func() { _ = s.peers.ServeTLS(line, "", "") }) // until it is closed

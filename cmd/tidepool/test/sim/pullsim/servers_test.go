@@ -21,11 +21,6 @@ const (
 
 var topologies = []string{"single", "cluster", "chain"}
 
-func TestMain(m *testing.M) {
-	deployed.SlowDownChores()
-	m.Run()
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -43,6 +38,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{Launcher: deployed.NewLauncher(t, deployed.NewNetwork(t)), internet: habits.InMemory(t, new(origintest.Net))}
+	s.Timing = deployed.RareChores
 	s.FixMembership()
 	dialLocally := s.DialFrom
 	s.DialFrom = func(host string) origintest.DialFunc {

@@ -16,15 +16,12 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 func TestMain(m *testing.M) {
-	feature.StateEvery = time.Hour // Idle servers would otherwise spend most of the CPU time on saving their state.
 	tunetest.BeforeSecretRead(awaitSecrets)
 	m.Run()
 }

@@ -63,6 +63,7 @@ func (r *registry) cdnHost() string   { return "cdn--" + r.Host }
 func newWorld(t *testing.T, h *history) *world {
 	w := &world{history: h, t: t, endpoints: map[string][]*registry{}, versions: map[image][]version{}}
 	w.Launcher = deployed.NewLauncher(t, deployed.NewNetwork(t))
+	w.Timing.StateEvery = time.Hour // Idle servers would otherwise spend most of the CPU time on saving their state.
 	w.DialFrom = w.dialFrom
 	w.internet = habits.NewInternet(t, w.listen(internetHost+":80"), w.listen(internetHost+":443"))
 	for _, name := range []string{corp, hub} {
