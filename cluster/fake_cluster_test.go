@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -30,8 +31,8 @@ type node struct {
 	traffic Traffic
 	server  *http.Server
 	net     *origintest.Net
-	who     *Identity
-	view    atomic.Pointer[View]
+	who     *membership.Identity
+	view    atomic.Pointer[membership.View]
 	news    atomic.Pointer[chan struct{}] // closed at the next change of the view
 	end     context.CancelFunc            // stops the background goroutines
 	ran     sync.WaitGroup
@@ -78,7 +79,7 @@ func newFullCluster(t *testing.T, w *fakeRegistry, n int) (*fakeCluster, []cache
 func (c *fakeCluster) add() *node {
 	c.t.Helper()
 	n := &node{t: c.t, net: c.net, Member: Member{Name: fmt.Sprintf("m%d", len(c.nodes)), Addr: fmt.Sprintf("10.0.0.%d:7947", len(c.nodes)+1), Weight: 1, State: Ready}}
-	id, err := Identify(n.Name, c.secrets)
+	id, err := membership.Identify(n.Name, c.secrets)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -159,7 +160,7 @@ func (c *fakeCluster) agree() {
 }
 
 func (n *node) sees(all map[string]Member) {
-	n.view.Store(&View{Self: n.Name, Ring: NewRing(slices.Collect(maps.Values(all))), Members: all})
+	n.view.Store(&membership.View{Self: n.Name, Ring: NewRing(slices.Collect(maps.Values(all))), Members: all})
 	close(*n.news.Swap(new(make(chan struct{}))))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // pinnedPath is for POST requests that return a member's pins: pinsRequest → pinsResponse. They change nothing.
@@ -41,7 +42,7 @@ type PinnedAt struct {
 
 // Pinned asks all other members for their pins in some scopes: tags, digests or repositories. silent has the members
 // that did not respond in time or do not support the request.
-func (r *Remotes) Pinned(ctx context.Context, v *View, scopes []content.Ref) (pins []PinnedAt, silent []string) {
+func (r *Remotes) Pinned(ctx context.Context, v *membership.View, scopes []content.Ref) (pins []PinnedAt, silent []string) {
 	others := without(slices.Collect(maps.Values(v.Members)), v.Self)
 	found, answered := make([][]PinnedAt, len(others)), make([]bool, len(others))
 	transport.Each(others, func(i int, m Member) error {

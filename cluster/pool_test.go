@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // TestEachByteOnce checks that each object is fetched once and has one owner if all members get requests for
@@ -168,7 +169,7 @@ func TestDisagreement(t *testing.T) {
 		for i, n := range c.nodes { // each believes that the other owns everything
 			other := c.nodes[1-i].Member
 			self := n.Member
-			self.State = Draining
+			self.State = membership.Draining
 			n.sees(map[string]Member{self.Name: self, other.Name: other})
 		}
 		began := time.Now()

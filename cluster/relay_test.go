@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -340,7 +341,7 @@ func TestShareWithCallersLogins(t *testing.T) {
 
 // TestLateReport checks that a member stays in the list although its machine is too busy to report in time.
 func TestLateReport(t *testing.T) {
-	v := &View{Self: "owner", Members: map[string]Member{}}
+	v := &membership.View{Self: "owner", Members: map[string]Member{}}
 	key, now := blobKey{registry: "docker.io"}, time.Now()
 	var r receivers
 	if _, err := r.report(v, "a", key, receiverReport{Join: true}, now); err != nil {
@@ -373,7 +374,7 @@ func TestNearMembers(t *testing.T) {
 		{"the nodes' names", []string{"node-1", "node-2", "node-3"}, []string{"", "", ""}},
 		{"none", []string{"", ""}, []string{"", ""}},
 	} {
-		v := &View{Members: map[string]Member{}}
+		v := &membership.View{Members: map[string]Member{}}
 		for i, zone := range x.zones {
 			v.Members[fmt.Sprint(i)] = Member{Name: fmt.Sprint(i), Zone: zone}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // kept returns how many times the content of the registry is stored on average, without hot copies.
@@ -152,7 +153,7 @@ func TestHandOver(t *testing.T) {
 		w := newRegistry()
 		c, refs := newFullCluster(t, w, 3)
 		n := c.nodes[0]
-		n.State = Draining
+		n.State = membership.Draining
 		c.agree()
 		taken, all := n.copies.HandOver(t.Context())
 		if taken == 0 || !all {
@@ -184,7 +185,7 @@ func TestHandOver(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			}
 		}
-		n.State = Draining
+		n.State = membership.Draining
 		c.agree()
 		ctx, cancel := context.WithCancel(t.Context())
 		quick := other.server.Handler

@@ -10,11 +10,12 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // forCaller handles a request for a registry that gets the client's own login. The login is not sent to other members.
 // If one of them has the content, this member only asks the registry whether the client may have it.
-func (r *Router) forCaller(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+func (r *Router) forCaller(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
 	if req := content.RequestOf(ctx, q.ref); req.Caller == cache.Member && req.IsDown {
 		return r.forPermittedCaller(ctx, v, q)
 	}
@@ -42,7 +43,7 @@ const maxSearched = 64
 
 // forPermittedCaller finds stored content for a client whose saved permission the cache has checked, because the registry is down. It looks
 // beyond the usual holders: only the member that served a shared layer may know that this repository has it too.
-func (r *Router) forPermittedCaller(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+func (r *Router) forPermittedCaller(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
 	q.authorized = true
 	now := time.Now()
 	others := v.Ring.Among(KeyOf(q.ref), maxSearched, func(m Member) bool {
@@ -60,7 +61,7 @@ var errFetchItself = errors.New("no other member fetches it")
 
 // shareForCaller gets a blob that no member has yet. The first member that asks for it fetches it, with the login of its
 // client, and the others get it from this one. The registry is asked whether each of their clients may have it.
-func (r *Router) shareForCaller(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+func (r *Router) shareForCaller(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
 	order := r.order(v, q.ref)
 	if !r.shares(ctx, q) || len(order) == 0 {
 		return r.askRegistry(ctx, q)

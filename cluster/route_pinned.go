@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/waiting"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // isForPin reports whether a request is for pinned content. Pins apply only to requests with tidepool's own credentials.
@@ -15,7 +16,7 @@ func (r *Router) isForPin(ctx context.Context, q peerRequest) bool {
 }
 
 // fetchPinned gets pinned content. Any member may have it, so all are asked as soon as the usual way is slow or fails.
-func (r *Router) fetchPinned(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+func (r *Router) fetchPinned(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
 	usualWay := func(ctx context.Context) (content.Answer, error) { return r.fetch(ctx, v, q) }
 	askEveryone := func(ctx context.Context) (content.Answer, error) { return r.askEveryone(ctx, v, q) }
 	a, err := waiting.Hedge(ctx, slowRegistry, usualWay, askEveryone)
@@ -28,7 +29,7 @@ func (r *Router) fetchPinned(ctx context.Context, v *View, q peerRequest) (conte
 }
 
 // askEveryone asks all other members for stored content, beginning with the owners of its repository, who hold most pins.
-func (r *Router) askEveryone(ctx context.Context, v *View, q peerRequest) (content.Answer, error) {
+func (r *Router) askEveryone(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
 	members := v.Ring.Owners(KeyOf(q.ref.Repository()), maxPushHolders)
 	likely := len(members)
 	members = slices.Clone(members)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -27,7 +28,7 @@ func TestRouterIsSource(t *testing.T) {
 				c.add()
 				c.agree()
 				for _, n := range c.nodes {
-					n.view.Store(&View{Self: n.Name, Ring: NewRing([]Member{c.nodes[owner].Member}), Members: n.view.Load().Members})
+					n.view.Store(&membership.View{Self: n.Name, Ring: NewRing([]Member{c.nodes[owner].Member}), Members: n.view.Load().Members})
 				}
 				return c.nodes[0].router
 			})

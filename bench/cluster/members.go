@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -22,7 +23,7 @@ type pool struct {
 	origin   *origintest.Origin
 	registry *origintest.Server
 	members  rig.Cluster
-	ring     *cluster.Ring
+	ring     *membership.Ring
 	index    map[string]int // of the members, by name
 }
 

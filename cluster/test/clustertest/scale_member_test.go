@@ -21,6 +21,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
 
@@ -128,7 +129,7 @@ type cost [counters]int64
 type member struct {
 	name   string
 	addr   netip.Addr
-	gossip *cluster.Members
+	gossip *membership.Members
 	store  *cache.Cache
 	count  [counters]atomic.Int64
 	stop   func() error
@@ -148,11 +149,11 @@ var secrets = [][]byte{[]byte("a secret of sixteen bytes and more")}
 func (m *member) start(c *simCluster) error {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	gossipAddr, peerAddr := netip.AddrPortFrom(m.addr, 7946), netip.AddrPortFrom(m.addr, 7947).String()
-	identity, err1 := cluster.Identify(m.name, secrets)
+	identity, err1 := membership.Identify(m.name, secrets)
 	transport, err2 := c.gossip.Listen(gossipAddr)
 	listener, err := c.peers.Listen(peerAddr)
 	if err = errors.Join(err1, err2, err); err == nil {
-		m.gossip, err = cluster.Join(ctx, cluster.Options{Name: m.name, Secrets: secrets, Bind: gossipAddr.String(), PeerAddr: peerAddr,
+		m.gossip, err = membership.Join(ctx, membership.Options{Name: m.name, Secrets: secrets, Bind: gossipAddr.String(), PeerAddr: peerAddr,
 			Join: []string{"members.test"}, Lookup: c.lookUp, Transport: newCountedTransport(ctx, transport, m)})
 	}
 	if err != nil {

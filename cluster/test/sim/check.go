@@ -8,6 +8,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // rest is how long after a change members may treat each other by what they knew before: until all have heard of it, and
@@ -87,7 +88,7 @@ func (s *Sim) allowed() map[content.Digest]int64 {
 }
 
 // ringOf is the ring of those who reach each other.
-func ringOf(side []*running) *cluster.Ring {
+func ringOf(side []*running) *membership.Ring {
 	var all []cluster.Member
 	for _, r := range side {
 		all = append(all, r.says())
@@ -124,7 +125,7 @@ func (s *Sim) sides() [][]*running {
 
 // holder says whether the members of a side find an object at its owner, or at who is asked by the owner for what it had
 // before. The latter has it only for the repositories that it was asked for.
-func (s *Sim) holder(side []*running, ring *cluster.Ring, ref content.Ref) bool {
+func (s *Sim) holder(side []*running, ring *membership.Ring, ref content.Ref) bool {
 	for i, m := range ring.Owners(cluster.KeyOf(ref), 2) {
 		if (i == 0 || !s.corpus.shared(ref.Digest)) && of(side, m).holds(ref) {
 			return true
@@ -160,7 +161,7 @@ func (s *Sim) places(d content.Digest) string {
 }
 
 // known says whether the owner of a name knows what it was. One who does not asks by a GET, which brings the manifest.
-func known(side []*running, ring *cluster.Ring, tag content.Ref) bool {
+func known(side []*running, ring *membership.Ring, tag content.Ref) bool {
 	owners := ring.Owners(cluster.KeyOf(tag), 1)
 	return len(owners) > 0 && of(side, owners[0]).store.Knows(tag)
 }

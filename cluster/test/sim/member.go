@@ -20,6 +20,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // member is a place in the cluster: a name, a host and a directory, which outlive the processes that run there.
@@ -54,7 +55,7 @@ const travel = 300 * time.Microsecond
 type running struct {
 	member  *member
 	began   time.Time
-	state   atomic.Uint32 // a cluster.State
+	state   atomic.Uint32 // a membership.State
 	ctx     context.Context
 	store   *cache.Cache
 	router  *cluster.Router
@@ -67,7 +68,7 @@ type running struct {
 	alive   context.Context // ends when it is about to end, by a crash or in good order
 	die     context.CancelFunc
 	told    *told // who is there, where the simulation tells
-	gossip  *cluster.Members
+	gossip  *membership.Members
 	stop    context.CancelFunc // of what runs in the background
 	work    sync.WaitGroup
 
@@ -87,7 +88,7 @@ func (r *running) changes() <-chan struct{} {
 }
 
 // view is what it knows of the others.
-func (r *running) view() *cluster.View {
+func (r *running) view() *membership.View {
 	if r.gossip != nil {
 		return r.gossip.View()
 	}
@@ -104,7 +105,7 @@ func (s *Sim) start(m *member) error {
 	}
 	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{}), ready: make(chan struct{})}
 	r.alive, r.die = context.WithCancel(s.ctx)
-	id, err := cluster.Identify(m.name, secret)
+	id, err := membership.Identify(m.name, secret)
 	if err != nil {
 		return err
 	}
@@ -188,12 +189,12 @@ func (s *Sim) enter(r *running, log *zap.Logger) error {
 	if err != nil {
 		return err
 	}
-	o := cluster.Options{
+	o := membership.Options{
 		Name: r.member.name, Secrets: secret, Bind: netip.AddrPortFrom(r.member.at, gossipPort).String(),
 		Join: s.seeds(), PeerAddr: r.member.addr(), Zone: r.member.zone,
 		Transport: transport, Log: log,
 	}
-	if r.gossip, err = cluster.Join(s.ctx, o); err != nil {
+	if r.gossip, err = membership.Join(s.ctx, o); err != nil {
 		return err
 	}
 	for !r.store.Stats().Scanned {
@@ -268,9 +269,9 @@ func (r *running) end() error {
 func (s *Sim) leave(m *member) error {
 	r := m.run
 	r.serves.Store(false)
-	r.state.Store(uint32(cluster.Draining))
+	r.state.Store(uint32(membership.Draining))
 	if r.gossip != nil {
-		r.gossip.SetState(cluster.Draining)
+		r.gossip.SetState(membership.Draining)
 	}
 	s.tell(r)
 	if r.claims == nil {

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // told is what a member knows of the others where there is no gossip and the simulation tells, sooner or later.
 type told struct {
-	view atomic.Pointer[cluster.View]
+	view atomic.Pointer[membership.View]
 
 	mu      sync.Mutex
 	last    map[string]cluster.Member // what it was told last, or will be
@@ -55,7 +56,7 @@ func (s *Sim) around(r *running) map[string]cluster.Member {
 
 // says is what a member says of itself.
 func (r *running) says() cluster.Member {
-	return cluster.Member{Name: r.member.name, Addr: r.member.addr(), Zone: r.member.zone, Weight: 1, State: cluster.State(r.state.Load())}
+	return cluster.Member{Name: r.member.name, Addr: r.member.addr(), Zone: r.member.zone, Weight: 1, State: membership.State(r.state.Load())}
 }
 
 func (t *told) hear(self string, all map[string]cluster.Member, delay time.Duration) {
@@ -66,7 +67,7 @@ func (t *told) hear(self string, all map[string]cluster.Member, delay time.Durat
 	}
 	t.version++
 	t.last = all
-	v := &cluster.View{Self: self, Ring: cluster.NewRing(slices.Collect(maps.Values(all))), Members: all, Version: t.version}
+	v := &membership.View{Self: self, Ring: cluster.NewRing(slices.Collect(maps.Values(all))), Members: all, Version: t.version}
 	if delay == 0 || t.view.Load() == nil {
 		t.believe(v)
 		return
@@ -79,7 +80,7 @@ func (t *told) hear(self string, all map[string]cluster.Member, delay time.Durat
 }
 
 // believe makes v what is known, unless that is newer. t.mu is held.
-func (t *told) believe(v *cluster.View) {
+func (t *told) believe(v *membership.View) {
 	if last := t.view.Load(); last != nil && last.Version >= v.Version {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -24,7 +25,7 @@ func (g *airGap) recall(at *server.Server, image string, more ...string) {
 func (g *airGap) recalled(want ...string) {
 	g.t.Helper()
 	var got []string
-	for _, r := range ask[server.Recalls](g.t, "recall", "--server", "http://"+g.site.AdminAddr.String()).Images {
+	for _, r := range ask[recalls.Document](g.t, "recall", "--server", "http://"+g.site.AdminAddr.String()).Images {
 		got = append(got, r.Because)
 	}
 	slices.Sort(got)

@@ -5,7 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -17,7 +18,7 @@ func TestPurgeCommand(t *testing.T) {
 	s := running(t, origintest.Serve(t, o).URL, "missing: 0s\naliases: [{from: 'docker.io/old/**', to: 'docker.io/library/**'}]\n")
 	pull(t, s, "1", one)
 	pull(t, s, "2", two)
-	held := func() int { return *ask[server.Status](t, "status").Disk.Entries }
+	held := func() int { return *ask[health.Status](t, "status").Disk.Entries }
 	all := held()
 
 	for _, line := range [][]string{{"purge"}, {"purge", "app:1"}, {"purge", "-f", "/nowhere", "--yes"}} { // nobody is there to be asked
@@ -30,7 +31,7 @@ func TestPurgeCommand(t *testing.T) {
 		t.Errorf("%d %q %s, %d held of %d", code, out, errs, held(), all)
 	}
 	code, out, errs = says(t.Context(), "purge", "old/app:1", "app:~1", "--yes", "--output", "json")
-	var doc server.Purged
+	var doc pins.Purged
 	if err := json.Unmarshal([]byte(out), &doc); code != partlyDone || err != nil || doc.Schema != 1 || doc.DryRun || len(doc.Images) != 2 ||
 		doc.Images[0].Names != 1 || doc.Images[0].Objects != 1+len(one.Blobs) || doc.Images[1].Error == "" || !strings.Contains(errs, "1 of 2 images") {
 		t.Errorf("%d %s %v %s", code, out, err, errs)

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -54,7 +54,7 @@ func TestReportCommand(t *testing.T) {
 		get(user, "/blobs/"+layer.Digest.String())
 	}
 	each := uint64(img.Top.Size + layer.Size)
-	var doc server.Report
+	var doc reports.Report
 	for doc.Sum.Saved.Bytes < 3*each && t.Context().Err() == nil { // a request counts when it has ended
 		code, out, errs := says(t.Context(), "report", "--output", "json")
 		if err := json.Unmarshal([]byte(out), &doc); code != 0 || err != nil {

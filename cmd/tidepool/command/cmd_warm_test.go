@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/manage"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -55,13 +55,13 @@ func TestWarmCommand(t *testing.T) {
 	if code != partlyDone || out != "docker.io/"+repo+":1.0.0: unpinned\n" || !strings.Contains(errs, "1 of 2 images") {
 		t.Errorf("%d %q %s", code, out, errs)
 	}
-	if list := ask[server.Pins](t, "pin"); len(list.Pins) != 1 {
+	if list := ask[pins.Pins](t, "pin"); len(list.Pins) != 1 {
 		t.Errorf("%+v", list)
 	}
 	if code, out, errs = says(t.Context(), "pin", "app:1.0.0", "--referrers"); code != 0 || !strings.Contains(out, "1 unchanged") {
 		t.Errorf("%d %s %s", code, out, errs)
 	}
-	if list := ask[server.Pins](t, "pin"); len(list.Pins) != 2 {
+	if list := ask[pins.Pins](t, "pin"); len(list.Pins) != 2 {
 		t.Errorf("%+v", list)
 	}
 }

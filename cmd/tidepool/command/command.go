@@ -21,7 +21,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/security"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/transfer"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 )
 
 // The exit codes. A second signal ends the process at once with 128 and its number.
@@ -60,7 +59,7 @@ func execute(ctx context.Context, args []string, stderr io.Writer) int {
 // codeOf returns the exit code for an error.
 func codeOf(err error) int {
 	switch {
-	case errors.As(err, new(config.Faults)), errors.As(err, new(cli.UsageError)), errors.As(err, new(server.ConfigError)):
+	case errors.As(err, new(config.Faults)), errors.As(err, new(cli.UsageError)), errors.As(err, new(config.UnusableError)):
 		return misused
 	case errors.As(err, new(cli.PartialError)):
 		return partlyDone

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -26,7 +26,7 @@ func orders(t *testing.T) func() string {
 			t.Error(err)
 		}
 		images = append(o.Platforms, o.Images...)
-		_, _ = fmt.Fprintf(w, `{"schema":1,"state":%q,"images":%d}`+"\n", server.StateOver, len(images))
+		_, _ = fmt.Fprintf(w, `{"schema":1,"state":%q,"images":%d}`+"\n", pins.StateOver, len(images))
 	}))
 	t.Cleanup(s.Close)
 	t.Setenv("TIDEPOOL_SERVER", s.URL)

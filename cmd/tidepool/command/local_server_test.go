@@ -17,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -52,7 +53,7 @@ func startOtherRegistry(t *testing.T, address string) *otherRegistry {
 			o.credentials.Add(1)
 		}
 		w.Header().Set("X-Request-Id", "as Harbor sends it")
-		if !strings.HasPrefix(r.URL.Path, "/v2/") || r.URL.Path == server.AboutPath {
+		if !strings.HasPrefix(r.URL.Path, "/v2/") || r.URL.Path == about.AboutPath {
 			http.NotFound(w, r)
 			return
 		}

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -29,7 +29,7 @@ func TestStatusCommand(t *testing.T) {
 		}
 	}
 	code, out, errs = says(t.Context(), "status", "--output", "json", "--server", strings.TrimPrefix(url, "http://")+"/")
-	var s server.Status
+	var s health.Status
 	if err := json.Unmarshal([]byte(out), &s); code != 0 || err != nil || s.Schema != 1 || len(s.Upstreams) == 0 {
 		t.Errorf("%d %s, %v\n%s", code, errs, err, out)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/transfer"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -107,7 +108,7 @@ func startSite(t *testing.T, now func() time.Time, members int, disk, hub, file 
 	t.Cleanup(s.stop)
 	for _, m := range s.members {
 		s.await("all members", func() bool {
-			_, about := s.request(http.MethodGet, "http://"+m.Addr.String()+server.AboutPath, nil)
+			_, about := s.request(http.MethodGet, "http://"+m.Addr.String()+about.AboutPath, nil)
 			return bytes.Count(about, []byte(`","`)) >= members-1
 		})
 	}

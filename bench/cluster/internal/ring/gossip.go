@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
 
 // gossipCluster is a cluster in virtual time. Its members never become ready, so they build no ring, whose cost is measured separately.
 type gossipCluster struct {
 	net  *clustertest.Net
-	all  []*cluster.Members
+	all  []*membership.Members
 	sent atomic.Int64 // bytes since the last reset
 }
 
@@ -92,12 +92,12 @@ func heapOf(n int) uint64 {
 }
 
 func (c *gossipCluster) join(t *testing.T, i int) {
-	at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i / 250), byte(i%250 + 1)}), cluster.DefaultPort)
+	at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i / 250), byte(i%250 + 1)}), membership.DefaultPort)
 	transport, err := c.net.Listen(at)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := cluster.Join(t.Context(), cluster.Options{
+	m, err := membership.Join(t.Context(), membership.Options{
 		Name: fmt.Sprintf("tidepool-%d", i), Bind: at.String(), Join: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, PeerAddr: ":7947",
 		Zone: fmt.Sprint("zone-", i%3), Version: "v1.0.0", Secrets: [][]byte{[]byte("a secret of this measurement")}, Transport: transport,
 	})

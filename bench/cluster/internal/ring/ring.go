@@ -20,6 +20,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // Main runs the benchmark.
@@ -71,7 +72,7 @@ func reportRings(out io.Writer, sizes []int) {
 }
 
 // build returns the ring of all members, the time to build it, and its size in memory.
-func build(all []cluster.Member) (r *cluster.Ring, took time.Duration, size uint64) {
+func build(all []cluster.Member) (r *membership.Ring, took time.Duration, size uint64) {
 	result := testing.Benchmark(func(b *testing.B) {
 		for b.Loop() {
 			r = cluster.NewRing(all)
@@ -87,7 +88,7 @@ func build(all []cluster.Member) (r *cluster.Ring, took time.Duration, size uint
 	return r, time.Duration(result.NsPerOp()).Round(10 * time.Microsecond), after.HeapAlloc - min(before.HeapAlloc, after.HeapAlloc)
 }
 
-func lookUp(r *cluster.Ring, owners int) time.Duration {
+func lookUp(r *membership.Ring, owners int) time.Duration {
 	key := uint64(0)
 	return time.Duration(testing.Benchmark(func(b *testing.B) {
 		for b.Loop() {
@@ -98,7 +99,7 @@ func lookUp(r *cluster.Ring, owners int) time.Duration {
 }
 
 // evenness returns the largest and the smallest share of the ring, relative to the mean.
-func evenness(r *cluster.Ring, n int) (most, least float64) {
+func evenness(r *membership.Ring, n int) (most, least float64) {
 	var shares []float64
 	for _, s := range r.Shares() {
 		shares = append(shares, s*float64(n))
@@ -107,7 +108,7 @@ func evenness(r *cluster.Ring, n int) (most, least float64) {
 }
 
 // moved returns the fraction of keys that change their owner when the last member joins, relative to that member's share.
-func moved(r *cluster.Ring, all []cluster.Member, keys int) float64 {
+func moved(r *membership.Ring, all []cluster.Member, keys int) float64 {
 	grown, n, key := cluster.NewRing(all), 0, uint64(0)
 	for range keys {
 		key += 0x9E3779B97F4A7C15

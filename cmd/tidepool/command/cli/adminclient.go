@@ -23,6 +23,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 // AdminClient sends the commands' requests to the admin listener of a running tidepool.
@@ -201,7 +202,7 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 		Error  string
 	}
 	err := json.Unmarshal(body, &head)
-	isExplained := head.Schema == server.Schema && head.Error != ""
+	isExplained := head.Schema == feature.Schema && head.Error != ""
 	switch {
 	case status == http.StatusUnauthorized && isExplained && t.Token == "":
 		return nil, fmt.Errorf("%s%s: %s; this command takes a token with --token-file", t.URL, path, Reason([]byte(head.Error)))
@@ -211,9 +212,9 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 		return nil, t.notTidepoolError(path, "the response is "+StatusText(status))
 	case err != nil || head.Schema == 0:
 		return nil, t.notTidepoolError(path, "the response is not an admin API document")
-	case head.Schema != server.Schema:
+	case head.Schema != feature.Schema:
 		return nil, fmt.Errorf("%s%s uses schema %d, but this binary (%s) reads schema %d: use the same version as the server",
-			t.URL, path, head.Schema, Build().Version, server.Schema)
+			t.URL, path, head.Schema, Build().Version, feature.Schema)
 	}
 	if err := json.Unmarshal(body, doc); err != nil {
 		return nil, t.notTidepoolError(path, "the response is not an admin API document: "+Printable(err.Error()))
@@ -294,8 +295,8 @@ func (t *AdminClient) Stream(ctx context.Context, path string, order any, each f
 	lines.Buffer(nil, longestLine)
 	for lines.Scan() {
 		var head struct{ Schema int }
-		if err := json.Unmarshal(lines.Bytes(), &head); err != nil || head.Schema != server.Schema {
-			return t.notTidepoolError(path, fmt.Sprintf("a line of the response is not a document of schema %d", server.Schema))
+		if err := json.Unmarshal(lines.Bytes(), &head); err != nil || head.Schema != feature.Schema {
+			return t.notTidepoolError(path, fmt.Sprintf("a line of the response is not a document of schema %d", feature.Schema))
 		}
 		if err := each(lines.Bytes()); err != nil {
 			return t.notTidepoolError(path, "a line of the response is not an admin API document: "+Printable(err.Error()))

@@ -14,7 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/warm"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
 
 var (
@@ -70,7 +71,7 @@ func ExpandDigest(ctx context.Context, find AdminFinder, text string) (string, e
 // expandBareDigest returns the cached image with a digest. The text is also a valid repository name, so it keeps that meaning unless
 // exactly one image matches it and none is named like that.
 func expandBareDigest(ctx context.Context, find AdminFinder, text, prefix string) (string, error) {
-	var list server.Images
+	var list images.Images
 	t, err := find()
 	if err == nil {
 		_, err = t.Call(ctx, http.MethodGet, PathFor("/api/v1/images", false), nil, &list)
@@ -106,7 +107,7 @@ const maxHistories = 50
 // digestsOfRepository returns the digests that the tags of an image's repository have or had, and those that are recalled.
 func (t *AdminClient) digestsOfRepository(ctx context.Context, image string) (map[string]bool, error) {
 	known := map[string]bool{}
-	addHistory := func(tag string) (server.History, error) {
+	addHistory := func(tag string) (images.History, error) {
 		history, err := t.history(ctx, tag)
 		for _, place := range history.Places {
 			for _, was := range place.Was {
@@ -116,7 +117,7 @@ func (t *AdminClient) digestsOfRepository(ctx context.Context, image string) (ma
 		return history, err
 	}
 	own, err := addHistory(image) // also reports the repositories behind an alias
-	var recalled server.Recalls
+	var recalled recalls.Document
 	if err == nil {
 		_, err = t.Call(ctx, http.MethodGet, "/api/v1/recalls", nil, &recalled)
 	}
@@ -125,11 +126,11 @@ func (t *AdminClient) digestsOfRepository(ctx context.Context, image string) (ma
 		for _, r := range recalled.Images {
 			known[r.Digest] = known[r.Digest] || strings.HasPrefix(r.Image, repository+"@") || strings.HasPrefix(r.Image, repository+":")
 		}
-		var list server.Images
+		var list images.Images
 		if err == nil {
 			_, err = t.Call(ctx, http.MethodGet, PathFor("/api/v1/images?search="+url.QueryEscape(repository+":"), false), nil, &list)
 		}
-		for n, i := range slices.DeleteFunc(list.Images, func(i server.StoredImage) bool { return !strings.HasPrefix(i.Image, repository+":") }) {
+		for n, i := range slices.DeleteFunc(list.Images, func(i images.StoredImage) bool { return !strings.HasPrefix(i.Image, repository+":") }) {
 			known[i.Digest] = true
 			if n < maxHistories && err == nil {
 				_, err = addHistory(i.Image)
@@ -140,7 +141,7 @@ func (t *AdminClient) digestsOfRepository(ctx context.Context, image string) (ma
 	return known, err
 }
 
-func (t *AdminClient) history(ctx context.Context, tag string) (doc server.History, err error) {
+func (t *AdminClient) history(ctx context.Context, tag string) (doc images.History, err error) {
 	_, err = t.Call(ctx, http.MethodGet, PathFor("/api/v1/history?image="+url.QueryEscape(tag), false), nil, &doc)
 	return doc, err
 }
@@ -160,7 +161,7 @@ func DigestOfTag(cmd *cobra.Command, find AdminFinder, text string, orNewest boo
 	if err != nil {
 		return "", err
 	}
-	n := slices.IndexFunc(history.Places, func(p server.HistoryPlace) bool { return p.Answered && len(p.Was) > 0 })
+	n := slices.IndexFunc(history.Places, func(p images.HistoryPlace) bool { return p.Answered && len(p.Was) > 0 })
 	tried := history.Places // up to the one that resolved the tag: other clients may have been served by any of them
 	if n >= 0 {
 		tried = tried[:n+1]
@@ -172,7 +173,7 @@ func DigestOfTag(cmd *cobra.Command, find AdminFinder, text string, orNewest boo
 		return "", errors.New(Printable(text) + " has not been pulled through this server, so its digest is unknown: specify IMAGE@DIGEST")
 	}
 	was := history.Places[n].Was
-	if served := slices.IndexFunc(was, func(v server.HistoryVersion) bool { return v.Served }); served > 0 && !orNewest {
+	if served := slices.IndexFunc(was, func(v images.HistoryVersion) bool { return v.Served }); served > 0 && !orNewest {
 		return "", fmt.Errorf("%s is ambiguous, so specify a digest: clients get %s@%s, and its upstream has %[2]s@%[4]s", Printable(text),
 			Printable(item.Name), Printable(was[served].Digest), Printable(was[0].Digest))
 	}
@@ -181,7 +182,7 @@ func DigestOfTag(cmd *cobra.Command, find AdminFinder, text string, orNewest boo
 }
 
 // UnrecordedHistory returns why the server cannot know a tag's digests in one of these places, or nil.
-func UnrecordedHistory(places []server.HistoryPlace) error {
+func UnrecordedHistory(places []images.HistoryPlace) error {
 	for _, p := range places {
 		if p.Unknown != "" {
 			return errors.New(Printable(p.Unknown))

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -17,7 +17,7 @@ import (
 const pullsTime = 90 * time.Second
 
 // DigestsOf returns the digests that were recalled, and all that are refused with them.
-func DigestsOf(answer server.Recalled) (recalled, all []string) {
+func DigestsOf(answer recalls.Recalled) (recalled, all []string) {
 	for _, i := range answer.Images {
 		if i.Error == "" {
 			recalled = append(recalled, i.Digest)
@@ -31,7 +31,7 @@ func DigestsOf(answer server.Recalled) (recalled, all []string) {
 const pullsPath = "/api/v1/pulls"
 
 // AskPulls asks who has pulled images.
-func AskPulls(ctx context.Context, find AdminFinder, digests []string) (doc server.RecallPulls, err error) {
+func AskPulls(ctx context.Context, find AdminFinder, digests []string) (doc recalls.Pulls, err error) {
 	t, err := find()
 	if err != nil {
 		return doc, err
@@ -46,7 +46,7 @@ func AskPulls(ctx context.Context, find AdminFinder, digests []string) (doc serv
 }
 
 // ShowPulls shows who has pulled images.
-func ShowPulls(out io.Writer, doc server.RecallPulls) error {
+func ShowPulls(out io.Writer, doc recalls.Pulls) error {
 	fmt.Fprintln(out, "\nPulled by:")
 	for _, m := range doc.Members {
 		if err := showPullsOf(out, m); err != nil {
@@ -56,7 +56,7 @@ func ShowPulls(out io.Writer, doc server.RecallPulls) error {
 	return nil
 }
 
-func showPullsOf(out io.Writer, m server.MemberPulls) error {
+func showPullsOf(out io.Writer, m recalls.MemberPulls) error {
 	name := ""
 	if m.Member != "" {
 		name = Printable(m.Member) + ": "

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
 
@@ -146,12 +146,12 @@ func (a asker) registry(part, again string, m setup.Mirror) Finding {
 	if m.Registry == "" || strings.Contains(m.Registry, "*") {
 		return well(part)
 	}
-	res, err := a.e.get(a.ctx, m.URL+server.AboutPath+"?name="+url.QueryEscape(path.Join(m.Prefix, "any/image")), anyCertificate())
+	res, err := a.e.get(a.ctx, m.URL+about.AboutPath+"?name="+url.QueryEscape(path.Join(m.Prefix, "any/image")), anyCertificate())
 	if err != nil {
 		return well(part)
 	}
 	defer res.Body.Close()
-	var doc server.About
+	var doc about.About
 	_ = json.NewDecoder(io.LimitReader(res.Body, 1<<20)).Decode(&doc) // an older one says nothing
 	switch {
 	case doc.NameError != "":

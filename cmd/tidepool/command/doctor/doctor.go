@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
@@ -39,7 +38,7 @@ type Examination struct {
 	Now  func() time.Time                                                  // nil: the clock of this machine
 
 	adminURL, clientURL string                        // of a server that Config does not describe
-	status              func() (server.Status, error) // asks the running server once
+	status              func() (health.Status, error) // asks the running server once
 
 	endpointTimeout time.Duration // replaces patience for an upstream's first response in tests
 }
@@ -52,7 +51,7 @@ func (e Examination) Run(ctx context.Context) []Finding {
 	if e.Now == nil {
 		e.Now = time.Now
 	}
-	e.status = sync.OnceValues(func() (server.Status, error) { return e.readStatus(ctx) })
+	e.status = sync.OnceValues(func() (health.Status, error) { return e.readStatus(ctx) })
 	var reported []Finding
 	// The pull waits for the server's health checks, which would otherwise sometimes report its effects.
 	checked := make(chan struct{})
@@ -83,7 +82,7 @@ func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) 
 	}
 	e.adminURL = adminURL
 	e.clientURL = clientURL
-	e.status = sync.OnceValues(func() (server.Status, error) { return e.readStatus(ctx) })
+	e.status = sync.OnceValues(func() (health.Status, error) { return e.readStatus(ctx) })
 	reported := e.problems(ctx)
 	if clientURL == "" {
 		return reported

@@ -30,6 +30,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/doctor"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/deploy"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -142,7 +143,7 @@ func called(cfg config.Config) bool {
 		return false
 	}
 	defer res.Body.Close()
-	var s server.Status
+	var s health.Status
 	err = json.NewDecoder(res.Body).Decode(&s)
 	return err == nil && s.Cluster != nil && (len(s.Cluster.Members) > 1 || s.Cluster.Trouble != "")
 }

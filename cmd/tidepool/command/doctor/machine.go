@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/logins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
@@ -23,7 +24,7 @@ const leastFree = 1 << 30
 // machine looks at this machine's disk and files.
 func (e Examination) machine(context.Context) []Finding {
 	found := []Finding{e.disk()}
-	if err := server.CheckLogins(e.Config); err != nil {
+	if err := guard.CheckLogins(e.Config); err != nil {
 		found = append(found, problem("users and tokens", "correct the file; a running server reloads it automatically", "%v", err))
 	}
 	if files, ok := e.Config.Files(); ok {

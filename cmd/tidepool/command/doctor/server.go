@@ -11,12 +11,13 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // address returns the URL of the clients' listener.
 func (e Examination) address() string {
-	return cmp.Or(e.clientURL, server.SchemeOf(e.Config)+"://"+server.Reachable(string(e.Config.Listen)))
+	return cmp.Or(e.clientURL, feature.Scheme(e.Config)+"://"+server.Reachable(string(e.Config.Listen)))
 }
 
 // anyCertificate is for the server on this machine, whose certificate is for other names.
@@ -67,7 +68,7 @@ func (e Examination) server(ctx context.Context) (found, reported []Finding) {
 }
 
 // readStatus asks the running server for its status, which is empty if there is no admin listener.
-func (e Examination) readStatus(ctx context.Context) (s server.Status, err error) {
+func (e Examination) readStatus(ctx context.Context) (s health.Status, err error) {
 	if e.Config.Admin == config.Off && e.adminURL == "" {
 		return s, nil
 	}

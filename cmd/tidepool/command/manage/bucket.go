@@ -8,7 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/buckets"
 )
 
 func bucketCmd() *cobra.Command {
@@ -39,8 +40,8 @@ from the directory too. To minimize downtime, copy once while clients are still 
 		if err != nil {
 			return err
 		}
-		all := []server.CopiedRepository{}
-		err = server.CopyBucket(cmd.Context(), cfg.Config, *to, zap.NewNop(), func(r server.CopiedRepository) {
+		all := []buckets.CopiedRepository{}
+		err = buckets.Copy(cmd.Context(), cfg.Config, *to, zap.NewNop(), func(r buckets.CopiedRepository) {
 			all = append(all, r)
 			if !*asJSON {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", r.Name, cli.Count(r.Images, "image"))
@@ -48,9 +49,9 @@ from the directory too. To minimize downtime, copy once while clients are still 
 		})
 		if *asJSON {
 			err = errors.Join(err, cli.PrintJSON(cmd.OutOrStdout(), struct {
-				Schema       int                       `json:"schema"`
-				Repositories []server.CopiedRepository `json:"repositories"`
-			}{server.Schema, all}))
+				Schema       int                        `json:"schema"`
+				Repositories []buckets.CopiedRepository `json:"repositories"`
+			}{feature.Schema, all}))
 		}
 		return err
 	}

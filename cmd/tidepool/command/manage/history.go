@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
 func historyCmd() *cobra.Command {
@@ -30,7 +30,7 @@ The exit code is 1 if the tag is unknown.`,
 	find, asJSON, here := cli.AdminFlags(cmd), cli.OutputFlags(cmd), cli.HereFlag(cmd, cli.OnlyHere)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path := cli.PathFor("/api/v1/history?image="+url.QueryEscape(args[0]), *here)
-		doc, err := cli.Shown(cmd, find, path, nil, *asJSON, func(out io.Writer, doc server.History) error {
+		doc, err := cli.Shown(cmd, find, path, nil, *asJSON, func(out io.Writer, doc images.History) error {
 			return errors.Join(showHistory(out, doc), cli.ReportSilent(cmd.ErrOrStderr(), doc.Silent))
 		})
 		return cmp.Or(err, known(doc))
@@ -41,14 +41,14 @@ The exit code is 1 if the tag is unknown.`,
 var errNoHistory = errors.New("it has never been requested here")
 
 // known returns an error if nothing is known of an image.
-func known(d server.History) error {
-	if slices.ContainsFunc(d.Places, func(p server.HistoryPlace) bool { return len(p.Was) > 0 }) {
+func known(d images.History) error {
+	if slices.ContainsFunc(d.Places, func(p images.HistoryPlace) bool { return len(p.Was) > 0 }) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", cli.Printable(cmp.Or(d.Asked, "the image")), cmp.Or(cli.UnrecordedHistory(d.Places), errNoHistory))
 }
 
-func showHistory(out io.Writer, doc server.History) error {
+func showHistory(out io.Writer, doc images.History) error {
 	table := cli.NewTable(out, "IMAGE", "FIRST SEEN", "DIGEST", "STORED")
 	_, isTerminal := cli.TerminalOf(out)
 	for _, p := range doc.Places {

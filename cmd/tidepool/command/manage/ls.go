@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
-var imageOrders = map[string]func(a, b server.StoredImage) int{
-	"name":      func(a, b server.StoredImage) int { return cmp.Compare(a.Image, b.Image) },
-	"size":      func(a, b server.StoredImage) int { return cmp.Compare(b.Size, a.Size) },
-	"last-pull": func(a, b server.StoredImage) int { return b.Pulled.Compare(a.Pulled) },
+var imageOrders = map[string]func(a, b images.StoredImage) int{
+	"name":      func(a, b images.StoredImage) int { return cmp.Compare(a.Image, b.Image) },
+	"size":      func(a, b images.StoredImage) int { return cmp.Compare(b.Size, a.Size) },
+	"last-pull": func(a, b images.StoredImage) int { return b.Pulled.Compare(a.Pulled) },
 }
 
 func lsCmd() *cobra.Command {
@@ -52,7 +52,7 @@ images of a Helm chart or an operator, install it once through tidepool and pass
 		}
 		path := cli.PathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here)
 		isVerbatim := *asJSON && *by == "name" // the server's own order
-		return cli.Show(cmd, find, path, nil, isVerbatim, func(out io.Writer, list server.Images) error {
+		return cli.Show(cmd, find, path, nil, isVerbatim, func(out io.Writer, list images.Images) error {
 			slices.SortStableFunc(list.Images, order)
 			if *asJSON {
 				return cli.PrintJSON(out, list)
@@ -63,7 +63,7 @@ images of a Helm chart or an operator, install it once through tidepool and pass
 	return cmd
 }
 
-func showImages(out, notes io.Writer, list server.Images) error {
+func showImages(out, notes io.Writer, list images.Images) error {
 	if len(list.Images) == 0 {
 		fmt.Fprintln(out, "no images found")
 		fmt.Fprintln(notes, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
 func TestShowImages(t *testing.T) {
 	t.Parallel()
 	digest := "sha256:" + strings.Repeat("a", 64)
 	var out strings.Builder
-	err := showImages(&out, &out, server.Images{More: true, Silent: []string{"m2", "m3"}, Images: []server.StoredImage{
+	err := showImages(&out, &out, images.Images{More: true, Silent: []string{"m2", "m3"}, Images: []images.StoredImage{
 		{Image: "docker.io/library/nginx:1.29", Digest: digest, Whole: true, Size: 5_000_000, Pinned: true, Pulled: time.Date(2026, 3, 1, 12, 50, 0, 0, time.UTC)},
 		{Image: "ghcr.io/org/app:\x1b[2J", Digest: digest, Platforms: []string{"linux/amd64", "linux/arm64"}, Pinned: true, Pushed: true},
 		{Image: "ghcr.io/org/part:1", Digest: digest},
@@ -37,7 +37,7 @@ func TestShowImages(t *testing.T) {
 
 func TestEmptyListPointsToImagesWithoutTags(t *testing.T) {
 	var out, notes strings.Builder
-	err := showImages(&out, &notes, server.Images{})
+	err := showImages(&out, &notes, images.Images{})
 	if err != nil || out.String() != "no images found\n" || !strings.Contains(notes.String(), "tidepool pin lists them") {
 		t.Errorf("got %q and %q (%v), want a pointer to tidepool pin apart from the output", &out, &notes, err)
 	}

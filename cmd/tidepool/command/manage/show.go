@@ -18,7 +18,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/inspect"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
 
@@ -57,7 +58,7 @@ access to the admin API.`,
 			return err
 		}
 		defer func() { _ = src.Close() }()
-		var pulls server.RecallPulls
+		var pulls recalls.Pulls
 		var unknown error
 		if !*sbom { // before the requests of this command are in the log too
 			pulls, unknown = pullsOf(cmd.Context(), registry.Admin, refs[0])
@@ -75,7 +76,7 @@ access to the admin API.`,
 			return err
 		}
 		if *asJSON {
-			doc := ShownImage{Schema: server.Schema, Image: image, Pulls: pulls.Members}
+			doc := ShownImage{Schema: feature.Schema, Image: image, Pulls: pulls.Members}
 			if unknown != nil && !errors.Is(unknown, errNoHistory) {
 				doc.Unknown = unknown.Error()
 			}
@@ -117,12 +118,12 @@ func readImage(ctx context.Context, src content.Source, ref content.Ref, maySpen
 type ShownImage struct {
 	Schema int `json:"schema"`
 	inspect.Image
-	Pulls   []server.MemberPulls `json:"pulls,omitempty"`
-	Unknown string               `json:"pulls_unknown,omitempty"` // why it is not known who has pulled it
+	Pulls   []recalls.MemberPulls `json:"pulls,omitempty"`
+	Unknown string                `json:"pulls_unknown,omitempty"` // why it is not known who has pulled it
 }
 
 // pullsOf asks the admin listener who has pulled an image.
-func pullsOf(ctx context.Context, find cli.AdminFinder, image content.Ref) (doc server.RecallPulls, err error) {
+func pullsOf(ctx context.Context, find cli.AdminFinder, image content.Ref) (doc recalls.Pulls, err error) {
 	t, err := find()
 	if err != nil {
 		return doc, err
@@ -130,7 +131,7 @@ func pullsOf(ctx context.Context, find cli.AdminFinder, image content.Ref) (doc 
 	if !image.Digest.IsZero() {
 		return cli.AskPulls(ctx, find, []string{image.Digest.String()})
 	}
-	var past server.History
+	var past images.History
 	if _, err := t.Call(ctx, http.MethodGet, "/api/v1/history?image="+url.QueryEscape(image.String()), nil, &past); err != nil {
 		return doc, err
 	}
@@ -147,8 +148,8 @@ func pullsOf(ctx context.Context, find cli.AdminFinder, image content.Ref) (doc 
 }
 
 // orRecentPulls returns the clients that the web UI shows, if no member has an audit log to read.
-func orRecentPulls(ctx context.Context, find cli.AdminFinder, image content.Ref, logged server.RecallPulls) server.RecallPulls {
-	hasLog := func(m server.MemberPulls) bool { return m.Unknown == "" }
+func orRecentPulls(ctx context.Context, find cli.AdminFinder, image content.Ref, logged recalls.Pulls) recalls.Pulls {
+	hasLog := func(m recalls.MemberPulls) bool { return m.Unknown == "" }
 	t, err := find()
 	if err != nil || len(logged.Members) == 0 || slices.ContainsFunc(logged.Members, hasLog) {
 		return logged
@@ -164,13 +165,13 @@ func orRecentPulls(ctx context.Context, find cli.AdminFinder, image content.Ref,
 	if _, err := t.Call(ctx, http.MethodGet, "/api/v1/image?image="+url.QueryEscape(image.String()), nil, &doc); err != nil || len(doc.Pullers) == 0 {
 		return logged
 	}
-	recent := server.MemberPulls{Missing: []string{"earlier pulls, because " + logged.Members[0].Unknown}}
+	recent := recalls.MemberPulls{Missing: []string{"earlier pulls, because " + logged.Members[0].Unknown}}
 	for _, p := range doc.Pullers { // the latest first
 		recent.Since = p.Last
 		recent.Pulls = append(recent.Pulls, recalls.Pull{Image: image.Registry + "/" + image.Repo, Digest: doc.Digest, Client: p.Client, User: p.User,
 			Requests: p.Requests, Last: p.Last})
 	}
-	logged.Members = []server.MemberPulls{recent}
+	logged.Members = []recalls.MemberPulls{recent}
 	return logged
 }
 

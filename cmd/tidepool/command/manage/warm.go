@@ -15,7 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -125,21 +124,21 @@ func whenApart(cmd *cobra.Command, args []string) error {
 
 // Warmed is what warm prints as JSON.
 type Warmed struct {
-	server.WarmSummary
-	Results []server.WarmEvent `json:"results"` // how each image ended
-	Costs   []pins.WarmCost    `json:"costs,omitempty"`
+	pins.WarmSummary
+	Results []pins.WarmEvent `json:"results"` // how each image ended
+	Costs   []pins.WarmCost  `json:"costs,omitempty"`
 }
 
 // warmBy sends an order and shows its progress.
 func warmBy(cmd *cobra.Command, t *cli.AdminClient, o admin.WarmOrder, asJSON bool) error {
-	all := Warmed{Results: []server.WarmEvent{}}
+	all := Warmed{Results: []pins.WarmEvent{}}
 	show := progress{cli.NewBars(cmd.ErrOrStderr()), map[string]*mpb.Bar{}}
 	err := t.Stream(cmd.Context(), "/api/v1/warm?cost=true", o, func(line []byte) error {
-		var e server.WarmEvent
+		var e pins.WarmEvent
 		if err := json.Unmarshal(line, &e); err != nil {
 			return err
 		}
-		if e.State == server.StateOver {
+		if e.State == pins.StateOver {
 			return json.Unmarshal(line, &all.WarmSummary)
 		}
 		if e.State == pins.StateCost {
@@ -153,14 +152,14 @@ func warmBy(cmd *cobra.Command, t *cli.AdminClient, o admin.WarmOrder, asJSON bo
 		}
 		if show.event(e) {
 			if e.State == "failed" { // a fetched image can still fail, by being evicted before the order ends
-				all.Results = slices.DeleteFunc(all.Results, func(r server.WarmEvent) bool { return r.Image == e.Image && r.State != e.State })
+				all.Results = slices.DeleteFunc(all.Results, func(r pins.WarmEvent) bool { return r.Image == e.Image && r.State != e.State })
 			}
 			all.Results = append(all.Results, e)
 		}
 		return nil
 	})
 	show.end()
-	if err == nil && all.State != server.StateOver {
+	if err == nil && all.State != pins.StateOver {
 		err = fmt.Errorf("%s stopped before it had finished: run the command again to resume", t.URL)
 	}
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/vbauerster/mpb/v8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 )
 
 // progress shows the progress of images: a bar for each running one, a line for each finished one.
@@ -17,7 +17,7 @@ type progress struct {
 }
 
 // event shows an event, and reports whether it was the image's last.
-func (p progress) event(e server.WarmEvent) (last bool) {
+func (p progress) event(e pins.WarmEvent) (last bool) {
 	bar := p.running[e.Image]
 	switch {
 	case e.State == "started":
@@ -46,7 +46,7 @@ func (p progress) end() {
 }
 
 // line returns the result of an image.
-func line(e server.WarmEvent) string {
+func line(e pins.WarmEvent) string {
 	text := cli.Printable(e.Image) + ": "
 	switch e.State {
 	case "failed":

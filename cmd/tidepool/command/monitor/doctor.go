@@ -16,7 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/doctor"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 )
 
 func doctorCmd() *cobra.Command {
@@ -141,7 +141,7 @@ func localAdmin(cmd *cobra.Command, cfg config.Config, loadErr error) (t *cli.Ad
 // explainRequest asks the running server why a request failed.
 func explainRequest(cmd *cobra.Command, find cli.AdminFinder, id string, asJSON bool) error {
 	path := "/api/v1/failures?here=false&request=" + url.QueryEscape(id)
-	return cli.Show(cmd, find, path, nil, asJSON, func(out io.Writer, doc server.Failures) error {
+	return cli.Show(cmd, find, path, nil, asJSON, func(out io.Writer, doc reports.Failures) error {
 		if len(doc.Failures) == 0 {
 			return fmt.Errorf("request %s is not among the last thousand failures since startup: search the server's log for it", cli.Printable(id))
 		}

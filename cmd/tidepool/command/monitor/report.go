@@ -14,7 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
@@ -51,11 +51,11 @@ did not try again.`,
 			return cli.Misuse(errors.New("--price and --rows must not be negative"))
 		}
 		if *missing {
-			return cli.Show(cmd, find, "/api/v1/clients", nil, *asJSON, func(out io.Writer, doc server.MissingClients) error {
+			return cli.Show(cmd, find, "/api/v1/clients", nil, *asJSON, func(out io.Writer, doc reports.MissingClients) error {
 				return errors.Join(showMissing(out, doc), cli.ReportSilent(cmd.ErrOrStderr(), doc.Silent))
 			})
 		}
-		return cli.Show(cmd, find, cli.PathFor("/api/v1/report?days="+strconv.Itoa(days), *here), nil, *asJSON, func(out io.Writer, r server.Report) error {
+		return cli.Show(cmd, find, cli.PathFor("/api/v1/report?days="+strconv.Itoa(days), *here), nil, *asJSON, func(out io.Writer, r reports.Report) error {
 			if !cmd.Flags().Changed("price") {
 				*price = r.Price
 			}
@@ -75,7 +75,7 @@ func wholeDays(text string) (int, error) {
 	return int(math.Ceil(time.Duration(d).Hours() / 24)), err
 }
 
-func showReport(out io.Writer, r server.Report, price float64, most int) error {
+func showReport(out io.Writer, r reports.Report, price float64, most int) error {
 	sum := r.Sum
 	fmt.Fprintf(out, "In the last %s, the cache saved %s and %s at upstreams", cli.Count(r.Days, "day"), cli.Count(int(sum.Saved.Pulls), "pull"),
 		humanize.IBytes(sum.Saved.Bytes))
@@ -137,7 +137,7 @@ func showReport(out io.Writer, r server.Report, price float64, most int) error {
 	return table.Flush()
 }
 
-func showMissing(out io.Writer, doc server.MissingClients) error {
+func showMissing(out io.Writer, doc reports.MissingClients) error {
 	fmt.Fprintf(out, "%d of %s no longer use the cache.\n", len(doc.Missing), cli.Count(doc.Known, "client"))
 	if doc.Hidden > 0 {
 		fmt.Fprintf(out, "%s came through a proxy that does not identify its clients: see access.trusted_proxies.\n",

@@ -16,7 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -47,7 +47,7 @@ that has crashed from the status, the web UI and other reports, which would othe
 		}
 		if len(args) > 0 {
 			key := "image"
-			if server.IsDigest(args[0]) {
+			if members.IsDigest(args[0]) {
 				key = "digest"
 				if _, err := content.ParseDigest(args[0]); err != nil {
 					return cli.Misuse(fmt.Errorf("%q is %w", args[0], err))
@@ -60,7 +60,7 @@ that has crashed from the status, the web UI and other reports, which would othe
 	return cmd
 }
 
-func showRing(out io.Writer, doc server.Ring) error {
+func showRing(out io.Writer, doc members.Ring) error {
 	p := newPage(out)
 	p.membersOf(doc.Self, doc.Members)
 	p.lost(doc.Lost, time.Now())
@@ -80,7 +80,7 @@ func showRing(out io.Writer, doc server.Ring) error {
 }
 
 // members shows the members, and what is wrong with any of them.
-func (p page) members(c *server.ClusterStatus, now time.Time) {
+func (p page) members(c *members.ClusterStatus, now time.Time) {
 	if c == nil {
 		return
 	}
@@ -92,7 +92,7 @@ func (p page) members(c *server.ClusterStatus, now time.Time) {
 }
 
 // cluster shows the traffic between members.
-func (p page) cluster(c *server.ClusterStatus) {
+func (p page) cluster(c *members.ClusterStatus) {
 	if c == nil {
 		return
 	}
@@ -116,7 +116,7 @@ func (p page) relative(at, now time.Time) string {
 }
 
 // clocks writes which members' clocks differ from that of the member that reports.
-func (p page) clocks(c *server.ClusterStatus) {
+func (p page) clocks(c *members.ClusterStatus) {
 	for _, m := range c.Members {
 		ahead := time.Duration(m.ClockAhead) * time.Second
 		direction := "ahead of"
@@ -131,7 +131,7 @@ func (p page) clocks(c *server.ClusterStatus) {
 }
 
 // pushes writes who is missing, what waits for them and what to do, and the tags that were pushed on two sides.
-func (p page) pushes(s *server.PushStatus, now time.Time) {
+func (p page) pushes(s *members.PushStatus, now time.Time) {
 	if s == nil {
 		return
 	}
@@ -169,7 +169,7 @@ func (p page) pushes(s *server.PushStatus, now time.Time) {
 const mostRollouts = 10
 
 // rollouts writes which blobs members are receiving, and how many have them.
-func (p page) rollouts(all []server.RolloutStatus) {
+func (p page) rollouts(all []members.RolloutStatus) {
 	if len(all) == 0 {
 		return
 	}
@@ -185,9 +185,9 @@ func (p page) rollouts(all []server.RolloutStatus) {
 // mostLost is how many lost members are shown, the last ones first.
 const mostLost = 10
 
-func (p page) lost(all []server.LostStatus, now time.Time) {
+func (p page) lost(all []members.LostStatus, now time.Time) {
 	all = slices.Clone(all)
-	content.SortBy(all, func(a, b server.LostStatus) int { return b.Since.Compare(a.Since) })
+	content.SortBy(all, func(a, b members.LostStatus) int { return b.Since.Compare(a.Since) })
 	for _, m := range all[:min(len(all), mostLost)] {
 		p.row(bad, m.Name, "", "", "", "", "", "", "", "", "lost "+p.relative(m.Since, now))
 	}
@@ -196,7 +196,7 @@ func (p page) lost(all []server.LostStatus, now time.Time) {
 	}
 }
 
-func (p page) membersOf(self string, members []server.MemberStatus) {
+func (p page) membersOf(self string, members []members.MemberStatus) {
 	p.row(plainly, "MEMBER", "ADDRESS", "SHARE", "WEIGHT", "BUSY", "DISK USED", "DISK BUDGET", "ZONE", "VERSION", "STATE")
 	for _, m := range members {
 		name, mood := m.Name, good

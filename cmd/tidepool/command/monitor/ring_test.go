@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
 )
 
 func TestRingCommand(t *testing.T) {
-	doc := server.Ring{Self: "m1", Members: []server.MemberStatus{{Name: "m1"}, {Name: "m2"}}, Owners: []string{"m2", "m1"}}
+	doc := members.Ring{Self: "m1", Members: []members.MemberStatus{{Name: "m1"}, {Name: "m2"}}, Owners: []string{"m2", "m1"}}
 	for head, of := range map[string]*string{"BLOB": &doc.Digest, "TAGS, MANIFESTS AND LISTS OF": &doc.Repo} {
 		*of = "what was asked for"
 		var page bytes.Buffer

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
 
@@ -72,7 +72,7 @@ func (v view) once(ctx context.Context) error {
 }
 
 // screen writes a status as text to out, in the form for v.out. It includes what is wrong with clients of this machine.
-func (v view) screen(ctx context.Context, out io.Writer, s server.Status) error {
+func (v view) screen(ctx context.Context, out io.Writer, s health.Status) error {
 	if s.Problems == nil {
 		return errors.New("the server is too old to list its problems: upgrade it, or use its own binary")
 	}
@@ -86,7 +86,7 @@ func (v view) screen(ctx context.Context, out io.Writer, s server.Status) error 
 	return clientsHere(out, setup.Installed("/"), v.colour)
 }
 
-func (v view) read(ctx context.Context) (s server.Status, raw json.RawMessage, err error) {
+func (v view) read(ctx context.Context) (s health.Status, raw json.RawMessage, err error) {
 	raw, err = v.there.Call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
 	return s, raw, err
 }
@@ -127,7 +127,7 @@ func (v view) missing(err error) {
 	_, _ = io.WriteString(v.trouble, text) // what cannot be said is no reason to end
 }
 
-func (v view) show(ctx context.Context, s server.Status, raw json.RawMessage) error {
+func (v view) show(ctx context.Context, s health.Status, raw json.RawMessage) error {
 	var b bytes.Buffer
 	if v.json {
 		if err := json.Compact(&b, raw); err != nil {

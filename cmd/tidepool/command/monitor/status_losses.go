@@ -3,11 +3,11 @@ package monitor
 import (
 	"strings"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // losses writes the images that are lost, and the decisions that may be.
-func (p page) losses(s server.Status) {
+func (p page) losses(s health.Status) {
 	if len(s.Lost) > 0 {
 		p.head("LOST IMAGE", "WHAT TO DO", "REASON")
 	}

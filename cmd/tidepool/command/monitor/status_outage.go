@@ -5,25 +5,25 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // maxRisksShown keeps the screen short. The JSON has more.
 const maxRisksShown = 10
 
 // outage shows how many images in use would survive an outage of their registries, and why the others would not.
-func (p page) outage(s server.Status) {
+func (p page) outage(s health.Status) {
 	if s.Outage != nil {
 		p.head(outageSummary(s))
 		p.atRisk(s)
 	}
 }
 
-func survivors(s server.Status) string {
+func survivors(s health.Status) string {
 	return fmt.Sprintf("%d of %s in use would survive an outage", s.Outage.Safe, cli.Count(s.Outage.InUse, "image"))
 }
 
-func outageSummary(s server.Status) string {
+func outageSummary(s health.Status) string {
 	o := s.Outage
 	summary := survivors(s)
 	if o.Important > 0 && o.Important < o.InUse {
@@ -42,7 +42,7 @@ func outageSummary(s server.Status) string {
 	return summary
 }
 
-func (p page) atRisk(s server.Status) {
+func (p page) atRisk(s health.Status) {
 	o := s.Outage
 	if o == nil {
 		return

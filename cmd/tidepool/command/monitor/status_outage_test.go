@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 func TestStatusSaysWhatWouldSurviveAnOutage(t *testing.T) {
-	var s server.Status
+	var s health.Status
 	if err := json.Unmarshal([]byte(`{"outage": {"in_use": 193, "safe": 187, "at_risk": [
 		{"image": "docker.io/acme/model:3", "reason": "no room", "advice": "raise disk"}]}}`), &s); err != nil {
 		t.Fatal(err)

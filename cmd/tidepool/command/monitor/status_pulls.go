@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -13,7 +14,7 @@ import (
 const maxPullRows = 10
 
 // denials shows the upstreams whose pulls are being denied.
-func (p page) denials(s server.Status) {
+func (p page) denials(s health.Status) {
 	isFirst := true
 	for _, u := range s.Upstreams {
 		if u.Denial == nil {
@@ -29,7 +30,7 @@ func (p page) denials(s server.Status) {
 }
 
 // spenders shows whether pulls are being denied, and who has spent the current window of the pull rate limits.
-func (p page) spenders(s server.Status) {
+func (p page) spenders(s health.Status) {
 	p.denials(s)
 	if s.Pulls == nil || len(s.Pulls.Spenders) == 0 {
 		return
@@ -49,7 +50,7 @@ func (p page) spenders(s server.Status) {
 	if more := len(all) - maxPullRows; more > 0 {
 		p.row(plainly, fmt.Sprintf("and %d more: see --json", more))
 	}
-	if slices.ContainsFunc(s.Upstreams, func(u server.UpstreamStatus) bool { return u.Denial != nil }) {
+	if slices.ContainsFunc(s.Upstreams, func(u upstreams.UpstreamStatus) bool { return u.Denial != nil }) {
 		return // the largest spender is probably the one being denied, so a cap is the wrong advice
 	}
 	if i := slices.IndexFunc(all, func(x upstream.Spender) bool { return isWorthLimiting(x, all) }); i >= 0 {
@@ -65,7 +66,7 @@ func isWorthLimiting(x upstream.Spender, all []upstream.Spender) bool {
 }
 
 // heldBack shows the tags whose stored images clients get in order to save pulls.
-func (p page) heldBack(s server.Status) {
+func (p page) heldBack(s health.Status) {
 	if s.Pulls == nil || len(s.Pulls.HeldBack) == 0 {
 		return
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/shares"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -16,7 +16,7 @@ func TestStatusShowsSpenders(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	var out strings.Builder
-	err := screen(&out, server.Status{Now: now, Pulls: &shares.Pulls{
+	err := screen(&out, health.Status{Now: now, Pulls: &shares.Pulls{
 		Spenders: []upstream.Spender{
 			{Registry: "docker.io", Client: "tidepool", Agent: "warm", Pulls: 40},
 			{Registry: "docker.io", Client: "network:10.4.0.3", Agent: "skopeo/1.20\x1b[2J", Pulls: 30, Stopped: "why", Until: now.Add(time.Hour)},
@@ -35,8 +35,8 @@ func TestStatusShowsSpenders(t *testing.T) {
 func TestStatusShowsDeniedPulls(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	err := screen(&out, server.Status{
-		Upstreams: []server.UpstreamStatus{{Name: "docker.io", Denial: &upstreams.Denial{Reason: "none are left", Remedy: "log in"}}},
+	err := screen(&out, health.Status{
+		Upstreams: []upstreams.UpstreamStatus{{Name: "docker.io", Denial: &upstreams.Denial{Reason: "none are left", Remedy: "log in"}}},
 		Pulls:     &shares.Pulls{Spenders: []upstream.Spender{{Registry: "docker.io", Client: "network:10.1.0.1", Pulls: 100}}},
 	}, false)
 	for _, want := range []string{"PULLS ARE BEING DENIED", "none are left", "remedy: log in"} {
@@ -49,7 +49,7 @@ func TestStatusShowsDeniedPulls(t *testing.T) {
 func TestStatusDoesNotTellASoleClientToLimitItself(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	err := screen(&out, server.Status{Pulls: &shares.Pulls{Spenders: []upstream.Spender{
+	err := screen(&out, health.Status{Pulls: &shares.Pulls{Spenders: []upstream.Spender{
 		{Registry: "docker.io", Client: "network:10.1.0.1", Agent: "docker/28", Pulls: 10},
 		{Registry: "docker.io", Client: "network:10.1.0.1", Agent: "skopeo/1.20", Pulls: 1},
 		{Registry: "quay.io", Client: "network:10.1.0.2", Pulls: 1},

@@ -12,14 +12,19 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/logins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
 // screen writes a status as text for a pipe or a file. Scripts may read it, so its order and formats do not change.
-func screen(out io.Writer, s server.Status, colour bool) error {
+func screen(out io.Writer, s health.Status, colour bool) error {
 	s.Complete()
 	p := newPage(out)
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s in progress", s.Version, lasting(s.Now.Sub(s.Started)), cli.Count(s.Downloads, "download")))
@@ -33,7 +38,7 @@ func screen(out io.Writer, s server.Status, colour bool) error {
 }
 
 // tables writes what a terminal and a pipe have in common.
-func (p page) tables(s server.Status, outage func(server.Status)) {
+func (p page) tables(s health.Status, outage func(health.Status)) {
 	p.tiers(s)
 	p.upstreams(s)
 	p.limits(s)
@@ -50,7 +55,7 @@ func (p page) tables(s server.Status, outage func(server.Status)) {
 	p.cluster(s.Cluster)
 }
 
-func (p page) scope(c *server.ClusterStatus) {
+func (p page) scope(c *members.ClusterStatus) {
 	if c != nil {
 		p.row(plainly, "Responses, savings, storage and upstreams are those of member "+c.Self+"; tidepool report covers the whole cluster.")
 	}
@@ -85,11 +90,11 @@ type tierHits struct {
 	n    uint64
 }
 
-func hitsByTier(h server.Hits) []tierHits {
+func hitsByTier(h health.Hits) []tierHits {
 	return []tierHits{{"memory", h.Memory}, {"disk", h.Disk}, {"a download in progress", h.Flight}, {anotherMember, h.Peer}, {"upstream", h.Upstream}}
 }
 
-func (p page) hits(h server.Hits, members bool) {
+func (p page) hits(h health.Hits, members bool) {
 	p.head("RESPONSES FROM", "COUNT", "SHARE")
 	for _, tier := range hitsByTier(h) {
 		if tier.name != anotherMember || members {
@@ -103,11 +108,11 @@ type savings struct {
 	sum  metrics.Sum
 }
 
-func savingsByPeriod(s server.SavedStatus) []savings {
+func savingsByPeriod(s reports.SavedStatus) []savings {
 	return []savings{{"since startup", s.Start}, {"last 30 days", s.Last}, {"since " + s.Since.UTC().Format(time.DateOnly), s.Ever}}
 }
 
-func (p page) saved(s server.SavedStatus) {
+func (p page) saved(s reports.SavedStatus) {
 	p.head("SAVED", "PULLS", "BYTES")
 	for _, period := range savingsByPeriod(s) {
 		p.row(plainly, period.name, comma(period.sum.Pulls), humanize.IBytes(period.sum.Bytes))
@@ -115,7 +120,7 @@ func (p page) saved(s server.SavedStatus) {
 }
 
 // waiting shows the tags that do not give what their registries name.
-func (p page) waiting(all []server.WaitingImage) {
+func (p page) waiting(all []newimages.WaitingImage) {
 	if len(all) > 0 {
 		p.head("QUARANTINED IMAGE", "RELEASE TIME", "CLIENTS GET")
 	}
@@ -138,7 +143,7 @@ func (p page) waiting(all []server.WaitingImage) {
 }
 
 // rejected shows the images that a scanner has rejected but that nothing blocks.
-func (p page) rejected(s server.Status) {
+func (p page) rejected(s health.Status) {
 	if len(s.Rejected) > 0 {
 		p.head("REJECTED BUT STILL SERVED")
 	}
@@ -163,9 +168,9 @@ func (p page) deltas(n *metrics.Deltas) {
 	}
 }
 
-func (p page) tiers(s server.Status) {
+func (p page) tiers(s health.Status) {
 	p.head("STORAGE", "USED", "BUDGET", "SHARE", "STATE")
-	tier := func(name string, t server.TierStatus) {
+	tier := func(name string, t health.TierStatus) {
 		m, state := good, "ok"
 		switch {
 		case t.Error != "":
@@ -193,7 +198,7 @@ func (p page) tiers(s server.Status) {
 	}
 }
 
-func (p page) bucket(b server.BucketStatus) {
+func (p page) bucket(b buckets.BucketStatus) {
 	p.head("BUCKET", "STATE")
 	switch {
 	case b.Error != "":
@@ -220,7 +225,7 @@ func (p page) bucket(b server.BucketStatus) {
 	}
 }
 
-func (p page) bucketState(b server.BucketStatus) {
+func (p page) bucketState(b buckets.BucketStatus) {
 	if len(b.Unread) > 0 {
 		p.row(bad, "  unknown so far", strings.Join(b.Unread, ", "))
 	}
@@ -232,11 +237,11 @@ func (p page) bucketState(b server.BucketStatus) {
 	}
 }
 
-func (p page) upstreams(s server.Status) {
+func (p page) upstreams(s health.Status) {
 	var unasked []string
 	begin := sync.OnceFunc(func() { p.head("UPSTREAM", "ENDPOINT", "REQUESTS", "FAILED", "RECEIVED", "DOWNLOADS", "STATE") })
 	for _, u := range s.Upstreams {
-		if !slices.ContainsFunc(u.Endpoints, func(e server.EndpointStatus) bool { return e.State != server.StateUnasked }) {
+		if !slices.ContainsFunc(u.Endpoints, func(e upstreams.EndpointStatus) bool { return e.State != upstreams.StateUnasked }) {
 			unasked = append(unasked, u.Name)
 			continue
 		}
@@ -253,22 +258,22 @@ func (p page) upstreams(s server.Status) {
 		}
 	}
 	if len(unasked) > 0 {
-		p.head(server.StateUnasked + ": " + strings.Join(unasked, ", "))
+		p.head(upstreams.StateUnasked + ": " + strings.Join(unasked, ", "))
 	}
 }
 
 func severityOf(state string) severity {
 	switch state {
-	case server.StateDown:
+	case upstreams.StateDown:
 		return bad
-	case server.StateOffline, server.StateLogin, upstreams.StateSlow, upstreams.StateUntested:
+	case upstreams.StateOffline, upstreams.StateLogin, upstreams.StateSlow, upstreams.StateUntested:
 		return fair
 	}
 	return good
 }
 
 // limits writes the known limits of upstreams: what is left, whose they are, and when they end.
-func (p page) limits(s server.Status) {
+func (p page) limits(s health.Status) {
 	begin := sync.OnceFunc(func() { p.head("RATE LIMIT", "UPSTREAM", "ACCOUNT", "REMAINING", "STATE") })
 	for _, u := range s.Upstreams {
 		for _, e := range u.Endpoints {
@@ -289,7 +294,7 @@ func (p page) limits(s server.Status) {
 }
 
 // logins writes what has to be done about logins.
-func (p page) logins(s *server.LoginStatus, now time.Time) {
+func (p page) logins(s *logins.LoginStatus, now time.Time) {
 	if s == nil {
 		return
 	}
@@ -315,7 +320,7 @@ func shortened(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func (p page) pulls(of string, a server.AccountStatus, now time.Time) {
+func (p page) pulls(of string, a upstreams.AccountStatus, now time.Time) {
 	m, state, left := good, "ok", "not reported"
 	if a.Limit != nil && a.Remaining != nil {
 		left = fmt.Sprintf("%s of %s", humanize.Comma(int64(*a.Remaining)), humanize.Comma(int64(*a.Limit)))
@@ -336,7 +341,7 @@ func (p page) pulls(of string, a server.AccountStatus, now time.Time) {
 	p.row(m, "pulls", of, cmp.Or(who, "this address"), left, state)
 }
 
-func (p page) requests(of string, e server.EndpointStatus, now time.Time) {
+func (p page) requests(of string, e upstreams.EndpointStatus, now time.Time) {
 	m, state, left := good, "ok", "not reported"
 	if e.Pace != nil {
 		left = fmt.Sprintf("at most %s in %s", humanize.Comma(int64(e.Pace.Requests)), lasting(time.Duration(e.Pace.Window*float64(time.Second))))

@@ -9,14 +9,14 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
 
 // overview is the status for a person: three lines that answer the usual questions, what needs attention, and then the details.
 type overview struct {
-	server.Status
+	health.Status
 	clients []setup.Installation
 }
 
@@ -52,7 +52,7 @@ func (o overview) health(p page) {
 		p.row(bad, "Health", "failing: "+fitting(parts, p.terminal.Width))
 	case len(parts) > 0:
 		p.row(fair, "Health", "degraded: "+fitting(parts, p.terminal.Width))
-	case slices.ContainsFunc(o.Upstreams, func(u server.UpstreamStatus) bool { return u.Offline }):
+	case slices.ContainsFunc(o.Upstreams, func(u upstreams.UpstreamStatus) bool { return u.Offline }):
 		p.row(good, "Health", "ok, in offline mode")
 	default:
 		p.row(good, "Health", "ok")
@@ -76,7 +76,7 @@ func (o overview) hitRate(p page) {
 	p.row(plainly, "Hit rate", fmt.Sprintf("%s of %s responses since startup", percent(float64(all-o.Hits.Upstream), float64(all)), comma(all)))
 }
 
-func responses(h server.Hits) uint64 { return h.Memory + h.Disk + h.Flight + h.Peer + h.Upstream }
+func responses(h health.Hits) uint64 { return h.Memory + h.Disk + h.Flight + h.Peer + h.Upstream }
 
 func (o overview) readiness(p page) {
 	r := o.Outage
@@ -114,7 +114,7 @@ func (p page) problems(all []health.Problem) {
 }
 
 // totals shows in a line each what a pipe gets as tables.
-func (p page) totals(s server.Status) {
+func (p page) totals(s health.Status) {
 	p.row(plainly, "Server", fmt.Sprintf("tidepool %s, up %s, %s in progress", s.Version, cli.Roughly(s.Now.Sub(s.Started)),
 		cli.Count(s.Downloads, "download")))
 	var sources []string

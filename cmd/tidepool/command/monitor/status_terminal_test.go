@@ -10,7 +10,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
@@ -75,7 +74,7 @@ func TestPauseOfAnUpstreamReadsAsASentence(t *testing.T) {
 		500 * time.Millisecond: "refused. The next pull tries again",
 	} {
 		endpoint := upstreams.EndpointStatus{State: upstreams.StateDown, Error: "refused", Until: now.Add(left)}
-		s := server.Status{Now: now, Upstreams: []upstreams.UpstreamStatus{{Name: "docker.io", Endpoints: []upstreams.EndpointStatus{endpoint}}}}
+		s := health.Status{Now: now, Upstreams: []upstreams.UpstreamStatus{{Name: "docker.io", Endpoints: []upstreams.EndpointStatus{endpoint}}}}
 		details := health.Problems(health.Facts{Status: s})[0].Details
 		if got := (cli.Terminal{Now: now}).Brief(strings.Join(details, "; ")); !strings.HasSuffix(got, want) {
 			t.Errorf("with %v left: got %q, want %q", left, got, want)

@@ -18,7 +18,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/deploy"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -33,7 +33,7 @@ func bubble(t *testing.T, name string, test func(t *testing.T)) {
 var update = flag.Bool("update", false, "write testdata/status.txt")
 
 // everything returns a status in which every field says something.
-func everything(t *testing.T) (s server.Status) {
+func everything(t *testing.T) (s health.Status) {
 	t.Helper()
 	b, err := os.ReadFile("../../server/testdata/status.json")
 	if err == nil {

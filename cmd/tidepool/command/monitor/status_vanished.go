@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 )
 
 // vanished shows the images that their registries have deleted.
-func (p page) vanished(v *server.VanishedImages) {
+func (p page) vanished(v *upstreams.VanishedImages) {
 	if v == nil {
 		return
 	}

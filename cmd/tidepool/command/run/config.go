@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config/convert"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -46,10 +47,10 @@ func configCheckCmd() *cobra.Command {
 			cli.Warn(cmd, cfg.Warnings)
 		}
 		if err == nil { // Load does not look: who asks for a setup or the status need not be able to read a key
-			more := append(server.IdleRules(cfg.Config), unusableListTokens(cfg.Config)...)
+			more := append(guard.IdleRules(cfg.Config), unusableListTokens(cfg.Config)...)
 			cli.Warn(cmd, more)
 			cfg.Warnings = append(cfg.Warnings, more...)
-			if e := errors.Join(server.CheckTLS(cfg.Config), server.CheckLogins(cfg.Config)); e != nil {
+			if e := errors.Join(server.CheckTLS(cfg.Config), guard.CheckLogins(cfg.Config)); e != nil {
 				err = cli.Misuse(e)
 			}
 		}

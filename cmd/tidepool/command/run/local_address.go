@@ -9,6 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 // clientURL returns the address that the banner and setup give to clients: access.url, or else that of the listener.
@@ -16,7 +17,7 @@ func clientURL(cfg config.Config, listen string) string {
 	u := url.URL(cfg.Access.URL)
 	switch {
 	case u.Host == "":
-		return server.SchemeOf(cfg) + "://" + localAddress(cfg, listen)
+		return feature.Scheme(cfg) + "://" + localAddress(cfg, listen)
 	case u.Port() != "":
 		return u.Scheme + "://" + u.Host
 	case u.Scheme == "https": // clients' files need the port

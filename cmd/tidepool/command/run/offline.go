@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 )
 
 func offlineCmd() *cobra.Command {
@@ -48,7 +48,7 @@ The exit code is 3 if a member did not confirm the change.`,
 		if len(args) > 1 {
 			path += "/" + url.PathEscape(args[1])
 		}
-		var mode server.OfflineMode
+		var mode upstreams.OfflineMode
 		raw, err := t.Call(cmd.Context(), method, cli.PathFor(path, *here), body, &mode)
 		switch {
 		case err != nil:
@@ -66,7 +66,7 @@ The exit code is 3 if a member did not confirm the change.`,
 	return cmd
 }
 
-func showOffline(out io.Writer, mode server.OfflineMode) error {
+func showOffline(out io.Writer, mode upstreams.OfflineMode) error {
 	single := slices.DeleteFunc(slices.Sorted(maps.Keys(mode.Upstreams)), func(name string) bool { return !mode.Upstreams[name] })
 	lines := cli.NewTable(out)
 	switch {

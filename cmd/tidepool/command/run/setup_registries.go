@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
@@ -125,7 +125,7 @@ func (t setupTarget) installedTableWarnings() []string {
 }
 
 // askRunningServer asks this host's server for the registries that the configuration may lack: imported ones, and those of --hosted.
-func askRunningServer(ctx context.Context, cfg config.Config) (doc server.About, err error) {
+func askRunningServer(ctx context.Context, cfg config.Config) (doc about.About, err error) {
 	if cfg.Upstreams == nil {
 		return doc, nil // there is no configuration
 	}

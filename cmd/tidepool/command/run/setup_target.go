@@ -16,7 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 	"github.com/tidepool-oci/tidepool/deploy"
@@ -65,7 +65,7 @@ func (t setupTarget) server(ctx context.Context) (to deploy.Server, warnings []s
 	case err == nil && !complete && address == "":
 		scheme, address, _ = strings.Cut(clientURL(cfg.Config, string(cfg.Listen)), "://")
 	case err == nil:
-		scheme = cmp.Or(scheme, server.SchemeOf(cfg.Config))
+		scheme = cmp.Or(scheme, feature.Scheme(cfg.Config))
 	}
 	if to.Address, err = clientAddress(scheme, address); err != nil {
 		return to, nil, cli.Misuse(fmt.Errorf("--address: %q is not an address that clients can use: expected HOST:PORT, such as 10.0.0.1:5000, "+

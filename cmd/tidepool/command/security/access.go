@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -47,7 +47,7 @@ The exit code is 1 if the action is denied.`,
 		if err != nil {
 			return err
 		}
-		answer, err := server.CheckAccess(cfg.Config, args[0], action, strings.Join(args[2:], ""))
+		answer, err := guard.CheckAccess(cfg.Config, args[0], action, strings.Join(args[2:], ""))
 		if err != nil {
 			return cli.Misuse(err)
 		}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
 )
 
@@ -68,7 +67,7 @@ With --dry-run, the command explains what a client gets when it pulls the image,
 	return cmd
 }
 
-func showAdmitted(out io.Writer, doc server.Admitted) error {
+func showAdmitted(out io.Writer, doc newimages.Admitted) error {
 	lines := []string{cli.Printable(doc.Image) + ": " + cli.Printable(doc.Digest)}
 	switch {
 	case doc.Admitted:

@@ -15,7 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/inspect"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 func diffCmd() *cobra.Command {
@@ -130,7 +130,7 @@ type PackageChange struct {
 }
 
 func compare(old, now map[string]inspected) Differences {
-	doc := Differences{Schema: server.Schema, New: []string{}, Gone: []string{}, Changed: []difference{}}
+	doc := Differences{Schema: feature.Schema, New: []string{}, Gone: []string{}, Changed: []difference{}}
 	for _, name := range slices.Sorted(maps.Keys(old)) {
 		if _, there := now[name]; !there {
 			doc.Gone = append(doc.Gone, name)

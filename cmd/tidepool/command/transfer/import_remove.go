@@ -16,7 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
@@ -121,7 +121,7 @@ func (x *importing) planRemoval(ctx context.Context) (r removal, err error) {
 	}
 	r.unlisted.MarkPinned(x.registry.Pins(ctx, x.cfg))
 
-	r.replaced = &remote.Deletions{Schema: server.Schema, Images: []remote.Deletion{}}
+	r.replaced = &remote.Deletions{Schema: feature.Schema, Images: []remote.Deletion{}}
 	wanted := x.lists.WantedDigests()
 	for _, i := range replaced.all {
 		ref, err := bundle.Image{Name: i.Image}.Ref()

@@ -14,7 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 // Imported is what import prints as JSON.
@@ -55,7 +55,7 @@ type importEvent struct {
 }
 
 func newImported() *Imported {
-	return &Imported{Schema: server.Schema, Results: []importEvent{}, Lists: []listEvent{}}
+	return &Imported{Schema: feature.Schema, Results: []importEvent{}, Lists: []listEvent{}}
 }
 
 func (r *Imported) add(i airgap.Outcome) {

@@ -16,8 +16,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // checkRoom returns an error if the site cannot keep so many more bytes. Cached, deleted and replaced images give way to an import, and
@@ -72,7 +72,7 @@ func (x *importing) diskSpace(ctx context.Context, replaced replacedImages) (spa
 		}
 		return siteSpace{capacity(free, replaced.replicas), capacity(withReplaced, replaced.replicas), slices.Min(free)}, true
 	}
-	var s server.Status
+	var s health.Status
 	t, err := x.siteAdmin()
 	if err == nil {
 		_, err = t.Call(ctx, http.MethodGet, "/api/v1/status", nil, &s)

@@ -16,12 +16,11 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
 
 // recallsAt returns what the registry's server has recalled, and the client that has asked it.
-func recallsAt(ctx context.Context, r *remote.Flags) (t *cli.AdminClient, doc server.Recalls, err error) {
+func recallsAt(ctx context.Context, r *remote.Flags) (t *cli.AdminClient, doc recalls.Document, err error) {
 	if t, err = r.Admin(); err == nil {
 		_, err = t.Call(ctx, http.MethodGet, "/api/v1/recalls", nil, &doc)
 	}
@@ -122,7 +121,7 @@ func (x *importing) recallsOf(ctx context.Context, b *bundle.Bundle) (events []r
 }
 
 func sendRecall(ctx context.Context, t *cli.AdminClient, r bundle.Recall) error {
-	var answer server.Recalled
+	var answer recalls.Recalled
 	order := recalls.Order{Images: []string{r.Image}, Because: r.Because, Undo: r.Undone}
 	if _, err := t.Call(ctx, http.MethodPost, "/api/v1/recall", order, &answer); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
 )
 
@@ -129,7 +129,7 @@ type record struct {
 }
 
 func newRecord(file string, b *bundle.Bundle, trusted bool) record {
-	r := record{Schema: server.Schema, File: file, Created: b.Created, Trusted: trusted, Images: []string{}, Objects: len(b.Contents),
+	r := record{Schema: feature.Schema, File: file, Created: b.Created, Trusted: trusted, Images: []string{}, Objects: len(b.Contents),
 		Deltas: len(b.Deltas), Bytes: b.Size, Damaged: []string{}, Recalls: recallsIn(b)}
 	if k := b.PublicKey(); k != nil {
 		r.Signer = bundle.Fingerprint(k)

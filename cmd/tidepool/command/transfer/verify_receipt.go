@@ -11,7 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 // maxReceipt is the size of the largest receipt, in bytes. Files of tidepool export may be much larger.
@@ -58,7 +58,7 @@ func verifyReceipt(out io.Writer, file string, text []byte, trusted []ed25519.Pu
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	doc := receiptRecord{server.Schema, file, r.Received, bundle.Fingerprint(r.Signer), len(trusted) > 0, r.Have.Servers,
+	doc := receiptRecord{feature.Schema, file, r.Received, bundle.Fingerprint(r.Signer), len(trusted) > 0, r.Have.Servers,
 		append([]airgap.ListNumber{}, r.Lists...), append([]string{}, r.There...), append([]string{}, r.Lacks...), append([]string{}, r.Removed...)}
 	if asJSON {
 		return cli.PrintJSON(out, doc)

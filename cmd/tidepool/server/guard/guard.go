@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
@@ -92,7 +92,7 @@ func sharedSessionKeys(secretFile string, log *zap.Logger) func() [][]byte {
 }
 
 func deriveSessionKeys(secretFile string) (keys [][]byte, err error) {
-	secrets, err := cluster.ReadSecrets(secretFile)
+	secrets, err := membership.ReadSecrets(secretFile)
 	for _, s := range secrets {
 		key, e := hkdf.Key(sha256.New, s, nil, "tidepool session tokens v1", sha256.Size)
 		if e != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // clocks remembers how far other members' clocks are ahead of this one's.
@@ -27,7 +28,7 @@ const (
 )
 
 // Doing asks the other members of a view for their status, and also returns how far each one's clock is ahead of now.
-func (n *Node) Doing(ctx context.Context, v *cluster.View, now func() time.Time) (map[string]cluster.Doing, map[string]time.Duration) {
+func (n *Node) Doing(ctx context.Context, v *membership.View, now func() time.Time) (map[string]cluster.Doing, map[string]time.Duration) {
 	before := now()
 	all := n.Router.Remotes.Doing(ctx, v)
 	after := now()
@@ -45,7 +46,7 @@ func (n *Node) Doing(ctx context.Context, v *cluster.View, now func() time.Time)
 }
 
 // TimeOf returns when the subject of another member's event happened, by this member's clock. It is never in the future.
-func (n *Node) TimeOf(ctx context.Context, e cluster.Event, now func() time.Time) time.Time {
+func (n *Node) TimeOf(ctx context.Context, e membership.Event, now func() time.Time) time.Time {
 	at := e.AsOf
 	if at.IsZero() {
 		at = e.At
@@ -65,7 +66,7 @@ func (n *Node) clockAhead(ctx context.Context, member string, now func() time.Ti
 	if !isThere || time.Since(last.taken) < readingLasts {
 		return last.ahead
 	}
-	_, ahead := n.Doing(ctx, &cluster.View{Self: n.Name, Members: map[string]cluster.Member{member: m}}, now)
+	_, ahead := n.Doing(ctx, &membership.View{Self: n.Name, Members: map[string]cluster.Member{member: m}}, now)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byMember == nil || len(c.byMember) > len(n.Gossip.View().Members) { // names change with each rollout of a Deployment

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 const headless = "my-pool-headless.cache.svc"
@@ -27,7 +28,7 @@ func TestFirstReadinessWaitsForAPeer(t *testing.T) {
 		both := []cluster.Member{{Name: "a", Weight: 1, State: cluster.Ready}, {Name: "b", Weight: 1, State: cluster.Ready}}
 		isReady := func(w *peerWait, members int, want bool, when string) {
 			t.Helper()
-			if err := w.check(&cluster.View{Self: "a", Ring: cluster.NewRing(both[:members])}); (err == nil) != want {
+			if err := w.check(&membership.View{Self: "a", Ring: cluster.NewRing(both[:members])}); (err == nil) != want {
 				t.Errorf("%s: got %v, want ready: %t", when, err, want)
 			}
 		}

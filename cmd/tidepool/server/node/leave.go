@@ -8,14 +8,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // Drain takes this member off the ring, so that it gets no new requests.
 func (n *Node) Drain() {
 	if n != nil {
 		n.isLeaving.Store(true)
-		n.Gossip.SetState(cluster.Draining)
+		n.Gossip.SetState(membership.Draining)
 	}
 }
 

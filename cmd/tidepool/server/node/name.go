@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
@@ -26,12 +26,12 @@ func memberName(cfg config.Config) (string, error) {
 	}
 	path := filepath.Join(cfg.Data, nameFile)
 	b, unread := os.ReadFile(path)
-	if name := strings.TrimSpace(string(b)); unread == nil && cluster.CheckName(name) == nil {
+	if name := strings.TrimSpace(string(b)); unread == nil && membership.CheckName(name) == nil {
 		return name, nil
 	}
 	host, _ := os.Hostname()
 	name := strings.ToLower(rand.Text()[:8])
-	if cluster.CheckName(host+"-"+name) == nil {
+	if membership.CheckName(host+"-"+name) == nil {
 		name = host + "-" + name
 	}
 	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {

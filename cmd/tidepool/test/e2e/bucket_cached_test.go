@@ -12,7 +12,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/buckets"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // registryWithApp returns a registry that has library/app:1, an image with so many layers. The seed must be that of no other image.
@@ -41,8 +42,8 @@ func TestNewServerStartsWarm(t *testing.T) {
 	registry, img := registryWithApp(t, 54, 3)
 	args := []string{"--upstream", "docker.io=http://" + registry.addr, "--config", s.with("cached: true")}
 	pull := func(p *tidepool) { pushed(t, p.addr+"/docker.io/library/app:1", img.digest) }
-	cached := func(p *tidepool) server.CachedStatus {
-		return *state[server.Status](t, p, "/api/v1/status").Bucket.Cached
+	cached := func(p *tidepool) buckets.CachedStatus {
+		return *state[health.Status](t, p, "/api/v1/status").Bucket.Cached
 	}
 
 	first := serve(t, args...)
@@ -96,7 +97,7 @@ func TestClusterUploadsOnce(t *testing.T) {
 	}
 	uploaded := func() (n uint64) {
 		for _, p := range c.members {
-			n += state[server.Status](t, p, "/api/v1/status").Bucket.Cached.Uploaded
+			n += state[health.Status](t, p, "/api/v1/status").Bucket.Cached.Uploaded
 		}
 		return n
 	}

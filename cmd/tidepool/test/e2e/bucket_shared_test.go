@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
 // This file has servers that share a bucket, and are no cluster.
@@ -180,7 +180,7 @@ func TestNewServerShowsBucket(t *testing.T) {
 	digests := pushImages(t, first, 63, "app:1", "app:1", "app-x:1", "app/y:1", "app:gone")
 	say := func(args ...string) string { return run(t, nil, pool.Path, append(args, "--admin", pool.admin)...) }
 	list := func() (names []string) {
-		var doc server.Images
+		var doc images.Images
 		must(t, json.Unmarshal([]byte(say("ls", "--output", "json")), &doc))
 		for _, i := range doc.Images {
 			names = append(names, strings.TrimPrefix(i.Image, hosted+"/"))

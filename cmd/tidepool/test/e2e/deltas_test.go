@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -185,7 +185,7 @@ func TestOldLayersComeFromTheBucket(t *testing.T) {
 	awaitFirstUpload(t, site)
 	must(t, pullUpdate(t.Context(), site.addr, "1", old))
 	eventually(t, "the tag, the manifest and its blobs are in the bucket", func() bool {
-		return state[server.Status](t, site, "/api/v1/status").Bucket.Cached.Uploaded == 5
+		return state[health.Status](t, site, "/api/v1/status").Bucket.Cached.Uploaded == 5
 	})
 	must(t, site.Stop())
 	for _, layer := range old.Variants[0].Layers {

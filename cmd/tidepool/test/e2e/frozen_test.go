@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -72,10 +72,10 @@ func TestPullsWhileOneMembersFileSystemIsFrozen(t *testing.T) {
 	})
 
 	thaw()
-	eventually(t, "the disk is healthy again", func() bool { return state[server.Status](t, frozen, "/api/v1/status").Disk.Error == "" })
-	stored := *state[server.Status](t, frozen, "/api/v1/status").Disk.Entries
+	eventually(t, "the disk is healthy again", func() bool { return state[health.Status](t, frozen, "/api/v1/status").Disk.Error == "" })
+	stored := *state[health.Status](t, frozen, "/api/v1/status").Disk.Entries
 	pullAll(frozen, "thawed")
-	if now := *state[server.Status](t, frozen, "/api/v1/status").Disk.Entries; now <= stored {
+	if now := *state[health.Status](t, frozen, "/api/v1/status").Disk.Entries; now <= stored {
 		t.Errorf("the member has %d files after the thaw, want more than %d", now, stored)
 	}
 }

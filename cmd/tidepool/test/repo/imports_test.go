@@ -89,7 +89,7 @@ var prohibitions = []struct{ packages, imports, why string }{
 	{"proxy/upstream/**", "cache proxy/access/**", "it must not see the client's request, or more than a content.Ref could leave"},
 	{"proxy/{access,admin}/**", "cache", "it serves no content"},
 	{"cmd/tidepool/server/**", "github.com/spf13/**", "the server has no command line"},
-	{"cmd/tidepool/command cmd/tidepool/command/{help,manage,monitor,run,security,transfer}", "cache cache/bucket proxy cmd/tidepool/server/{guard,node,shared}",
+	{"cmd/tidepool/command cmd/tidepool/command/{help,manage,monitor,run,security,transfer}", "cache cache/bucket proxy cmd/tidepool/server/{node,shared}",
 		"commands reach a running server only through its listeners"},
 	{"proxy/origintest cache/test/networktest cluster/test/clustertest cmd/tidepool/test/{hubtest,programtest}",
 		"cache cluster cluster/membership proxy proxy/{access,upstream}/** cmd/tidepool/{config,server}",

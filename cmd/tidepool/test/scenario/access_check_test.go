@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -64,7 +64,7 @@ func TestAccessCheckAgreesWithServer(t *testing.T) {
 			}
 			compare := func(action access.Action, image, method, path string) {
 				for who, headers := range clients {
-					checked, err := server.CheckAccess(cfg, who, action, image)
+					checked, err := guard.CheckAccess(cfg, who, action, image)
 					a := w.do(method, path, headers...)
 					if err != nil || a.err != nil {
 						t.Fatalf("seed %d: %s %s %s: %v, %v", seed, who, action, image, err, a)

@@ -10,7 +10,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -86,7 +87,7 @@ func TestRecallOfUnsignedImageRestoresTheSignedOne(t *testing.T) {
 			newest = o.PutImage(repo, "1", origintest.Spec{Seed: 1 + seed})
 			w.isRefused(t, "not signed", manifestPath("1"))
 		}
-		risks := docOf[server.Status](t, w, "/api/v1/status").Outage.AtRisk
+		risks := docOf[health.Status](t, w, "/api/v1/status").Outage.AtRisk
 		if len(risks) != 1 || !strings.Contains(risks[0].Advice, "not signed by the key a.pub") || strings.Contains(risks[0].Advice, "recalled") {
 			t.Errorf("status has %+v, want the tag with the missing signature as its one reason", risks)
 		}
@@ -151,7 +152,7 @@ func TestUnverifiableSignatureIsReportedOnce(t *testing.T) {
 		d := key.publish(o, 0).Top.Digest.String()
 		o.When(origintest.Where(func(r *origintest.Request) bool { return r.Ref != "1" && r.Ref != d })).Status(http.StatusServiceUnavailable)
 		w.get(manifestPath("1")).is(t, http.StatusBadGateway)
-		var doc server.Admitted
+		var doc newimages.Admitted
 		err := json.Unmarshal(w.admit("app:1", true).body, &doc)
 		if err != nil || !strings.Contains(doc.Refused, "cannot determine whether it is signed") || strings.Contains(doc.Refused, "\n") {
 			t.Errorf("got %+v (%v), want one line that says why the signature cannot be checked", doc, err)
@@ -183,7 +184,7 @@ func TestRejectionIsNamed(t *testing.T) {
 		w.admin("/api/v1/why?image="+name).includes(t, "CVE-2", "tidepool recall "+name)
 		w.admin("/api/v1/status").includes(t, "CVE-2")
 		w.recall("app", image.Top.Digest.String(), "")
-		if rejected := docOf[server.Status](t, w, "/api/v1/status").Rejected; len(rejected) > 0 {
+		if rejected := docOf[health.Status](t, w, "/api/v1/status").Rejected; len(rejected) > 0 {
 			t.Errorf("status lists %+v as served after its recall", rejected)
 		}
 	})

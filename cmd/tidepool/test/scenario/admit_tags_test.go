@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -34,7 +35,7 @@ func TestNewTagsWait(t *testing.T) {
 			}
 			w.pulls("3.20", there)
 			w.pulls("3.21", known) // only its name is new
-			if waits := docOf[server.Status](t, w, "/api/v1/status").Waiting; len(waits) != 1 || waits[0].Served != "" || waits[0].From.Day() != 4 {
+			if waits := docOf[health.Status](t, w, "/api/v1/status").Waiting; len(waits) != 1 || waits[0].Served != "" || waits[0].From.Day() != 4 {
 				t.Errorf("%+v", waits)
 			}
 			w.order("POST", "/api/v1/admit", `{"image":"app:3.98","because":"urgent"}`).is(t, http.StatusOK)
@@ -155,17 +156,17 @@ func TestRuleAddedMemberByMember(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 	}
 	for i := range repos {
-		waits := docOf[server.Status](t, all[0], "/api/v1/status").Waiting
+		waits := docOf[health.Status](t, all[0], "/api/v1/status").Waiting
 		if len(waits) != repos || waits[i].Newest != newest[i].Top.Digest.String() || waits[i].From.Before(time.Now()) {
 			t.Fatalf("%+v", waits)
 		}
 		for _, w := range all {
 			w.head(at(name(i), "1")).has(t, "Docker-Content-Digest", waits[i].Served)
-			if own := docOf[server.Status](t, w, "/api/v1/status").Waiting; !slices.Equal(own, waits) {
+			if own := docOf[health.Status](t, w, "/api/v1/status").Waiting; !slices.Equal(own, waits) {
 				t.Errorf("%s: %+v, want %+v", w.cluster.Name, own, waits)
 			}
-			was := docOf[server.History](t, w, "/api/v1/history?image="+name(i)+":1").Places[0].Was
-			served := slices.IndexFunc(was, func(v server.HistoryVersion) bool { return v.Served })
+			was := docOf[images.History](t, w, "/api/v1/history?image="+name(i)+":1").Places[0].Was
+			served := slices.IndexFunc(was, func(v images.HistoryVersion) bool { return v.Served })
 			if served < 1 || was[served].Digest != waits[i].Served || was[0].Digest != waits[i].Newest || !was[0].From.Equal(waits[i].From) {
 				t.Errorf("%s: %+v, want %+v", w.cluster.Name, was, waits[i])
 			}

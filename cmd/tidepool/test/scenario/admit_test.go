@@ -14,7 +14,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/docs"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -60,14 +62,14 @@ func TestPublicImagesWait(t *testing.T) {
 			w.pulls("1", old)
 			w.head(manifestPath("1")).has(t, "Docker-Content-Digest", old.Top.Digest.String())
 			w.isRefused(t, "new here, served from 2000-01-04 ", digestPath(next.Top.Digest), digestPath(next.Variants[0].Manifest.Digest))
-			waits := docOf[server.Status](t, w, "/api/v1/status").Waiting
+			waits := docOf[health.Status](t, w, "/api/v1/status").Waiting
 			if x := w.store.Stats(); x.HeldTags != 1 || x.RefusedTags != 0 || x.RefusedNew[0] == 0 || x.RefusedNew[1] > 0 {
 				t.Errorf("%+v", x)
 			}
 			if len(waits) != 1 || waits[0].Newest != next.Top.Digest.String() || waits[0].Served != old.Top.Digest.String() {
 				t.Errorf("%+v", waits)
 			}
-			was := docOf[server.History](t, w, "/api/v1/history?image=app:1").Places[0].Was
+			was := docOf[images.History](t, w, "/api/v1/history?image=app:1").Places[0].Was
 			if len(was) != 2 || was[0].From.IsZero() || !was[1].Served {
 				t.Errorf("%+v", was)
 			}
@@ -81,7 +83,7 @@ func TestPublicImagesWait(t *testing.T) {
 		time.Sleep(3 * day)
 		w.pulls("first", first)
 		w.pulls("1", next)
-		if waits := docOf[server.Status](t, w, "/api/v1/status").Waiting; len(waits) > 0 {
+		if waits := docOf[health.Status](t, w, "/api/v1/status").Waiting; len(waits) > 0 {
 			t.Errorf("%+v", waits)
 		}
 	})
@@ -95,7 +97,7 @@ func TestOnlyApprovedImages(t *testing.T) {
 		o := origintest.New()
 		image := o.PutImage(repo, "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
 		w := inBubble(t, o, plan{file: policies(t)[2] + "\naccess: {open: true}\nupstreams: {apps.corp: {type: hosted}}\n"})
-		admit := func(more string) (doc server.Admitted) {
+		admit := func(more string) (doc newimages.Admitted) {
 			t.Helper()
 			a := w.order("POST", "/api/v1/admit", `{"image":"app:1"`+more+`}`)
 			a.is(t, http.StatusOK)

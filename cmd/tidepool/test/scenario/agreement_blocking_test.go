@@ -12,7 +12,10 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -149,7 +152,7 @@ func (c *blocking) admit(x *siteImage) {
 	for _, isDryRun := range []bool{true, false} {
 		a := c.anyMember().order(http.MethodPost, "/api/v1/admit", fmt.Sprintf(`{"image":%q,"because":"tested","dry_run":%t}`, x.name(), isDryRun))
 		c.logf("admit %.40s, dry run %t: %s", x.name(), isDryRun, a.body)
-		var said server.Admitted
+		var said newimages.Admitted
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &said) != nil {
 			continue
 		}
@@ -184,7 +187,7 @@ func (c *blocking) recall(digest string) {
 	c.recalled[digest] = true
 	c.forbid(digest)
 	_, pulled := c.pullNow(c.image)
-	for _, said := range []server.Recalled{plan, done} {
+	for _, said := range []recalls.Recalled{plan, done} {
 		predicted := c.pulled
 		if len(said.Tags) > 0 {
 			predicted = said.Tags[0].Now
@@ -200,7 +203,7 @@ func (c *blocking) checkViews() {
 	w := c.anyMember()
 	c.pulled = c.compare(c.image, w)
 	name := url.QueryEscape(c.image.name())
-	for _, x := range docOf[server.Status](c.t, w, "/api/v1/status").Waiting {
+	for _, x := range docOf[health.Status](c.t, w, "/api/v1/status").Waiting {
 		if x.Image != c.image.name() {
 			continue
 		}
@@ -214,8 +217,8 @@ func (c *blocking) checkViews() {
 			c.checkNamed(finding, map[string]answered{"why": w.admin("/api/v1/why?image=" + name), "/why": w.get("/why?image=" + name)})
 		}
 	}
-	versions := docOf[server.History](c.t, w, "/api/v1/history?image="+name).Places[0].Was
-	if i := slices.IndexFunc(versions, func(v server.HistoryVersion) bool { return v.Served }); c.pulled != "" && versions[max(i, 0)].Digest != c.pulled {
+	versions := docOf[images.History](c.t, w, "/api/v1/history?image="+name).Places[0].Was
+	if i := slices.IndexFunc(versions, func(v images.HistoryVersion) bool { return v.Served }); c.pulled != "" && versions[max(i, 0)].Digest != c.pulled {
 		c.failf("a pull gets %q, but history has %+v", c.pulled, versions)
 	}
 	if finding := c.rejected[c.pulled]; finding != "" {

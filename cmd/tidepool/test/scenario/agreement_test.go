@@ -15,8 +15,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/tags"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // agreementRegressions are the seeds that have found a bug.
@@ -180,14 +181,14 @@ func (c *agreement) compareLists(x *siteImage, w *pool, resolved string) {
 // readLists compares each list with the resolved digest, and returns how many upstream requests were made meanwhile.
 func (c *agreement) readLists(x *siteImage, w *pool, resolved string) int {
 	requests := c.upstreamRequests()
-	var shown []server.StoredImage
+	var shown []images.StoredImage
 	said := map[string]string{"ls": "", "the list of tags": "", "the image's page": ""}
-	for view, rows := range map[string][]server.StoredImage{
-		"ls":               docOf[server.Images](c.t, w, "/api/v1/images?here=false&search="+x.repo).Images,
-		"the list of tags": docOf[struct{ Tags []server.StoredImage }](c.t, w, "/api/v1/tags?search="+x.repo).Tags,
+	for view, rows := range map[string][]images.StoredImage{
+		"ls":               docOf[images.Images](c.t, w, "/api/v1/images?here=false&search="+x.repo).Images,
+		"the list of tags": docOf[struct{ Tags []images.StoredImage }](c.t, w, "/api/v1/tags?search="+x.repo).Tags,
 	} {
 		shown = append(shown, rows...)
-		if i := slices.IndexFunc(rows, func(i server.StoredImage) bool { return i.Image == x.canonical() && !i.Fails }); i >= 0 {
+		if i := slices.IndexFunc(rows, func(i images.StoredImage) bool { return i.Image == x.canonical() && !i.Fails }); i >= 0 {
 			said[view] = rows[i].Digest
 		}
 	}
@@ -214,7 +215,7 @@ func (c *agreement) risks() map[string]string {
 			c.failf("one member reports %s, and another %s", first, other)
 		}
 	}
-	report := cmp.Or(docOf[server.Status](c.t, c.members[0], "/api/v1/status").Outage, &cache.InUseReport{})
+	report := cmp.Or(docOf[health.Status](c.t, c.members[0], "/api/v1/status").Outage, &cache.InUseReport{})
 	for _, risk := range report.AtRisk {
 		c.logf("at risk: %s: %s %s", risk.Image, risk.Reason, risk.Detail)
 		reasons[risk.Image] = string(risk.Reason)

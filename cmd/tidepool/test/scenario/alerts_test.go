@@ -17,7 +17,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -122,7 +122,7 @@ func TestShortLivedCredentialsAreReportedInTheirLastQuarter(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			until := time.Now().Add(c.left)
 			w := inBubble(t, origintest.New(), plan{file: credentialsValid(t, until.Add(-c.lifetime), until)})
-			status := docOf[server.Status](t, w, "/api/v1/status")
+			status := docOf[health.Status](t, w, "/api/v1/status")
 			samples.take(w)
 			switch {
 			case !c.isReported && len(status.Problems) > 0:

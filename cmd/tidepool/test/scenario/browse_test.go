@@ -18,7 +18,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -33,7 +34,7 @@ type listPage struct {
 		Size       int64 `json:"size_bytes"`
 	}
 	Tags []struct {
-		server.StoredImage
+		images.StoredImage
 		State string
 	}
 }
@@ -44,7 +45,7 @@ type imageDetails struct {
 	Pins      []string
 	Serving   struct{ State, Digest, Reason string }
 	Attached  []struct{ Kind, Digest string }
-	History   []server.HistoryVersion
+	History   []images.HistoryVersion
 	Pullers   []struct{ Client, User string }
 	Platforms []struct {
 		Platform string
@@ -238,7 +239,7 @@ func TestViewingIsNotUsing(t *testing.T) {
 		w := inBubble(t, o, plan{file: "in_use: {complete: never}\n"})
 		w.order("POST", "/api/v1/warm", `{"images":["app:1"],"platforms":["linux/amd64"],"referrers":"always"}`).is(t, http.StatusOK)
 		time.Sleep(24 * time.Hour)
-		requests, hits := o.Count(), docOf[server.Status](t, w, "/api/v1/status").Hits
+		requests, hits := o.Count(), docOf[health.Status](t, w, "/api/v1/status").Hits
 		for _, name := range []string{"app:1", "app@" + img.Top.Digest.String()} {
 			doc := docOf[imageDetails](t, w, "/api/v1/image?image="+name)
 			if len(doc.Platforms) != 2 || doc.Platforms[0].Missing || !doc.Platforms[1].Missing || len(doc.Attached) != 1 || doc.Attached[0].Kind != "SBOM" {
@@ -253,7 +254,7 @@ func TestViewingIsNotUsing(t *testing.T) {
 			t.Errorf("a search for a layer finds %+v, want the tag with its one stored platform", tags)
 		}
 		w.admin("/api/v1/image?image=app:other").is(t, http.StatusNotFound)
-		if now := docOf[server.Status](t, w, "/api/v1/status").Hits; o.Count() != requests || now != hits {
+		if now := docOf[health.Status](t, w, "/api/v1/status").Hits; o.Count() != requests || now != hits {
 			t.Errorf("viewing has sent %v upstream, and changed the hits from %+v to %+v", o.Requests()[requests:], hits, now)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -93,7 +93,7 @@ func TestBulkWorkAtASiteCountsAsBulk(t *testing.T) {
 			node := b.client("10.2.0.1", agentContainerd)
 			node.pullsNew("team/app:1")
 			work(b)
-			if top := officeDoc[server.Status](b.office, "/api/v1/status").Pulls.Spenders[0]; top.Client != spender || top.Pulls != 6 {
+			if top := officeDoc[health.Status](b.office, "/api/v1/status").Pulls.Spenders[0]; top.Client != spender || top.Pulls != 6 {
 				t.Errorf("the site's largest spender is %+v, want %s with 6 pulls", top, spender)
 			}
 			wantTexts(t, b.admin("/healthz?verbose"), "11 of 20 pulls left") // one more is held for the office

@@ -9,7 +9,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -24,14 +25,14 @@ func TestCopiesInCluster(t *testing.T) {
 	all := membersOf(t, o, 3, "")
 	all[0].runs("purged", purged)
 	awaitCopies(t, "a second copy", func() bool {
-		outage := docOf[server.Status](t, all[1], "/api/v1/status").Outage
+		outage := docOf[health.Status](t, all[1], "/api/v1/status").Outage
 		return outage != nil && outage.Redundant == 1
 	})
 	for _, w := range slices.Repeat(all, 3) {
 		w.runs("purged", purged)
 		w.runs("recalled", recalled)
 	}
-	moved := float64(docOf[server.Report](t, all[0], "/api/v1/report").BetweenMembers) / float64(purged.Size()+recalled.Size())
+	moved := float64(docOf[reports.Report](t, all[0], "/api/v1/report").BetweenMembers) / float64(purged.Size()+recalled.Size())
 	if moved < 1.9 || moved > 2.1 {
 		t.Errorf("the images were sent between members %.2f times, want once to each of the two that do not own a layer", moved)
 	}
@@ -79,7 +80,7 @@ func TestZoneKeeperInCluster(t *testing.T) {
 		awaitCopies(t, "a copy at the keeper", func() bool { return far[0].store.Holds(blob.Digest()) })
 		far[2].get(blobPath(blob.Digest())).brings(t, blob)
 	}
-	if got := docOf[server.Report](t, all[0], "/api/v1/report").BetweenZones / size; got != blobs {
+	if got := docOf[reports.Report](t, all[0], "/api/v1/report").BetweenZones / size; got != blobs {
 		t.Errorf("%d MiB crossed zones, want %d: each blob once", got, blobs)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -30,8 +30,8 @@ func TestSecondCredentialHidesAnEmptyPasswordFile(t *testing.T) {
 		write(first, "")
 		time.Sleep(2 * time.Minute)
 		w.get("/v2/docker.io/team/app/manifests/1").is(t, http.StatusOK)
-		if got := named(t, w.status(t), "docker.io").Endpoints[0].Describe(); got != server.StateOK {
-			t.Errorf("the state is %q, want %q", got, server.StateOK)
+		if got := named(t, w.status(t), "docker.io").Endpoints[0].Describe(); got != upstreams.StateOK {
+			t.Errorf("the state is %q, want %q", got, upstreams.StateOK)
 		}
 	})
 }
@@ -54,17 +54,17 @@ func TestStatusNamesWhyThereAreNoCredentials(t *testing.T) {
 			o := origintest.New()
 			o.PutImage("team/app", "1", origintest.Spec{})
 			w := inBubble(t, o, plan{file: "upstreams: {docker.io: {cleartext_login: true, " + strings.Replace(x.key, "FILE", file, 1) + "}}"})
-			endpoint := func() server.EndpointStatus { return named(t, w.status(t), "docker.io").Endpoints[0] }
+			endpoint := func() upstreams.EndpointStatus { return named(t, w.status(t), "docker.io").Endpoints[0] }
 
 			write(x.broken)
 			w.get("/v2/docker.io/team/app/manifests/1").is(t, http.StatusBadGateway)
-			wantTexts(t, endpoint().Describe(), server.StateLogin, x.cause)
+			wantTexts(t, endpoint().Describe(), upstreams.StateLogin, x.cause)
 			wantTexts(t, string(w.admin("/healthz?verbose").body), x.cause)
 
 			write(x.working)
 			w.get("/v2/docker.io/team/app/manifests/1").is(t, http.StatusOK)
-			if got := endpoint().Describe(); got != server.StateOK {
-				t.Errorf("after the repair, the state is %q, want %q", got, server.StateOK)
+			if got := endpoint().Describe(); got != upstreams.StateOK {
+				t.Errorf("after the repair, the state is %q, want %q", got, upstreams.StateOK)
 			}
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -81,7 +82,7 @@ func TestPinsOfALostDiskAreFetchedAgainOrReported(t *testing.T) {
 		f.restart(true, holder)
 		f.settle()
 		f.wantPins(slices.DeleteFunc(want, func(image string) bool { return strings.HasPrefix(image, gone.Ref.String()) }))
-		if lost := docOf[server.Status](t, holder, "/api/v1/status").Lost; len(lost) != 1 || lost[0].Image != gone.Ref.String() {
+		if lost := docOf[health.Status](t, holder, "/api/v1/status").Lost; len(lost) != 1 || lost[0].Image != gone.Ref.String() {
 			t.Errorf("the status reports %+v as lost, want %s", lost, gone.Ref)
 		}
 		if metrics := string(holder.admin("/metrics").body); !strings.Contains(metrics, "tidepool_lost_images 1") {
@@ -121,7 +122,7 @@ func TestUnpinReachesAMemberThatWasAwayWhateverTheClocksSay(t *testing.T) {
 		f.members[2].command("warm", `{"images":["app:1"],"pin":true,"here":true}`)
 		f.settle()
 		f.wantPins([]string{"docker.io/library/app:1@" + smallImage(1).Top.Digest.String()})
-		members := docOf[server.Status](t, f.members[1], "/api/v1/status").Cluster.Members
+		members := docOf[health.Status](t, f.members[1], "/api/v1/status").Cluster.Members
 		if members[0].ClockAhead != 3600 || members[1].ClockAhead != 0 || members[2].ClockAhead != -3600 {
 			t.Errorf("the status has %+v, want the first clock an hour ahead and the last an hour behind", members)
 		}
@@ -230,7 +231,7 @@ func TestRecallIsSavedOnceTheDiskWorksAgain(t *testing.T) {
 		}
 		w.order("POST", "/api/v1/recall", fmt.Sprintf(`{"images":["app@%s"],"because":"GHSA-1"}`, img.Top.Digest))
 		time.Sleep(time.Minute)
-		status := docOf[server.Status](t, w, "/api/v1/status")
+		status := docOf[health.Status](t, w, "/api/v1/status")
 		if health := w.health(); !strings.Contains(health, "cannot save the latest recalls") || status.Decisions == "" {
 			t.Errorf("want a warning in the status and in /healthz: %s", health)
 		}
@@ -270,9 +271,9 @@ func TestLostPushedLayerIsReportedUntilItIsPushedAgain(t *testing.T) {
 		w.removeStored(pushed.Variants[0].Layers[0].Digest)
 		w.removeStored(pinned.Variants[0].Layers[0].Digest)
 		w.open()
-		time.Sleep(idlePolling + time.Minute)
+		time.Sleep(defaultTiming.StateEvery + time.Minute)
 		f.wantPins(want) // its registry still has it
-		lost := docOf[server.Status](t, w, "/api/v1/status").Lost
+		lost := docOf[health.Status](t, w, "/api/v1/status").Lost
 		if len(lost) != 1 || lost[0].Image != name+":1" || !strings.Contains(w.health(), "lost images") {
 			t.Errorf("the status reports %+v and /healthz %s, want the pushed image as lost", lost, w.health())
 		}

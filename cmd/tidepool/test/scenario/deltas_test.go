@@ -13,6 +13,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -88,7 +90,7 @@ func (s site) takes(o *origintest.Origin, tag string, img *origintest.Image) int
 }
 
 func (w *pool) deltas() metrics.Deltas {
-	if n := docOf[server.Status](w.t, w, "/api/v1/status").Deltas; n != nil {
+	if n := docOf[health.Status](w.t, w, "/api/v1/status").Deltas; n != nil {
 		return *n
 	}
 	return metrics.Deltas{}
@@ -153,7 +155,7 @@ func TestPeopleSeeDeltas(t *testing.T) {
 		}
 		s.close()
 		s.open()
-		if report := docOf[server.Report](t, s.pool, "/api/v1/report"); report.ByDeltas != saved || saved == 0 {
+		if report := docOf[reports.Report](t, s.pool, "/api/v1/report"); report.ByDeltas != saved || saved == 0 {
 			t.Errorf("after a restart the report says %d, want %d", report.ByDeltas, saved)
 		}
 		describedBy(t, s.pool).matches(t, "/api/v1/report", s.admin("/api/v1/report").body)

@@ -18,7 +18,7 @@ func TestDiskSmallerThanBudget(t *testing.T) {
 	large := map[string][]string{"disk": {fmt.Sprint(config.Space(p.dir) * 2)}}
 	p.flags = large
 	w := &pool{t: t, plan: p}
-	if s, err := server.Start(t.Context(), w.configuration(), zap.NewNop(), server.Environment{}); err == nil || !strings.Contains(err.Error(), "mount it") || !errors.As(err, new(server.ConfigError)) {
+	if s, err := server.Start(t.Context(), w.configuration(), zap.NewNop(), server.Environment{}); err == nil || !strings.Contains(err.Error(), "mount it") || !errors.As(err, new(config.UnusableError)) {
 		t.Errorf("%v, %v", s, err)
 	}
 	for _, flags := range []map[string][]string{nil, large} {

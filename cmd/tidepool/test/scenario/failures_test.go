@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -17,7 +17,7 @@ func TestFailures(t *testing.T) {
 	t.Parallel()
 	bubble(t, "failures", func(t *testing.T) {
 		w := inBubble(t, origintest.New())
-		failures := func(query string) (doc server.Failures) {
+		failures := func(query string) (doc reports.Failures) {
 			t.Helper()
 			a := w.admin("/api/v1/failures" + query)
 			if err := json.Unmarshal(a.body, &doc); err != nil {

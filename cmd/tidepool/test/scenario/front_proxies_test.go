@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -55,7 +55,7 @@ func TestCacheControl(t *testing.T) {
 			check(blob, 416, "no-store", "Range", "bytes=999999999-")
 			check("/v2/App/manifests/1", 400, "no-store") // with the reason in its status line
 			check("/why", 200, "no-store")
-			check(server.AboutPath, 200, "no-store")
+			check(about.AboutPath, 200, "no-store")
 			check("/setup/docker", 403, "no-store")
 			w.get("/v2/").has(t, "Cache-Control", "no-store")
 			w.send(http.MethodPost, "/v2/app/blobs/uploads/", nil).has(t, "Cache-Control", "no-store")

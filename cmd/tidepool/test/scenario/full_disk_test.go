@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -196,7 +197,7 @@ func (w *pool) purged(o admin.PurgeOrder) (n int64) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	for _, x := range doc.(server.Purged).Images {
+	for _, x := range doc.(pins.Purged).Images {
 		n += x.Bytes
 		if x.Error != "" {
 			w.t.Error(x.Error)

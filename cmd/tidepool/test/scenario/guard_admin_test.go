@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
 // TestReadersOfThePage checks what somebody sees who may pull, but has no right to admin: totals, and the images that he may pull.
@@ -21,7 +21,7 @@ func TestReadersOfThePage(t *testing.T) {
 			t.Helper()
 			a := w.admin("/api/v1/images", who...)
 			a.is(t, http.StatusOK)
-			var doc server.Images
+			var doc images.Images
 			if err := json.Unmarshal(a.body, &doc); err != nil {
 				t.Fatal(err)
 			}

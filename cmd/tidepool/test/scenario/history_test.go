@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -16,7 +16,7 @@ func TestHistory(t *testing.T) {
 		o := origintest.New()
 		var digests []string
 		w := inBubble(t, o, plan{file: "aliases: [{from: 'docker.io/old/**', to: 'docker.io/new/**', when: missing}]"})
-		ask := func(image string) (doc server.History) {
+		ask := func(image string) (doc images.History) {
 			t.Helper()
 			a := w.admin("/api/v1/history?image=" + image)
 			a.is(t, 200)

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -31,8 +32,8 @@ func TestViewsAgreeOnALostMember(t *testing.T) {
 				for _, m := range members {
 					got := map[string]int{
 						"status": len(m.status(t).Cluster.Lost),
-						"ring":   len(docOf[server.Ring](t, m, "/api/v1/ring").Lost),
-						"report": len(docOf[server.Report](t, m, "/api/v1/report").Silent),
+						"ring":   len(docOf[members.Ring](t, m, "/api/v1/ring").Lost),
+						"report": len(docOf[reports.Report](t, m, "/api/v1/report").Silent),
 					}
 					for view, n := range got {
 						if n != want {
@@ -55,7 +56,7 @@ func TestLostMemberIsReportedAgainAfterItsReturn(t *testing.T) {
 	t.Parallel()
 	bubble(t, "", func(t *testing.T) {
 		f := startFleet(t, origintest.New(), 3, fleetSetup{})
-		await := func(what string, holds func(*server.ClusterStatus) bool) {
+		await := func(what string, holds func(*members.ClusterStatus) bool) {
 			t.Helper()
 			for began := time.Now(); !holds(f.members[0].status(t).Cluster); time.Sleep(time.Second) {
 				if time.Since(began) > time.Minute {
@@ -67,13 +68,13 @@ func TestLostMemberIsReportedAgainAfterItsReturn(t *testing.T) {
 			t.Helper()
 			address := netip.MustParseAddr
 			f.gossip.Cut([]netip.Addr{address("127.0.1.3")}, []netip.Addr{address("127.0.1.1"), address("127.0.1.2")}, false)
-			await("is unreachable", func(s *server.ClusterStatus) bool { return len(s.Lost) == 1 })
+			await("is unreachable", func(s *members.ClusterStatus) bool { return len(s.Lost) == 1 })
 		}
 		disconnect()
 		f.members[0].command("lost", `{"member":"m2"}`)
-		await("is omitted", func(s *server.ClusterStatus) bool { return len(s.Lost) == 0 })
+		await("is omitted", func(s *members.ClusterStatus) bool { return len(s.Lost) == 0 })
 		f.gossip.Heal()
-		await("is back", func(s *server.ClusterStatus) bool { return len(s.Members) == 3 })
+		await("is back", func(s *members.ClusterStatus) bool { return len(s.Members) == 3 })
 		disconnect()
 		f.gossip.Heal()
 	})

@@ -15,8 +15,12 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -109,7 +113,7 @@ func TestImagesOfCluster(t *testing.T) {
 		all[1].get(blobPath(b.Digest)).is(t, http.StatusOK)
 	}
 	for _, w := range all {
-		doc := docOf[server.Images](t, w, "/api/v1/images?here=false")
+		doc := docOf[images.Images](t, w, "/api/v1/images?here=false")
 		if len(doc.Images) != 2 || len(doc.Silent) > 0 || doc.More {
 			t.Fatalf("%s lists %+v", w.cluster.Name, doc)
 		}
@@ -119,10 +123,10 @@ func TestImagesOfCluster(t *testing.T) {
 		if i := doc.Images[1]; i.Whole || !slices.Equal(i.Platforms, []string{"linux/amd64"}) {
 			t.Errorf("%s lists %+v", w.cluster.Name, i)
 		}
-		if doc := docOf[server.Images](t, w, "/api/v1/images?here=false&limit=1"); len(doc.Images) != 1 || !doc.More {
+		if doc := docOf[images.Images](t, w, "/api/v1/images?here=false&limit=1"); len(doc.Images) != 1 || !doc.More {
 			t.Errorf("%s lists %+v", w.cluster.Name, doc)
 		}
-		for _, i := range docOf[server.Images](t, w, "/api/v1/images").Images {
+		for _, i := range docOf[images.Images](t, w, "/api/v1/images").Images {
 			if want := w == all[0] && i.Digest == whole.Top.Digest.String(); i.Whole != want {
 				t.Errorf("%s alone has %+v, want it whole only where it was pulled", w.cluster.Name, i)
 			}
@@ -149,7 +153,7 @@ func TestSilentMember(t *testing.T) {
 	if doc := docOf[silent](t, all[0], "/api/v1/images"); len(doc.Silent) > 0 {
 		t.Errorf("%q were asked", doc.Silent)
 	}
-	if text := string(all[0].admin("/api/v1/inventory?here=false").body); !strings.HasPrefix(text, server.SilentMembers+"m2\n") {
+	if text := string(all[0].admin("/api/v1/inventory?here=false").body); !strings.HasPrefix(text, images.SilentMembers+"m2\n") {
 		t.Errorf("%s", text)
 	}
 }
@@ -172,12 +176,12 @@ func TestReaderOfCluster(t *testing.T) {
 		all[i%3].get("/v2/"+name+"/manifests/1", as("bob")...).brings(t, img.Top.Content)
 	}
 	for _, w := range all {
-		if doc := docOf[server.Images](t, w, "/api/v1/images?here=false", as("bob")...); len(doc.Images) != 12 {
+		if doc := docOf[images.Images](t, w, "/api/v1/images?here=false", as("bob")...); len(doc.Images) != 12 {
 			t.Errorf("at %s bob sees %+v", w.cluster.Name, doc)
 		}
 		for path, n := range map[string]int{"/api/v1/images?here=false": 6, "/api/v1/images?here=false&limit=5": 5} { // the first ones of each member are others'
-			doc := docOf[server.Images](t, w, path, as("ann")...)
-			if len(doc.Images) != n || slices.ContainsFunc(doc.Images, func(i server.StoredImage) bool { return !strings.HasPrefix(i.Image, "docker.io/team/m") }) {
+			doc := docOf[images.Images](t, w, path, as("ann")...)
+			if len(doc.Images) != n || slices.ContainsFunc(doc.Images, func(i images.StoredImage) bool { return !strings.HasPrefix(i.Image, "docker.io/team/m") }) {
 				t.Errorf("at %s ann sees %+v", w.cluster.Name, doc)
 			}
 		}
@@ -199,7 +203,7 @@ func TestOrdersToCluster(t *testing.T) {
 		w.order("POST", "/api/v1/tag", `{"image":"app@`+first.Top.Digest.String()+`","tag":"`+name+`"}`).is(t, http.StatusOK)
 		for _, other := range all {
 			other.get(manifestPath(name)).brings(t, first.Top.Content)
-			doc := docOf[server.History](t, other, "/api/v1/history?image=app:1")
+			doc := docOf[images.History](t, other, "/api/v1/history?image=app:1")
 			if len(doc.Places) != 1 || !doc.Places[0].Answered || len(doc.Places[0].Was) != 1 || !doc.Places[0].Was[0].Held {
 				t.Errorf("%s says %+v", other.cluster.Name, doc)
 			}
@@ -211,7 +215,7 @@ func TestOrdersToCluster(t *testing.T) {
 	owner := all[0].cluster.Router.Order(feature.TagOf("docker.io/" + repo + ":1"))[0]
 	all[1].order("POST", "/api/v1/warm", `{"images":["app:1"],"pin":true}`).is(t, http.StatusOK)
 	for _, w := range all {
-		pins := docOf[server.Pins](t, w, "/api/v1/pins?here=false")
+		pins := docOf[pins.Pins](t, w, "/api/v1/pins?here=false")
 		if len(pins.Pins) != 1 || pins.Pins[0].Owner != "operator" || !slices.Equal(pins.Pins[0].Members, []string{owner}) || !pins.Pins[0].Whole {
 			t.Errorf("%s lists %+v", w.cluster.Name, pins)
 		}
@@ -227,7 +231,7 @@ func TestOrdersToCluster(t *testing.T) {
 			t.Errorf("%s is online", w.cluster.Name)
 		}
 	}
-	if doc := docOf[server.OfflineMode](t, all[0], "/api/v1/offline"); !doc.Offline || !slices.Equal(doc.Differ, []string{"m2"}) {
+	if doc := docOf[upstreams.OfflineMode](t, all[0], "/api/v1/offline"); !doc.Offline || !slices.Equal(doc.Differ, []string{"m2"}) {
 		t.Errorf("%+v", doc)
 	}
 	foreign := all[0].sendTo("http://"+all[0].AdminAddr.String(), "PUT", "/api/v1/offline", []byte(`{"offline":false}`), "Content-Type", "application/json", "Sec-Fetch-Site", "cross-site")
@@ -255,10 +259,10 @@ func TestRollout(t *testing.T) {
 	}
 	shows := func(complete, receiving int) {
 		t.Helper()
-		want := []server.RolloutStatus{{Repo: "docker.io/" + repo, Digest: blob.Digest().String(), Size: 8 << 20, Complete: complete, Receiving: receiving}}
+		want := []members.RolloutStatus{{Repo: "docker.io/" + repo, Digest: blob.Digest().String(), Size: 8 << 20, Complete: complete, Receiving: receiving}}
 		for _, w := range all {
-			var got []server.RolloutStatus
-			for end := time.Now().Add(time.Minute); !slices.Equal(got, want); got = docOf[server.Status](t, w, "/api/v1/status").Cluster.Rollouts {
+			var got []members.RolloutStatus
+			for end := time.Now().Add(time.Minute); !slices.Equal(got, want); got = docOf[health.Status](t, w, "/api/v1/status").Cluster.Rollouts {
 				if time.Now().After(end) {
 					t.Fatalf("%s shows %+v, want %+v", w.cluster.Name, got, want)
 				}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -23,10 +23,10 @@ func TestNamedNetworks(t *testing.T) {
 		members[i%2].get(manifestPath("1"), "X-Forwarded-For", client).brings(t, img.Top.Content)
 	}
 	pulls := func() string {
-		var doc server.Report
+		var doc reports.Report
 		for int(doc.Sum.Saved.Pulls+doc.Sum.Spent) < len(clients) { // a request counts when it has ended
 			runtime.Gosched()
-			doc = docOf[server.Report](t, members[0], "/api/v1/report")
+			doc = docOf[reports.Report](t, members[0], "/api/v1/report")
 		}
 		sums := map[string]uint64{}
 		for _, row := range doc.Networks {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -125,7 +125,7 @@ func TestClientsAreChargedByTheRegistrysCounter(t *testing.T) {
 			o.publish(fmt.Sprint("library/base:", i), bothPlatforms...)
 			bot.get(fmt.Sprint("library/base:", i))
 		}
-		if top := officeDoc[server.Status](o, "/api/v1/status").Pulls.Spenders[0]; top.Client != "network:10.4.0.1" || top.Pulls != 6 {
+		if top := officeDoc[health.Status](o, "/api/v1/status").Pulls.Spenders[0]; top.Client != "network:10.4.0.1" || top.Pulls != 6 {
 			t.Errorf("the largest spender is %+v, want the bot with its 6 pulls", top)
 		}
 		ci.drains(2 * 13)

@@ -20,6 +20,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -241,7 +243,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.matches(t, "/api/v1/status", b)
-		ring, err := json.Marshal(server.Ring{Schema: 1, Self: "a", Ring: 7, Members: fullStatus(t).Cluster.Members, Digest: "sha256:00", Owners: []string{"a"},
+		ring, err := json.Marshal(members.Ring{Schema: 1, Self: "a", Ring: 7, Members: fullStatus(t).Cluster.Members, Digest: "sha256:00", Owners: []string{"a"},
 			Pushes: fullStatus(t).Cluster.Pushes, Silent: []string{"b"}})
 		if err != nil {
 			t.Fatal(err)
@@ -260,7 +262,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 func TestEveryStatusFieldIsDescribed(t *testing.T) {
 	bubble(t, "status", func(t *testing.T) {
 		d := describedBy(t, inBubble(t, origintest.New()))
-		checkFields(t, "status", reflect.TypeFor[server.Status](), d.doc.Components.Schemas["Status"].Value)
+		checkFields(t, "status", reflect.TypeFor[health.Status](), d.doc.Components.Schemas["Status"].Value)
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -134,7 +134,7 @@ func TestDailyArtifactsDoNotCrowdOutImages(t *testing.T) {
 				time.Sleep(7 * time.Hour)
 			}
 		}
-		if r := docOf[server.Status](t, w, "/api/v1/status").Outage; len(r.AtRisk) != 1 || r.AtRisk[0].Image != "docker.io/"+repo+":monday" {
+		if r := docOf[health.Status](t, w, "/api/v1/status").Outage; len(r.AtRisk) != 1 || r.AtRisk[0].Image != "docker.io/"+repo+":monday" {
 			t.Errorf("%+v are at risk, want only the oldest database", r.AtRisk)
 		}
 		o.When().Status(http.StatusServiceUnavailable)

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/nodes"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -230,7 +230,7 @@ func TestStatusIsQuietAboutNewNodesWithoutAList(t *testing.T) {
 		o.PutImage(repo, "1", origintest.Spec{})
 		w := inBubble(t, o)
 		w.pullsAsNode("a", "pool:5000")
-		if r := docOf[server.Status](t, w, "/api/v1/status").Nodes; r != nil {
+		if r := docOf[health.Status](t, w, "/api/v1/status").Nodes; r != nil {
 			t.Errorf("want nothing about nodes, got %+v", r)
 		}
 	})

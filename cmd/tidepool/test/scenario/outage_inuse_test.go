@@ -13,7 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -41,7 +41,7 @@ func (w *pool) resolvesTo(tag string, image *origintest.Image, headers ...string
 // survival returns the status of the images in use, as "SAFE of ALL" with the reasons.
 func (w *pool) survival() string {
 	w.t.Helper()
-	r := cmp.Or(docOf[server.Status](w.t, w, "/api/v1/status").Outage, &cache.InUseReport{})
+	r := cmp.Or(docOf[health.Status](w.t, w, "/api/v1/status").Outage, &cache.InUseReport{})
 	text := fmt.Sprintf("%d of %d", r.Safe, r.InUse)
 	for _, risk := range r.AtRisk {
 		text += ", " + string(risk.Reason)

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/nodes"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -33,7 +33,7 @@ func (w *pool) pullsAsNode(node, address string) {
 
 func (w *pool) verdict() nodes.Verdict {
 	w.t.Helper()
-	return docOf[server.Status](w.t, w, "/api/v1/status").Nodes.Clusters[0]
+	return docOf[health.Status](w.t, w, "/api/v1/status").Nodes.Clusters[0]
 }
 
 func TestStatusCountsNodesThatNeverPulled(t *testing.T) {
@@ -71,7 +71,7 @@ func TestStatusNamesWhatNodesPullWithSecrets(t *testing.T) {
 		o.PutImage(repo, "1", origintest.Spec{})
 		w := inBubble(t, o, plan{file: "access: {rules: [{who: anyone, may: [pull, admin]}]}"}) // others see no names
 		w.pullsAsNode("a", "pool")
-		if r := docOf[server.Status](t, w, "/api/v1/status").Nodes; r == nil || len(r.Denied) != 1 || !strings.HasSuffix(r.Denied[0], repo) {
+		if r := docOf[health.Status](t, w, "/api/v1/status").Nodes; r == nil || len(r.Denied) != 1 || !strings.HasSuffix(r.Denied[0], repo) {
 			t.Errorf("want %s to be reported as denied, got %+v", repo, r)
 		}
 	})

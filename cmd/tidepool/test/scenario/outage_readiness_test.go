@@ -10,8 +10,9 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/inuse"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -161,7 +162,7 @@ func TestPrivateImagesStayListedUntilAccessEnds(t *testing.T) {
 		w.pulls("1", o.PutImage(repo, "1", origintest.Spec{}))
 		expect := func(want int) {
 			t.Helper()
-			if ls := docOf[server.Images](t, w, "/api/v1/images").Images; len(ls) != want || len(listed(t, w, "repositories", nil)) != want {
+			if ls := docOf[images.Images](t, w, "/api/v1/images").Images; len(ls) != want || len(listed(t, w, "repositories", nil)) != want {
 				t.Errorf("ls has %+v, and the web UI %q; want %d each", ls, listed(t, w, "repositories", nil), want)
 			}
 		}
@@ -197,7 +198,7 @@ func TestCountIsExactOrLabeledWhileMembersRestart(t *testing.T) {
 			}
 		}()
 		for ; !isDone.Load(); time.Sleep(50 * time.Millisecond) {
-			r := docOf[server.Status](t, s.members[0], "/api/v1/status").Outage
+			r := docOf[health.Status](t, s.members[0], "/api/v1/status").Outage
 			if isWrong := r != nil && r.InUse != 20; isWrong && (r.InUse > 20 || len(r.Silent) == 0) {
 				t.Errorf("%d images in use, and no data from %q; want 20, or fewer with the missing members named", r.InUse, r.Silent)
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -56,7 +55,7 @@ func (d fillingDisk) wantRejections(want bool) {
 	time.Sleep(time.Minute)
 	for i, w := range d.members {
 		w.admin("/healthz").is(d.t, http.StatusOK)
-		problems := docOf[server.Status](d.t, w, "/api/v1/status").Problems
+		problems := docOf[health.Status](d.t, w, "/api/v1/status").Problems
 		at := slices.IndexFunc(problems, func(p health.Problem) bool { return p.Level == health.Critical })
 		if at >= 0 != want {
 			d.t.Fatalf("member %d: want a critical problem: %t, got %+v", i, want, problems)
@@ -114,7 +113,7 @@ func TestAdviceOnADiskFullOfPushedImagesIsNotToUnpin(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		w := startFleet(t, origintest.New(), 1, fleetSetup{disk: "8MiB"}).members[0]
 		w.image(fillingRepo, "1", strings.Repeat("x", 15<<19))
-		got := docOf[server.Status](t, w, "/api/v1/status").Disk.Error
+		got := docOf[health.Status](t, w, "/api/v1/status").Disk.Error
 		if !strings.Contains(got, "tidepool delete") || !strings.Contains(got, "retention") || strings.Contains(got, "pin") {
 			t.Errorf("want advice on tidepool delete and retention, and none on pins, got %q", got)
 		}

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -128,7 +129,7 @@ func TestFiguresAreTrue(t *testing.T) {
 			pulls, gets, bytes = pulls+c.pulls, gets+c.gets, bytes+c.bytes
 		}
 		spent, savedPulls, savedBytes := o.counted(), pulls-byClients, bytes-fetchedForClients
-		status, report, metrics := officeDoc[server.Status](o, "/api/v1/status"), officeDoc[server.Report](o, "/api/v1/report"), o.admin("/metrics")
+		status, report, metrics := officeDoc[health.Status](o, "/api/v1/status"), officeDoc[reports.Report](o, "/api/v1/report"), o.admin("/metrics")
 		hub, hits, spenders, networks := named(t, status, "docker.io"), status.Hits, map[string]int{}, map[string]int{}
 		for _, s := range status.Pulls.Spenders {
 			spenders[s.Client], spenders["all"] = s.Pulls, spenders["all"]+s.Pulls
@@ -136,7 +137,7 @@ func TestFiguresAreTrue(t *testing.T) {
 		for _, row := range report.Clients {
 			networks[row.Name] = int(row.Spent)
 		}
-		days := officeDoc[server.Days](o, "/api/v1/days").Days
+		days := officeDoc[reports.Days](o, "/api/v1/days").Days
 		probes := origintest.Where(func(r *origintest.Request) bool { return r.Status == http.StatusPartialContent }) // of moved tags' layers
 		received := int(o.hub.Bytes(granted) + o.hub.Bytes(probes))
 		account := hub.Endpoints[0].Accounts[0]

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -39,7 +39,7 @@ func TestRecallsReachConnectedSites(t *testing.T) {
 			w.isRecalled(t, digestPath(bad.Top.Digest), blobPath(bad.Blobs[0].Digest))
 		}
 		s.get("/v2/direct.test/"+repo+"/manifests/"+digest).is(t, http.StatusOK)
-		if doc := docOf[server.Recalls](t, s.pool, "/api/v1/recalls"); len(doc.Upstreams["docker.io"]) != 1 || len(doc.Unknown) > 0 {
+		if doc := docOf[recalls.Document](t, s.pool, "/api/v1/recalls"); len(doc.Upstreams["docker.io"]) != 1 || len(doc.Unknown) > 0 {
 			t.Errorf("the site should list the recall of its upstream: %+v", doc)
 		}
 		s.order(http.MethodPost, "/api/v1/recall", `{"undo":true,"images":["app@`+digest+`"]}`)
@@ -86,14 +86,14 @@ func TestUpgradedSiteAsksForRecallsWithoutAPull(t *testing.T) {
 		s.plan.registries = map[string]string{"docker.io": central.url}
 		s.open()
 		time.Sleep(twoPolls)
-		if doc := docOf[server.Recalls](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) != 1 {
+		if doc := docOf[recalls.Document](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) != 1 {
 			t.Errorf("while the central cache is down, the site reports %+v, want it to say that it does not know", doc)
 		}
 		central.open()
 		central.recall("app", img.Top.Digest.String(), "")
 		time.Sleep(5 * twoPolls)
 		s.isRecalled(t, digestPath(img.Top.Digest))
-		if doc := docOf[server.Recalls](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) > 0 {
+		if doc := docOf[recalls.Document](t, s.pool, "/api/v1/recalls"); len(doc.Unknown) > 0 {
 			t.Errorf("the site still reports %q as unknown", doc.Unknown)
 		}
 	})
@@ -115,7 +115,7 @@ func TestSiteLearnsOnlyOfRepositoriesThatItMayPull(t *testing.T) {
 		central.recall("app", img.Top.Digest.String(), "")
 		central.recall("secret/app", content.Sum(nil).String(), "")
 		time.Sleep(twoPolls)
-		if got := docOf[server.Recalls](t, s.pool, "/api/v1/recalls").Upstreams["docker.io"]; len(got) != 1 || got[0].Digest != img.Top.Digest.String() {
+		if got := docOf[recalls.Document](t, s.pool, "/api/v1/recalls").Upstreams["docker.io"]; len(got) != 1 || got[0].Digest != img.Top.Digest.String() {
 			t.Errorf("the site knows %+v, want only the recall in library/app", got)
 		}
 		central.get("/v2/_tidepool/recalls").is(t, http.StatusUnauthorized)

@@ -16,12 +16,12 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // recall recalls an image by its digest, or takes that back.
-func (w *pool) recall(name, digest, more string) (doc server.Recalled) {
+func (w *pool) recall(name, digest, more string) (doc recalls.Recalled) {
 	w.t.Helper()
 	a := w.order("POST", "/api/v1/recall", fmt.Sprintf(`{"images":[%q],"because":"GHSA-1"%s}`, name+"@"+digest, more))
 	a.is(w.t, http.StatusOK)
@@ -64,7 +64,7 @@ func TestRecall(t *testing.T) {
 			plan := w.recall("app", bad.Top.Digest.String(), `,"dry_run":true`)
 			w.pulls("1", bad)
 			done := w.recall("app", bad.Top.Digest.String(), "")
-			for _, doc := range []server.Recalled{plan, done} {
+			for _, doc := range []recalls.Recalled{plan, done} {
 				if i := doc.Images[0]; len(i.Platforms) != 2 || !i.Known || len(doc.Tags) != 1 || doc.Tags[0].Now != good.Top.Digest.String() {
 					t.Errorf("%+v", doc)
 				}
@@ -75,7 +75,7 @@ func TestRecall(t *testing.T) {
 				w.close()
 				w.open()
 			}
-			if list := docOf[server.Recalls](t, w, "/api/v1/recalls"); len(list.Images) != 1 || list.Images[0].Because != "GHSA-1" {
+			if list := docOf[recalls.Document](t, w, "/api/v1/recalls"); len(list.Images) != 1 || list.Images[0].Because != "GHSA-1" {
 				t.Errorf("%+v", list)
 			}
 			w.recall("app", bad.Top.Digest.String(), `,"undo":true`)
@@ -347,9 +347,9 @@ func TestLayerOfAnotherMembersImage(t *testing.T) {
 }
 
 // pullsOf returns who has pulled recalled images.
-func (w *pool) pullsOf(images string) []server.MemberPulls {
+func (w *pool) pullsOf(images string) []recalls.MemberPulls {
 	w.t.Helper()
-	var doc server.RecallPulls
+	var doc recalls.Pulls
 	a := w.order("POST", "/api/v1/pulls", `{"images":[`+images+`]}`)
 	if err := json.Unmarshal(a.body, &doc); err != nil || a.status != http.StatusOK || len(doc.Members) == 0 {
 		w.t.Fatalf("%v: %s", err, a.body)
@@ -367,7 +367,7 @@ func TestRecallPulls(t *testing.T) {
 	p := plan{registries: map[string]string{"docker.io": origintest.Serve(t, o).URL}}
 	log := audits(t, &p)
 	w := fill(t, p)
-	pullsOf := func(image *origintest.Image) server.MemberPulls {
+	pullsOf := func(image *origintest.Image) recalls.MemberPulls {
 		return w.pullsOf(`"app@` + image.Top.Digest.String() + `"`)[0]
 	}
 	if m := pullsOf(bad); len(m.Pulls) > 0 || m.Since.IsZero() || m.Unknown != "" {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reloads"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/tags"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -118,7 +118,7 @@ func TestWhyAgreesWithPulls(t *testing.T) {
 		}
 		w.pulls("1", next)
 
-		posted[server.Recalled](w, "/api/v1/recall", `{"images":["app@`+next.Top.Digest.String()+`"],"because":"a test"}`)
+		posted[recalls.Recalled](w, "/api/v1/recall", `{"images":["app@`+next.Top.Digest.String()+`"],"because":"a test"}`)
 		w.explains("app:1", "recalled", old)
 		w.explains("app@"+next.Top.Digest.String(), "withheld", nil)
 		if doc := w.refreshes("app:1"); doc.Served != old.Top.Digest.String() || doc.Digest != x.Newest || !strings.Contains(doc.Reason, "a test") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -16,7 +16,7 @@ func TestStatusSaysUntilWhenRetentionIsPaused(t *testing.T) {
 		wantPauses := func(want ...string) {
 			t.Helper()
 			var got []string
-			for _, p := range docOf[server.Status](t, w, "/api/v1/status").Problems {
+			for _, p := range docOf[health.Status](t, w, "/api/v1/status").Problems {
 				if p.Kind == "retention-paused" {
 					got = append(got, p.Details...)
 				}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -39,7 +39,7 @@ func TestStateOfAScan(t *testing.T) {
 		w.close()
 		w.open()
 		w.isRefused(t, "rejected by the scan: CVE-2026-1", paths...)
-		if waiting := docOf[server.Status](t, w, "/api/v1/status").Waiting; len(waiting) != 1 || waiting[0].Scan == nil || waiting[0].Scan.State != "rejected" {
+		if waiting := docOf[health.Status](t, w, "/api/v1/status").Waiting; len(waiting) != 1 || waiting[0].Scan == nil || waiting[0].Scan.State != "rejected" {
 			t.Errorf("status has %+v, want the image once, as rejected", waiting)
 		}
 
@@ -67,7 +67,7 @@ func TestStatusHasImagesRefusedByDigest(t *testing.T) {
 	}
 	members[1].order(http.MethodPost, "/api/v1/admit", fmt.Sprintf(`{"image": %q, "because": "tested"}`, name)).is(t, http.StatusOK)
 	for _, w := range members {
-		if waiting := docOf[server.Status](t, w, "/api/v1/status").Waiting; len(waiting) > 0 {
+		if waiting := docOf[health.Status](t, w, "/api/v1/status").Waiting; len(waiting) > 0 {
 			t.Errorf("%s lists %+v after it was admitted", w.cluster.Name, waiting)
 		}
 	}

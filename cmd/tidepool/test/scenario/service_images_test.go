@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -21,7 +21,7 @@ func TestImages(t *testing.T) {
 		whole := registry.PutImage(repo, "one", origintest.Spec{Seed: 1, Layers: layers})
 		registry.PutImage(repo, "never", origintest.Spec{Seed: 2})
 		w := inBubble(t, registry)
-		images := func(search string) (doc server.Images) {
+		images := func(search string) (doc images.Images) {
 			t.Helper()
 			a := w.admin("/api/v1/images?search=" + search)
 			if err := json.Unmarshal(a.body, &doc); err != nil {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -21,7 +21,7 @@ func TestSetupWithoutTLS(t *testing.T) {
 				t.Errorf("%s: %q", client, text)
 			}
 		}
-		if doc := docOf[server.SetupLines](t, w, "/api/v1/setup"); len(doc.Lines) > 0 || !strings.Contains(doc.Why, "TLS") {
+		if doc := docOf[about.SetupLines](t, w, "/api/v1/setup"); len(doc.Lines) > 0 || !strings.Contains(doc.Why, "TLS") {
 			t.Errorf("%+v", doc)
 		}
 	})

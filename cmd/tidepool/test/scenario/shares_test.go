@@ -22,7 +22,8 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -174,7 +175,7 @@ func TestWhoCountsAsOneClient(t *testing.T) {
 		o.client("10.3.0.1", agentPodman, "Authorization", annsLogin).drain(6)
 		o.client("10.3.0.2", agentPodman, "Authorization", annsLogin).drains(6, "limits pulls of user:ann until")
 		want := []upstream.Spender{{Client: "user:ann", Pulls: 12}, {Client: "network:10.4.0.3", Pulls: 6}, {Client: "network:10.1.0.1", Pulls: 1}}
-		got := officeDoc[server.Status](o, "/api/v1/status").Pulls.Spenders
+		got := officeDoc[health.Status](o, "/api/v1/status").Pulls.Spenders
 		if !slices.EqualFunc(got, want, func(a, b upstream.Spender) bool { return a.Client == b.Client && a.Pulls == b.Pulls }) {
 			t.Errorf("the spenders are %+v, want %+v", got, want)
 		}
@@ -346,7 +347,7 @@ func TestSharesInCluster(t *testing.T) {
 	if n, refusal := drain("10.1.0.1", agentPodman, 45); n != 45 {
 		t.Errorf("CI got %d pulls, want 45: %s", n, refusal.body)
 	}
-	if report := docOf[server.Report](t, all[0], "/api/v1/report"); int(report.Sum.Spent) != 46+got || report.Sum.Saved.Pulls != 0 {
+	if report := docOf[reports.Report](t, all[0], "/api/v1/report"); int(report.Sum.Spent) != 46+got || report.Sum.Saved.Pulls != 0 {
 		t.Errorf("the report has %+v, want %d pulls spent and none saved", report.Sum, 46+got)
 	}
 }
@@ -422,7 +423,7 @@ func TestImageThatAUsedUpShareDeniesIsCompleted(t *testing.T) {
 // hasInUse checks how many images are in use.
 func (o *office) hasInUse(want int) {
 	o.t.Helper()
-	if got := cmp.Or(officeDoc[server.Status](o, "/api/v1/status").Outage, &cache.InUseReport{}); got.InUse != want {
+	if got := cmp.Or(officeDoc[health.Status](o, "/api/v1/status").Outage, &cache.InUseReport{}); got.InUse != want {
 		o.t.Errorf("%d images are in use, want %d: %+v", got.InUse, want, got)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -54,7 +55,7 @@ func TestStatusOfRunningServer(t *testing.T) {
 	})
 }
 
-func (w *pool) status(t *testing.T) (s server.Status) {
+func (w *pool) status(t *testing.T) (s health.Status) {
 	t.Helper()
 	a := w.admin("/api/v1/status")
 	a.is(t, 200)
@@ -69,7 +70,7 @@ func (w *pool) status(t *testing.T) (s server.Status) {
 	return s
 }
 
-func named(t *testing.T, s server.Status, name string) server.UpstreamStatus {
+func named(t *testing.T, s health.Status, name string) upstreams.UpstreamStatus {
 	t.Helper()
 	for _, u := range s.Upstreams {
 		if u.Name == name {
@@ -77,11 +78,11 @@ func named(t *testing.T, s server.Status, name string) server.UpstreamStatus {
 		}
 	}
 	t.Fatalf("no upstream %s in %+v", name, s.Upstreams)
-	return server.UpstreamStatus{}
+	return upstreams.UpstreamStatus{}
 }
 
 // statusDocument returns the status without checking what it reveals.
-func (w *pool) statusDocument(t *testing.T) server.Status {
+func (w *pool) statusDocument(t *testing.T) health.Status {
 	t.Helper()
 	a := w.admin("/api/v1/status")
 	a.is(t, 200)
@@ -89,7 +90,7 @@ func (w *pool) statusDocument(t *testing.T) server.Status {
 }
 
 // fullStatus returns the sample status of package server, which has a cluster and problems.
-func fullStatus(t *testing.T) server.Status {
+func fullStatus(t *testing.T) health.Status {
 	t.Helper()
 	doc, err := os.ReadFile("../../server/testdata/status.json")
 	if err != nil {
@@ -98,7 +99,7 @@ func fullStatus(t *testing.T) server.Status {
 	return parseStatus(t, doc)
 }
 
-func parseStatus(t *testing.T, doc []byte) (s server.Status) {
+func parseStatus(t *testing.T, doc []byte) (s health.Status) {
 	t.Helper()
 	if err := json.Unmarshal(doc, &s); err != nil {
 		t.Fatalf("want a status, got %s: %v", doc, err)

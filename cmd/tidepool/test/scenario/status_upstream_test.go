@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -35,12 +35,12 @@ func TestFailingUpstreams(t *testing.T) {
 				health := w.admin("/healthz?verbose")
 				health.is(t, 200)
 				w.admin("/readyz").is(t, 200)
-				if e.State == server.StateDown && !strings.Contains(string(health.body), "[~] upstream docker.io: http://hub.test is "+e.Describe()) {
+				if e.State == upstreams.StateDown && !strings.Contains(string(health.body), "[~] upstream docker.io: http://hub.test is "+e.Describe()) {
 					t.Errorf("the status says %q, and the health:\n%s", e.Describe(), health.body)
 				}
 				return e.Describe()
 			}
-			if got := describe(); got != server.StateUnasked {
+			if got := describe(); got != upstreams.StateUnasked {
 				t.Errorf("before the first pull: %s", got)
 			}
 			w.get(manifestPath("latest"))
@@ -51,7 +51,7 @@ func TestFailingUpstreams(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * time.Minute)
-			if got := describe(); got != server.StateOK {
+			if got := describe(); got != upstreams.StateOK {
 				t.Errorf("long after: %s", got)
 			}
 		})

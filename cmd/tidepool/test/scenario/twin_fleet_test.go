@@ -14,7 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -239,7 +239,7 @@ func (w *pool) nodeGets(name, reference string) string {
 
 // pinnedByHand returns the complete images that tidepool pin lists.
 func (w *pool) pinnedByHand() (images []string) {
-	for _, p := range docOf[server.Pins](w.t, w, "/api/v1/pins?here=false").Pins {
+	for _, p := range docOf[pins.Pins](w.t, w, "/api/v1/pins?here=false").Pins {
 		if p.Owner == "operator" && p.Whole {
 			images = append(images, p.Image+"@"+p.Digest)
 		}

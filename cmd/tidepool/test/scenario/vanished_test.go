@@ -13,22 +13,23 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // vanished returns the images that the status names.
-func (w *pool) vanished(headers ...string) []server.VanishedImage {
+func (w *pool) vanished(headers ...string) []upstreams.VanishedImage {
 	w.t.Helper()
-	if v := docOf[server.Status](w.t, w, "/api/v1/status", headers...).Vanished; v != nil {
+	if v := docOf[health.Status](w.t, w, "/api/v1/status", headers...).Vanished; v != nil {
 		return v.Images
 	}
 	return nil
 }
 
 // hasVanished checks the tags that the status names, each as "TAG STATE".
-func (w *pool) hasVanished(want ...string) []server.VanishedImage {
+func (w *pool) hasVanished(want ...string) []upstreams.VanishedImage {
 	w.t.Helper()
 	var got []string
 	all := w.vanished()

@@ -19,22 +19,23 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
 // warms gives an order and returns how each image ended, and what became of all.
-func (w *pool) warms(o admin.WarmOrder) (ends map[string]server.WarmEvent, sum server.WarmSummary) {
+func (w *pool) warms(o admin.WarmOrder) (ends map[string]pins.WarmEvent, sum pins.WarmSummary) {
 	w.t.Helper()
-	ends = map[string]server.WarmEvent{}
+	ends = map[string]pins.WarmEvent{}
 	err := w.warm(w.t.Context(), o, func(line []byte) error {
-		var e server.WarmEvent
+		var e pins.WarmEvent
 		if err := json.Unmarshal(line, &e); err != nil {
 			return err
 		}
 		switch e.State {
-		case server.StateOver:
+		case pins.StateOver:
 			return json.Unmarshal(line, &sum)
 		case "started", "moving":
 		default:
@@ -42,7 +43,7 @@ func (w *pool) warms(o admin.WarmOrder) (ends map[string]server.WarmEvent, sum s
 		}
 		return nil
 	})
-	if err != nil || sum.State != server.StateOver {
+	if err != nil || sum.State != pins.StateOver {
 		w.t.Errorf("%+v, %v", sum, err)
 	}
 	return ends, sum
@@ -80,7 +81,7 @@ func (w *pool) warm(ctx context.Context, o admin.WarmOrder, each func(line []byt
 const app = "docker.io/" + repo
 
 // ended checks how an image ended.
-func ended(t *testing.T, ends map[string]server.WarmEvent, image, state, say string) {
+func ended(t *testing.T, ends map[string]pins.WarmEvent, image, state, say string) {
 	t.Helper()
 	if e, ok := ends[image]; !ok || e.State != state || !strings.Contains(e.Error, say) {
 		t.Errorf("%s: %+v, want %s %q of %v", image, e, state, say, ends)
@@ -245,7 +246,7 @@ func TestWarmNewestOfSigned(t *testing.T) {
 		o.Forget()
 		w.pulls(signed+".sig", signature)
 		for search, want := range map[string]int{"": 2, ":1.2": 1, ":sha256-": 4} {
-			var list server.Images
+			var list images.Images
 			if err := json.Unmarshal(w.admin("/api/v1/images?search="+search).body, &list); err != nil || len(list.Images) != want {
 				t.Errorf("%q: %+v %v, want %d", search, list.Images, err, want)
 			}
@@ -432,7 +433,7 @@ func TestPinned(t *testing.T) {
 }
 
 // pinned asks what is pinned.
-func (w *pool) pinned() (status int, list server.Pins) {
+func (w *pool) pinned() (status int, list pins.Pins) {
 	w.t.Helper()
 	a := w.admin("/api/v1/pins")
 	if err := json.Unmarshal(a.body, &list); err != nil {
@@ -606,7 +607,7 @@ func TestWarmAndClients(t *testing.T) {
 		w := inBubble(t, o)
 		over := make(chan string, 1)
 		go func() {
-			var last server.WarmSummary
+			var last pins.WarmSummary
 			err := w.warm(t.Context(), admin.WarmOrder{Images: []string{"app"}}, func(line []byte) error { return json.Unmarshal(line, &last) })
 			over <- fmt.Sprint(last.State, cmp.Or(err, nil))
 		}()
@@ -616,7 +617,7 @@ func TestWarmAndClients(t *testing.T) {
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("it took %v to stop", took)
 		}
-		if got := <-over; !strings.HasPrefix(got, server.StateOver) {
+		if got := <-over; !strings.HasPrefix(got, pins.StateOver) {
 			t.Errorf("who waits for it hears %s", got)
 		}
 	})

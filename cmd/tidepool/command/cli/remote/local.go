@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
@@ -99,7 +100,7 @@ func listeningHere(ctx context.Context, cfg config.Loaded, running about.Listene
 }
 
 func listenerURL(cfg config.Config) string {
-	return server.SchemeOf(cfg) + "://" + server.Reachable(string(cfg.Listen))
+	return feature.Scheme(cfg) + "://" + server.Reachable(string(cfg.Listen))
 }
 
 // isOwnAddress reports whether HOST:PORT is on this host.
@@ -131,7 +132,7 @@ func (i identity) is(running about.Listener) bool {
 func identify(ctx context.Context, base string) identity {
 	ctx, cancel := context.WithTimeout(ctx, 3*cli.QueryTimeout) // the server may wait for a member that hangs
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+server.AboutPath, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+about.AboutPath, nil)
 	if err != nil {
 		return identity{}
 	}
@@ -149,7 +150,7 @@ func identify(ctx context.Context, base string) identity {
 	if resp.TLS == nil && resp.StatusCode == http.StatusBadRequest { // a port with TLS, which may well be tidepool's
 		return identity{}
 	}
-	var doc server.About
-	hasAbout := json.NewDecoder(io.LimitReader(resp.Body, cli.MaxResponse)).Decode(&doc) == nil && doc.Schema == server.Schema
+	var doc about.About
+	hasAbout := json.NewDecoder(io.LimitReader(resp.Body, cli.MaxResponse)).Decode(&doc) == nil && doc.Schema == feature.Schema
 	return identity{status: resp.StatusCode, isTidepool: hasAbout, ids: doc.IDs}
 }

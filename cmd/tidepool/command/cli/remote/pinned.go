@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 )
 
 // Pins returns the images that are pinned at this machine's tidepool, as far as it says.
@@ -16,7 +16,7 @@ func (r *Flags) Pins(ctx context.Context, cfg config.Loaded) map[string]bool {
 	if r.Address != "" || cfg.Admin == config.Off {
 		return all
 	}
-	var doc server.Pins
+	var doc pins.Pins
 	local := cli.LocalAdmin(cfg.Config)
 	if t, err := r.Admin(); err == nil && t.URL == local.URL {
 		local = t // with the token

@@ -18,7 +18,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 )
 
 // AddAdminFlags adds the flags for the admin listener of the registry's server. The command must have the setting admin.
@@ -114,7 +115,7 @@ func isReadable(file string) bool {
 
 // ClientURL asks a server for the address that its clients use.
 func ClientURL(ctx context.Context, t *cli.AdminClient) (string, error) {
-	var doc server.About
+	var doc about.About
 	if _, err := t.Call(ctx, http.MethodGet, "/api/v1/about?here=true", nil, &doc); err != nil {
 		return "", err
 	}
@@ -170,7 +171,7 @@ func (r *Flags) SplitCached(ctx context.Context, cfg config.Loaded, images []con
 }
 
 // About asks the registry what a name stands for, or for its IDs. The result is empty if it is no tidepool, or does not say.
-func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) (doc server.About) {
+func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) (doc about.About) {
 	base, err := r.base(cfg)
 	if err != nil || r.Address == FromUpstreams || !strings.HasSuffix(base, "/v2") {
 		return doc
@@ -182,7 +183,7 @@ func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) (doc 
 	defer func() { _ = to.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, cli.ChangeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(base, "/v2")+server.AboutPath+"?name="+url.QueryEscape(name), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(base, "/v2")+about.AboutPath+"?name="+url.QueryEscape(name), nil)
 	if err != nil {
 		return doc
 	}
@@ -191,8 +192,8 @@ func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) (doc 
 		return doc
 	}
 	defer resp.Body.Close()
-	if json.NewDecoder(io.LimitReader(resp.Body, cli.MaxResponse)).Decode(&doc) != nil || doc.Schema != server.Schema {
-		return server.About{}
+	if json.NewDecoder(io.LimitReader(resp.Body, cli.MaxResponse)).Decode(&doc) != nil || doc.Schema != feature.Schema {
+		return about.About{}
 	}
 	return doc
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // owners are members that have what they own, except for one part.
 type owners struct {
 	shared.Members
-	ring    *cluster.Ring
+	ring    *membership.Ring
 	missing content.Ref
 	asked   atomic.Int32
 }

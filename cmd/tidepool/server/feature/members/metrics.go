@@ -1,7 +1,7 @@
 package members
 
 import (
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
@@ -26,7 +26,7 @@ func (s *service) counted() *metrics.Cluster {
 	}
 	e := gossip.Events
 	m.Events = map[string]uint64{"sent": e.Sent, "received": e.Received, "dropped": e.Dropped, "refused": e.Refused}
-	for state := cluster.Joining; state <= cluster.Draining; state++ {
+	for state := membership.Joining; state <= membership.Draining; state++ {
 		m.Members[state.String()] = 0
 	}
 	for _, one := range v.Members {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -14,7 +15,7 @@ import (
 
 // TestRing checks that a digest is looked up as a blob's, and anything else as an image, whose repository has an owner.
 func TestRing(t *testing.T) {
-	gossip, err := cluster.Join(t.Context(), cluster.Options{Name: "m1", Bind: "127.0.0.1:0"})
+	gossip, err := membership.Join(t.Context(), membership.Options{Name: "m1", Bind: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 )
 
@@ -39,18 +40,18 @@ func TestUnpinsCopies(t *testing.T) {
 		t.Errorf("%+v", left)
 	}
 	own := pin("rules")
-	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m2", At: now(), Ref: ref, Of: own.Owner})
+	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: now(), Ref: ref, Of: own.Owner})
 	if len(w.Store.Pins()) != 2 {
 		t.Error("another member has unpinned what a rule of this one pins")
 	}
 	if _, err := (announcingStore{w.Store, nil}).Unpin(own.Owner, ref); err != nil {
 		t.Fatal(err)
 	}
-	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m2", At: now(), Ref: ref, Of: cluster.HeldFor("m2", "rules")})
+	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: now(), Ref: ref, Of: cluster.HeldFor("m2", "rules")})
 	if len(w.Store.Pins()) != 1 {
 		t.Error("a rule of m2 means it no longer, and the copy of what m1 pins is gone")
 	}
-	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m1", At: now(), Ref: ref, Of: rules.Owner})
+	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m1", At: now(), Ref: ref, Of: rules.Owner})
 	if left := w.Store.Pins(); len(left) != 0 || !unpinnedSince(w.Store)(rules) {
 		t.Errorf("no rule means it any more, and the copy stays: %+v", left)
 	}
@@ -62,7 +63,7 @@ func TestUnpinsCopies(t *testing.T) {
 // TestRulesAnnounceUnpins checks that other members are told when a rule has removed a pin, and are not told if there
 // was none.
 func TestRulesAnnounceUnpins(t *testing.T) {
-	members, err := cluster.Join(t.Context(), cluster.Options{Name: "m1", Bind: "127.0.0.1:0"})
+	members, err := membership.Join(t.Context(), membership.Options{Name: "m1", Bind: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -19,7 +20,7 @@ const repo = "library/app"
 // amid returns an image, and the feature at the member self, in a cluster where only m1 is up.
 func amid(t *testing.T, self string) (*service, cache.Ref) {
 	t.Helper()
-	members, err := cluster.Join(t.Context(), cluster.Options{Name: "m1", Bind: "127.0.0.1:0"})
+	members, err := membership.Join(t.Context(), membership.Options{Name: "m1", Bind: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +90,7 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 	}
 	// One that was missing, or away, is told of its own rule's copies.
 	before := w.Store.Pins()[0].At
-	w.heardUnpin(t.Context(), cluster.Event{Kind: cluster.Unpinned, From: "m2", At: time.Now().Add(time.Minute), Ref: ref,
+	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: time.Now().Add(time.Minute), Ref: ref,
 		Of: cluster.HeldFor("m1", "rules")})
 	if left := w.Store.Pins(); len(left) != 1 || left[0].At.Sub(before) < time.Minute {
 		t.Errorf("set at %v, and now %+v: the others would not take it again", before, left)

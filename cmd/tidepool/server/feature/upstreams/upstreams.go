@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
@@ -41,7 +41,7 @@ func (s *service) Start() error {
 		last = b
 		return b
 	})
-	s.Cluster.Handle(cluster.Limited, func(_ context.Context, e cluster.Event) {
+	s.Cluster.Handle(membership.Limited, func(_ context.Context, e membership.Event) {
 		if err := s.Live().Registries.HearLimit(e.Body); err != nil {
 			s.Log.Named("cluster").Debug("cannot use a limit that another member reported", zap.String("member", e.From), zap.Error(err))
 		}
@@ -57,12 +57,12 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	if s.Cluster == nil {
 		return nil
 	}
-	among := func(v *cluster.View) { l.Registries.Among(len(v.Members)) }
+	among := func(v *membership.View) { l.Registries.Among(len(v.Members)) }
 	among(s.Cluster.Gossip.View())
 	r.Go(func(ctx context.Context) { s.Cluster.OnChange(ctx, among) })
 	r.Go(func(ctx context.Context) {
 		l.Registries.TellLimits(ctx, func(limit string, word []byte) {
-			s.Cluster.Tell(cluster.Event{Kind: cluster.Limited, Of: limit, Body: word})
+			s.Cluster.Tell(membership.Event{Kind: membership.Limited, Of: limit, Body: word})
 		})
 	})
 	return nil

@@ -9,13 +9,14 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 // zoneCount is the number of zones. Member i is in zone i % zoneCount.
 const zoneCount = 3
 
 // setState tells all members of a change, as gossip would. A member without a state is gone.
-func (c *site) setState(i int, state ...cluster.State) {
+func (c *site) setState(i int, state ...membership.State) {
 	c.mu.Lock()
 	delete(c.states, i)
 	for _, s := range state {
@@ -61,7 +62,7 @@ func (c *site) drain(members ...int) {
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			c.setState(i, cluster.Draining)
+			c.setState(i, membership.Draining)
 			s.copies.HandOver(ctx)
 			c.halt(i)
 			c.setState(i)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -85,7 +86,7 @@ func TestHandoverSendsContentBeforeFurtherPermissions(t *testing.T) {
 			}
 		}
 		z.add()
-		z.setState(0, cluster.Draining)
+		z.setState(0, membership.Draining)
 		if sent, all := z.servers[0].copies.HandOver(t.Context()); sent != len(distinct) || !all {
 			t.Errorf("the content took %d transfers (complete: %t), want one for each of the %d digests", sent, all, len(distinct))
 		}
@@ -107,7 +108,7 @@ func TestRejectedLayerIsNotSentAgainForEachRepository(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		z.setup.disk /= 4
 		z.add()
-		z.setState(0, cluster.Draining)
+		z.setState(0, membership.Draining)
 		z.servers[0].copies.HandOver(t.Context())
 		if rejected := z.servers[0].copies.Stats().Failed; rejected != 1 {
 			t.Errorf("%d transfers were rejected, want one for the layer that does not fit", rejected)

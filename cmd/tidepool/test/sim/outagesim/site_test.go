@@ -20,6 +20,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
+	"github.com/tidepool-oci/tidepool/cluster/membership"
 	member "github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
 	"github.com/tidepool-oci/tidepool/proxy"
@@ -37,9 +38,9 @@ type site struct {
 	mu            sync.Mutex
 	servers       []*server // nil while one restarts
 	dirs          []string
-	states        map[int]cluster.State // as all members see them
-	version       uint64                // of states
-	changed       chan struct{}         // closed and replaced with each version
+	states        map[int]membership.State // as all members see them
+	version       uint64                   // of states
+	changed       chan struct{}            // closed and replaced with each version
 	lastDeparture time.Time
 }
 
@@ -64,7 +65,7 @@ type server struct {
 	handler    *proxy.Handler
 	peers      *http.Server
 	lists      []any
-	seen       *cluster.View // site.mu guards it
+	seen       *membership.View // site.mu guards it
 	stop       context.CancelFunc
 	work       sync.WaitGroup
 }
@@ -72,7 +73,7 @@ type server struct {
 const registry = "docker.io"
 
 func newSite(t *testing.T, network *origintest.Net, s setup) *site {
-	c := &site{t: t, net: network, setup: s, states: map[int]cluster.State{}, changed: make(chan struct{})}
+	c := &site{t: t, net: network, setup: s, states: map[int]membership.State{}, changed: make(chan struct{})}
 	for range s.members {
 		c.add()
 	}
@@ -119,7 +120,7 @@ func (c *site) start(i int) {
 	for _, other := range c.running() {
 		s.registries.SetOffline("", other.registries.IsOffline(registry))
 	}
-	id, err := cluster.Identify(s.name, [][]byte{[]byte("a secret of sixteen bytes and more")})
+	id, err := membership.Identify(s.name, [][]byte{[]byte("a secret of sixteen bytes and more")})
 	c.check(err)
 	remotes := &cluster.Remotes{Identity: id, Dial: c.net.DialContext, Traffic: &s.traffic, Zone: zoneOf(i)}
 	s.router = &cluster.Router{View: s.view, Next: s.registries, Remotes: remotes}
@@ -221,7 +222,7 @@ func (s *server) others() []*server {
 }
 
 // view has all members, including one that restarts: the others would not notice that in time.
-func (s *server) view() *cluster.View {
+func (s *server) view() *membership.View {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.seen == nil || s.seen.Version != s.version {
@@ -230,7 +231,7 @@ func (s *server) view() *cluster.View {
 			name := fmt.Sprint("m", i)
 			all[name] = cluster.Member{Name: name, Addr: name + ":5002", State: state, Weight: 1, Zone: zoneOf(i)}
 		}
-		s.seen = &cluster.View{Self: s.name, Ring: cluster.NewRing(slices.Collect(maps.Values(all))), Members: all, Version: s.version}
+		s.seen = &membership.View{Self: s.name, Ring: cluster.NewRing(slices.Collect(maps.Values(all))), Members: all, Version: s.version}
 	}
 	return s.seen
 }

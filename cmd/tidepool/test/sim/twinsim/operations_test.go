@@ -13,9 +13,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/inuse"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/tags"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -253,7 +253,7 @@ func (s *session) why() (err error) {
 func (s *session) status() error {
 	const path = "/api/v1/status"
 	defer s.timed(path)()
-	_, err := s.Admin(s.server).Call(s.t.Context(), http.MethodGet, path, nil, new(server.Status))
+	_, err := s.Admin(s.server).Call(s.t.Context(), http.MethodGet, path, nil, new(health.Status))
 	return err
 }
 
