@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"testing"
 
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -23,4 +24,15 @@ func Example() {
 	// Output:
 	// 503
 	// 200
+}
+
+// A test gets a registry that truncates one layer of a multi-platform image.
+func ExampleServe() {
+	var t *testing.T // of the test
+	origin := origintest.New()
+	image := origin.PutImage("library/app", "latest", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
+	origin.When(origintest.Blob, origintest.GET).Once().CutAt(1 << 20)
+	registry := origintest.Serve(t, origin)
+
+	t.Log(registry.URL, "has", image.Top.Digest)
 }

@@ -40,3 +40,20 @@ func Example() {
 	// docker.io/library/app:1 is application/vnd.oci.image.manifest.v1+json
 	// docker.io/library/app:2 does not exist
 }
+
+// A program with credentials takes a registry offline, so that nothing is sent to it.
+func ExampleRegistries_SetOffline() {
+	source, err := upstream.New([]upstream.Config{
+		{Name: "registry.corp", Credentials: []upstream.Credential{{Username: "ci", PasswordFile: "/run/secrets/ci"}}},
+	}, upstream.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer source.Close()
+
+	source.SetOffline("registry.corp", true)
+	ref := content.Ref{Registry: "registry.corp", Repo: "app", Kind: content.KindManifest, Tag: "1"}
+	if _, err := source.Open(context.Background(), ref, content.Whole); err != nil {
+		fmt.Println(err, "after", source.Stats()[0].Requests, "requests")
+	}
+}

@@ -68,8 +68,8 @@ IMAGE then lists who pulled an image.`,
 }, {
 	Name: "upgrade", Short: "Check and install a new version", Also: []string{"self-update"},
 	hint: "run the new binary's config check, then replace the binary and restart the server",
-	Text: `tidepool does not update itself. Data, configuration, flags, environment variables, routes and metrics of earlier versions keep working, and
-docs/upgrade.md lists what needs attention. First check the existing configuration with the new binary:
+	Text: `tidepool does not update itself. Stored data opens in every later version, and CHANGELOG.md has each version's upgrade steps.
+First check the existing configuration with the new binary:
 
   tidepool version
   tidepool config check
