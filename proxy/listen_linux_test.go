@@ -24,7 +24,7 @@ func TestDeadClientsAreNoticed(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		c, err := proxy.Limit(l, most, nil).Accept()
+		c, err := proxy.Limit(l, most, nobodyExempt, nil).Accept()
 		if err != nil {
 			t.Fatal(err)
 		}

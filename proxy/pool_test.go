@@ -62,7 +62,7 @@ func (p *pool) serve(t *testing.T, h http.Handler) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.listen(t, h, proxy.Limit(l, 512, nil))
+	p.listen(t, h, proxy.Limit(l, 512, nobodyExempt, nil))
 }
 
 // listen serves h on l.

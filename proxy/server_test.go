@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -38,7 +39,7 @@ func TestLimitPerClient(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = s.Serve(both.Listener(proxy.Limit(l, 3, zap.New(core))))
+		_ = s.Serve(both.Listener(proxy.Limit(l, 3, nobodyExempt, zap.New(core))))
 	}()
 	defer func() { <-done }()
 	defer both.Close()
@@ -79,7 +80,7 @@ func TestNoLimitPerClient(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = s.Serve(both.Listener(proxy.Limit(l, 0, nil)))
+		_ = s.Serve(both.Listener(proxy.Limit(l, 0, nobodyExempt, nil)))
 	}()
 	defer func() { <-done }()
 	defer both.Close()
@@ -155,7 +156,7 @@ func TestFilesGoOutBySendfile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watched{Listener: proxy.Limit(l, 512, nil)}
+	w := &watched{Listener: proxy.Limit(l, 512, nobodyExempt, nil)}
 	p.listen(t, &proxy.Handler{Store: p.store, Names: names, Observe: p.observe}, w)
 	p.get(t, blob("app", content.Digest())).is(t, 200, content.Bytes())
 	// The client has the last bytes before they are counted, so wait for the end of the request.
@@ -220,7 +221,7 @@ func (p *pool) overTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l = tls.NewListener(proxy.Limit(l, 512, nil), &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2", "http/1.1"}})
+	l = tls.NewListener(proxy.Limit(l, 512, nobodyExempt, nil), &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2", "http/1.1"}})
 	p.listen(t, &proxy.Handler{Store: p.store, Names: names, Observe: p.observe}, l)
 	p.url = "https://" + l.Addr().String()
 	p.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool()}, ForceAttemptHTTP2: true,
@@ -251,7 +252,7 @@ func bubble(t *testing.T, o *origintest.Origin, f func(t *testing.T, dial func()
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			_ = s.Serve(both.Listener(proxy.Limit(l, 512, nil)))
+			_ = s.Serve(both.Listener(proxy.Limit(l, 512, nobodyExempt, nil)))
 		}()
 		f(t, func() net.Conn {
 			c, err := network.DialContext(t.Context(), "tcp", "pool.test:80")
@@ -431,3 +432,5 @@ func TestPipelining(t *testing.T) {
 		}
 	}
 }
+
+func nobodyExempt(netip.Addr) bool { return false }

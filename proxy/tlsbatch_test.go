@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"testing"
@@ -23,7 +24,7 @@ func connectedPair(t *testing.T) (*limitedConn, net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.Close() })
-	server, err := Limit(l, 0, nil).Accept()
+	server, err := Limit(l, 0, func(netip.Addr) bool { return false }, nil).Accept()
 	if err != nil {
 		t.Fatal(err)
 	}

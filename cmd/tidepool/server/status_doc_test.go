@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/logins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/reports"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/metrics"
@@ -22,29 +24,29 @@ var update = flag.Bool("update", false, "write testdata/status.json")
 func everything() health.Status {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	entries, scanned, pinned := 1234, true, int64(5<<30)
-	s := Status{
+	s := health.Status{
 		Schema: 1, Build: admin.Build{Version: "1.2.3", Revision: "abc", Go: "go1"}, Now: now, Started: now.Add(-50 * time.Hour),
-		Hits: Hits{Memory: 6000, Disk: 3000, Flight: 500, Peer: 200, Upstream: 300},
-		Saved: SavedStatus{
+		Hits: health.Hits{Memory: 6000, Disk: 3000, Flight: 500, Peer: 200, Upstream: 300},
+		Saved: reports.SavedStatus{
 			Start: metrics.Sum{Pulls: 10, Bytes: 20 << 20}, Last: metrics.Sum{Pulls: 300, Bytes: 7 << 30}, Ever: metrics.Sum{Pulls: 40_000, Bytes: 1 << 40},
 			Since: now.AddDate(0, -2, 0),
 		},
 		Downloads: 2,
 		Deltas:    &metrics.Deltas{Applied: 12, Failed: 1, Received: 30 << 20, Saved: 700 << 20, Made: 3, Sent: 9 << 20},
-		Cluster: &ClusterStatus{Self: "a", Ring: 7, Asked: 1000, Silent: 3, Held: 20, Spilt: 4, Hub: 300, Trouble: "members are reached by TCP but not by UDP", Copies: CopiesStatus{Replicas: 2, Given: 40, Bytes: 5 << 30, Failed: 1, Hot: 6 << 20}, Members: []MemberStatus{
+		Cluster: &members.ClusterStatus{Self: "a", Ring: 7, Asked: 1000, Silent: 3, Held: 20, Spilt: 4, Hub: 300, Trouble: "members are reached by TCP but not by UDP", Copies: members.CopiesStatus{Replicas: 2, Given: 40, Bytes: 5 << 30, Failed: 1, Hot: 6 << 20}, Members: []members.MemberStatus{
 			{Name: "a", Addr: "10.0.0.1:7947", State: "ready", Zone: "north", Weight: 1, Share: 0.51, Version: "1.2.0", Busy: new(int64(3)), Disk: 30 << 30, Budget: 40 << 30},
 			{Name: "b", Addr: "10.0.0.2:7947", State: "draining", Weight: 1, Share: 0.49, Version: "1.2.1", Offline: "ghcr.io"},
-		}, Lost: []LostStatus{{Name: "c", Since: now.Add(-5 * time.Minute)}},
-			Pushes: &PushStatus{Replicas: 2, Least: 1, Refused: "members of the cluster are missing that may know more of what was pushed: c",
+		}, Lost: []members.LostStatus{{Name: "c", Since: now.Add(-5 * time.Minute)}},
+			Pushes: &members.PushStatus{Replicas: 2, Least: 1, Refused: "members of the cluster are missing that may know more of what was pushed: c",
 				Missing:   []members.MissingMember{{Name: "c", Since: now.Add(-5 * time.Minute), Until: now.Add(5 * time.Minute), Replaced: true}},
 				Conflicts: []members.Conflict{{Tag: "apps.corp/app:1", Kept: "sha256:4bcf", Other: "sha256:7ce0", At: now.Add(-time.Hour)}}},
-			Rollouts: []RolloutStatus{{Repo: "docker.io/library/app", Digest: "sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1", Size: 300 << 20, Complete: 30, Receiving: 10}}},
-		Logins: &LoginStatus{
-			Faults: []LoginFault{{Key: "htpasswd", Lines: 1, Names: []string{"bob"}, Message: `/etc/tidepool/users has a faulty line, which grants nothing: line 3: the password of "bob" has a damaged hash`}},
-			Ending: []LoginEnd{{Kind: "certificate", Name: "access.tls_cert registry.corp", Until: now.Add(-time.Hour)}, {Kind: "token", Name: "ci", Until: now.Add(50 * time.Hour)}},
+			Rollouts: []members.RolloutStatus{{Repo: "docker.io/library/app", Digest: "sha256:4bcff63911fcb4448bd4fdacec207030997caf25e9bea4045fa6c8c44de311d1", Size: 300 << 20, Complete: 30, Receiving: 10}}},
+		Logins: &logins.LoginStatus{
+			Faults: []logins.LoginFault{{Key: "htpasswd", Lines: 1, Names: []string{"bob"}, Message: `/etc/tidepool/users has a faulty line, which grants nothing: line 3: the password of "bob" has a damaged hash`}},
+			Ending: []logins.LoginEnd{{Kind: "certificate", Name: "access.tls_cert registry.corp", Until: now.Add(-time.Hour)}, {Kind: "token", Name: "ci", Until: now.Add(50 * time.Hour)}},
 		},
-		Disk:   TierStatus{Used: 30 << 30, Budget: 40 << 30, Entries: &entries, Scanned: &scanned, Pinned: &pinned, Error: "read-only file system"},
-		Memory: TierStatus{Used: 32 << 20, Budget: 64 << 20},
+		Disk:   health.TierStatus{Used: 30 << 30, Budget: 40 << 30, Entries: &entries, Scanned: &scanned, Pinned: &pinned, Error: "read-only file system"},
+		Memory: health.TierStatus{Used: 32 << 20, Budget: 64 << 20},
 	}
 	for _, u := range []upstream.Stats{{
 		Registry: "docker.io", Requests: 4321, Failures: 5, LimitedPulls: 6, LimitedRequests: 7, Unasked: 8, Bytes: 3 << 30, Fetches: 2,

@@ -25,7 +25,6 @@ import (
 
 // screen writes a status as text for a pipe or a file. Scripts may read it, so its order and formats do not change.
 func screen(out io.Writer, s health.Status, colour bool) error {
-	s.Complete()
 	p := newPage(out)
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s in progress", s.Version, lasting(s.Now.Sub(s.Started)), cli.Count(s.Downloads, "download")))
 	p.scope(s.Cluster)
@@ -208,9 +207,7 @@ func (p page) bucket(b buckets.BucketStatus) {
 	default:
 		p.row(good, b.URL, "ok")
 	}
-	if b.StateStatus != nil {
-		p.bucketState(b)
-	}
+	p.bucketState(b)
 	if m := b.Moving; m != nil {
 		text := fmt.Sprintf("%d of %d previously pushed images are in the bucket, %s of %s", m.Moved, m.Images, cli.Size(m.MovedBytes), cli.Size(m.Bytes))
 		if m.Error != "" {

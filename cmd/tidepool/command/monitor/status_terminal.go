@@ -21,7 +21,6 @@ type overview struct {
 }
 
 func (o overview) write(out cli.Terminal, colour bool) error {
-	o.Complete()
 	out.Now = o.Now // the server's clock made the times
 	p, attention, details := newPage(out), newPage(out), newPage(out)
 	o.health(p)

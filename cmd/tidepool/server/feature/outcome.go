@@ -131,8 +131,8 @@ func (o Outcome) IsBlocked() bool {
 // Fails reports whether the pull is known to fail.
 func (o Outcome) Fails() bool { return o.Failure != "" && o.Failure != Unknown }
 
-// DryRun has each name answered by the member that owns it, because the others get it from there. If that one cannot be asked in time, is
-// known to be silent, or runs an earlier version, this member answers, as it would for a client.
+// DryRun has each name answered by the member that owns it, because the others get it from there. If that one cannot be asked in time or is
+// known to be silent, this member answers, as it would for a client.
 func (h *Host) DryRun(ctx context.Context, q DryRun, timeout time.Duration, silent []string) []Outcome {
 	positions := map[string][]int{}
 	for i, name := range q.Names {

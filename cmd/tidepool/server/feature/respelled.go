@@ -10,8 +10,7 @@ import (
 // respelled is the source for another spelling of a registry's name, such as ghcr.io:443. It only revalidates what earlier releases have
 // stored under that name. A download would start a second history of the repository, and so evade its quarantine.
 //
-// It never uses the registry's credentials, because a member of an earlier release forwards the other spelling without applying the rules
-// that guard them.
+// It never uses the registry's credentials, because rules that guard them may name only the usual spelling.
 type respelled struct {
 	source    content.Source
 	registry  string

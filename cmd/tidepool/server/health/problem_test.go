@@ -100,7 +100,8 @@ func TestOneProblemForEachCause(t *testing.T) {
 	}{
 		"none": {`{"waiting": [{"dry_run": true}], "recalls": [{"undone": true}],
 			"outage": {"at_risk": [{"use": "regular", "reason": "pending"}, {"use": "occasional", "reason": "no room"}]}}`, nil, ""},
-		"an outage": {`{"upstreams": [{"name": "a", "endpoints": [{}]}, {"name": "b", "endpoints": [{}]}], "checks": [{"name": "upstream a"}],
+		"an outage": {`{"upstreams": [{"name": "a", "endpoints": [{"state": "down"}]}, {"name": "b", "endpoints": [{"state": "down"}]}],
+			"checks": [{"name": "upstream a"}],
 			"failures": [{"image": "a/x", "status": 502}, {"image": "b/y", "status": 502}, {"image": "c/z", "status": 502}]}`,
 			[]string{"upstream-down", "requests-failed"}, "2 requests failed in the last 15 minutes, for a/x and b/y"},
 		"a lost member": {`{"cluster": {"lost": [{"name": "c"}], "pushes": {"missing": [{"name": "c"}]}},
@@ -114,7 +115,7 @@ func TestOneProblemForEachCause(t *testing.T) {
 			[]string{"config-rejected"}, "seen by a and b"},
 		"other members": {`{"cluster": {"self": "a", "members": [{"name": "b", "state": "ready", "offline": "all", "clock_ahead_seconds": -20}]}}`,
 			[]string{"cluster-degraded", "member-state"}, "-20 s"},
-		"an offline cluster": {`{"upstreams": [{"offline": true, "endpoints": [{}]}], "cluster": {"self": "a", "members": [
+		"an offline cluster": {`{"upstreams": [{"offline": true, "endpoints": [{"state": "offline"}]}], "cluster": {"self": "a", "members": [
 			{"name": "a", "state": "ready", "offline": "all"}, {"name": "b", "state": "ready", "offline": "all"}]}}`, []string{"offline"}, "seen by a"},
 		"a check with details": {`{"lost": [{"image": "a/x"}], "checks": [{"name": "lost images", "isMild": true}]}`, []string{"images-lost"}, "a/x"},
 		"checks without a status": {`{"checks": [{"name": "lost images", "isMild": true}, {"name": "users and tokens", "isMild": true},

@@ -69,10 +69,3 @@ type TierStatus struct {
 
 	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
 }
-
-// Complete adds to a status what older servers do not say.
-func (s *Status) Complete() {
-	for i := range s.Upstreams {
-		s.Upstreams[i].Complete()
-	}
-}

@@ -35,7 +35,6 @@ func (n *Node) Doing(ctx context.Context, v *membership.View, now func() time.Ti
 	ahead := map[string]time.Duration{}
 	for name, doing := range all {
 		switch {
-		case doing.Now.IsZero(): // an earlier version
 		case doing.Now.Sub(after) > minSkew:
 			ahead[name] = doing.Now.Sub(after)
 		case before.Sub(doing.Now) > minSkew:

@@ -224,7 +224,7 @@ func (b *inBucket[E]) write(ctx context.Context) error {
 	for _, name := range slices.Collect(maps.Keys(b.pending)) {
 		b.isUnverified = true
 		writes.Go(func() error {
-			// Without the last line end: earlier versions would write the object of a recalled image again.
+			// Without the last line end: that is how stored objects end, and 1.6.0 would otherwise write the object of a recalled image again.
 			if err := b.objects.Write(ctx, name, string(bytes.TrimSpace(b.list.Encode(byName[name])))); err != nil {
 				return err
 			}

@@ -73,7 +73,7 @@ func deltaTo(t *testing.T, layer []byte, d content.Digest) []byte {
 	t.Helper()
 	var delta bytes.Buffer
 	old := []cache.DeltaLayer{{ReaderAt: layerOf(versions()[0]).Content, Size: layerOf(versions()[0]).Size}}
-	if err := cache.MakeDelta(t.Context(), &delta, bytes.NewReader(layer), cache.DeltaTarget{Digest: d, Size: int64(len(layer))}, old); err != nil {
+	if err := new(cache.DeltaCodec).Make(t.Context(), &delta, bytes.NewReader(layer), cache.DeltaTarget{Digest: d, Size: int64(len(layer))}, old); err != nil {
 		t.Fatal(err)
 	}
 	return delta.Bytes()
@@ -88,7 +88,7 @@ func damageFirstBlock(t *testing.T, delta []byte, layer origintest.Item) []byte 
 		damaged := slices.Clone(delta)
 		damaged[i] ^= 1
 		var rebuilt bytes.Buffer
-		err := cache.ApplyDelta(t.Context(), &rebuilt, bytes.NewReader(damaged), cache.DeltaTarget{Digest: layer.Digest, Size: layer.Size}, old)
+		err := new(cache.DeltaCodec).Apply(t.Context(), &rebuilt, bytes.NewReader(damaged), cache.DeltaTarget{Digest: layer.Digest, Size: layer.Size}, old)
 		t.Logf("with byte %d of %d damaged, the delta yields %d of %d bytes: %v", i, len(delta), rebuilt.Len(), layer.Size, err)
 		if err != nil && rebuilt.Len() == 0 {
 			return damaged

@@ -306,7 +306,7 @@ func TestAddressOfDelta(t *testing.T) {
 		a.has(t, "Docker-Content-Digest", content.Sum(a.body).String(), "Etag", `"`+content.Sum(a.body).String()+`"`)
 		var got bytes.Buffer
 		from := []cache.DeltaLayer{{ReaderAt: layerOf(old).Content, Size: layerOf(old).Size}}
-		err := cache.ApplyDelta(t.Context(), &got, bytes.NewReader(a.body), cache.DeltaTarget{Digest: layerOf(img).Digest, Size: layerOf(img).Size}, from)
+		err := new(cache.DeltaCodec).Apply(t.Context(), &got, bytes.NewReader(a.body), cache.DeltaTarget{Digest: layerOf(img).Digest, Size: layerOf(img).Size}, from)
 		if err != nil || !layerOf(img).Digest.Names(got.Bytes()) {
 			t.Errorf("%v: %v", a, err)
 		}

@@ -22,7 +22,7 @@ type diskFS struct {
 // steadyFS is a diskFS that never fails, so the server need not check it often.
 type steadyFS struct{ diskFS }
 
-func (*steadyFS) CheckInterval() time.Duration { return idlePolling }
+func (*steadyFS) CheckInterval() time.Duration { return defaultTiming.StateEvery }
 
 // OpenFile implements cache.FS.
 func (d *diskFS) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, error) {

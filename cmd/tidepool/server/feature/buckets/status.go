@@ -18,7 +18,7 @@ type BucketStatus struct {
 	Error             string    `json:"error,omitempty"`              // why it cannot be used; pushes wait
 	IgnoresConditions bool      `json:"ignores_conditions,omitempty"` // immutable tags take no pushes
 
-	*StateStatus // nil: the server runs an earlier version
+	StateStatus
 
 	Moving *MovingStatus `json:"moving,omitempty"`
 	Cached *CachedStatus `json:"cached,omitempty"`
@@ -72,7 +72,7 @@ func (s *service) Health() []admin.Check {
 func (s *service) Status(context.Context) any {
 	now := s.Bucket.State()
 	doc := &BucketStatus{URL: s.Config.Bucket.URL.String(), Since: now.Since.UTC(), IgnoresConditions: now.IgnoresConditions}
-	doc.StateStatus = &StateStatus{s.Lists.Instance(), s.Lists.Unread(), shared.OnlyOnDisk(s.cached != nil)}
+	doc.StateStatus = StateStatus{s.Lists.Instance(), s.Lists.Unread(), shared.OnlyOnDisk(s.cached != nil)}
 	if now.Err != nil {
 		doc.Error = now.Err.Error()
 	}

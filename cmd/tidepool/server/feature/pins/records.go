@@ -43,7 +43,7 @@ const (
 	partPath  = "/pins/part"  // content.Ref → its bytes
 
 	heldTimeout = time.Minute
-	// recordEvery is how soon a change is recorded that a member of an earlier version has made.
+	// recordEvery is how soon a stored pin without a record gets one.
 	recordEvery = time.Minute
 )
 

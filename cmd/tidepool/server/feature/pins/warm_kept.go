@@ -48,7 +48,7 @@ func (s warmStore) lackingInCluster(ctx context.Context, refs []content.Ref) []c
 		}
 		return s.cluster.Ask(ctx, member, storedPath, owned[member], has)
 	})
-	for _, member := range silent { // it may be slow or run an earlier version, which is no evidence of a loss
+	for _, member := range silent { // it may be slow, which is no evidence of a loss
 		stored[member] = owned[member]
 	}
 	refs = withoutStored(refs, stored)

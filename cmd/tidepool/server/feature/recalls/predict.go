@@ -22,7 +22,7 @@ func (x *spread) predict(ctx context.Context) {
 			switch tag := &x.tags[first+i]; {
 			case o.Fails():
 				tag.Now = ""
-			case o.Failure == "" && o.Digest.String() != tag.Was: // a member of an earlier version ignores q.Recalls
+			case o.Failure == "" && o.Digest.String() != tag.Was:
 				tag.Now = o.Digest.String()
 			}
 		}

@@ -89,9 +89,6 @@ func (s *service) reloadMember(ctx context.Context, member string, doc *Reloaded
 	if !refused {
 		return err
 	}
-	if refusal.Status != http.StatusBadRequest {
-		refusal.Reason = "it runs an earlier version, which reloads only on SIGHUP"
-	}
 	doc.Members = []ReloadResult{{Member: member, Error: refusal.Reason}}
 	return nil
 }

@@ -48,7 +48,7 @@ func (e EndpointStatus) Describe() string {
 	return e.State + ": " + e.Reason
 }
 
-// Complete adds the states of the endpoints. A server of another version may have left them out.
+// Complete adds the state of each endpoint that has none yet.
 func (u *UpstreamStatus) Complete() {
 	for i, e := range u.Endpoints {
 		if e.State == "" {
