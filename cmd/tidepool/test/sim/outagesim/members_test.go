@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	member "github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 )
 
 // zoneCount is the number of zones. Member i is in zone i % zoneCount.
@@ -147,6 +148,17 @@ func (s *server) HaveTwoCopies(_ context.Context, parts []content.Ref) (result [
 	return result
 }
 
-func (s *server) IsFirst(ref content.Ref) bool                            { return s.router.Owns(ref) }
-func (s *server) RingID() string                                          { return "" }
-func (s *server) PinnedAs(content.Ref) (d content.Digest, asOf time.Time) { return d, asOf }
+func (s *server) IsFirst(ref content.Ref) bool { return member.IsFirst(s.view(), ref) }
+
+func (s *server) RingID() string { return member.RingID(s.view()) }
+
+// PinnedAs returns the operator's latest pin of a tag at any member. Real members learn that from a shared list.
+func (s *server) PinnedAs(tag content.Ref) (d content.Digest, asOf time.Time) {
+	var pinnedAt time.Time
+	for _, m := range s.running() {
+		if p, ok := m.cache.FindPin("operator", tag); ok && len(p.Parts) > 0 && p.At.After(pinnedAt) {
+			d, asOf, pinnedAt = p.Parts[0].Digest, p.Parts[0].AsOf, p.At
+		}
+	}
+	return d, asOf
+}
