@@ -20,12 +20,6 @@ var (
 	noRoom = errorKind{403, "DENIED", "tidepool; detail=disk"}
 )
 
-// remediableError is a content.ErrNoRoom that knows what would make room.
-type remediableError interface {
-	error
-	Remedy() string
-}
-
 // pushError returns the response for an error of a PushStore.
 func pushError(err error) error {
 	var missing *cache.MissingError
@@ -47,8 +41,8 @@ func pushError(err error) error {
 			return refuse(noRoom, "this registry cannot write to its disk (%v), so it accepts no pushes: its log has the path", cause)
 		}
 		const full = "the disk of this registry is full, so it accepts no pushes: "
-		if budget, ok := errors.AsType[remediableError](err); ok {
-			return &httpError{errorKind: noRoom, message: full + "delete images, or " + budget.Remedy(), cause: budget}
+		if budget, ok := errors.AsType[*cache.OverBudgetError](err); ok {
+			return &httpError{errorKind: noRoom, message: full + "delete images, or " + budget.Remedy, cause: budget}
 		}
 		return refuse(noRoom, full+"free space on the data volume or enlarge it")
 	}
@@ -107,13 +101,7 @@ func usesCraneLibrary(r *http.Request) bool {
 }
 
 // isStoreInDoubt reports whether an error means that the store may have pushed content that it cannot see.
-func isStoreInDoubt(err error) bool {
-	_, ok := errors.AsType[interface {
-		error
-		StoreInDoubt()
-	}](err)
-	return ok
-}
+func isStoreInDoubt(err error) bool { return errors.As(err, new(*cache.DoubtError)) }
 
 // errStoreInDoubt returns the response for an error that isStoreInDoubt recognizes. Nothing was changed.
 func errStoreInDoubt(err error) error {

@@ -10,7 +10,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 )
 
-// The handler recognizes the store's error by a method, which the compiler cannot check.
 func TestStoreInDoubtIsReportedAsUnavailable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	store, err := cache.New(t.Context(), emptySource{}, cache.Options{Dir: dir, Disk: 1 << 30, Hosted: func(string) bool { return true }})

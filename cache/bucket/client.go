@@ -38,6 +38,8 @@ type Objects interface {
 	List(ctx context.Context, prefix, after string, n int) (list []Object, more bool, err error)
 	// DropUnfinished deletes what was sent of objects that never became whole, if their writing began before a time.
 	DropUnfinished(ctx context.Context, prefix string, before time.Time) error
+	// Sign returns a URL by which anybody can read an object for some time, without credentials.
+	Sign(ctx context.Context, key string, valid time.Duration) (string, error)
 }
 
 // Object is an object of the storage.

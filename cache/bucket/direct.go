@@ -23,14 +23,7 @@ const (
 // errNotDirect means that a client must get a blob from this server.
 var errNotDirect = errors.New("not available for direct download")
 
-// urlSigner makes URLs by which clients read objects without a login.
-type urlSigner interface {
-	Sign(ctx context.Context, key string, valid time.Duration) (string, error)
-}
-
-var _ urlSigner = (*Client)(nil)
-
-// Sign returns a URL by which anybody can read an object for some time.
+// Sign implements Objects.
 func (c *Client) Sign(ctx context.Context, key string, valid time.Duration) (string, error) {
 	if c.google {
 		return "", fmt.Errorf("a Google token cannot sign URLs: %w", errNotDirect)
@@ -64,8 +57,7 @@ func (b *Bucket) Direct(ctx context.Context, blob content.Ref) (string, error) {
 }
 
 func (b *Bucket) sign(ctx context.Context, d content.Digest, size int64) (string, error) {
-	s, ok := b.Objects.(urlSigner)
-	if !ok || size < MinDirect {
+	if size < MinDirect {
 		return "", errNotDirect
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
@@ -73,7 +65,7 @@ func (b *Bucket) sign(ctx context.Context, d content.Digest, size int64) (string
 	if _, err := b.Objects.Stat(ctx, b.blobKey(d)); err != nil { // the client could not ask here again
 		return "", err
 	}
-	return s.Sign(ctx, b.blobKey(d), directFor)
+	return b.Objects.Sign(ctx, b.blobKey(d), directFor)
 }
 
 // Direct is like that of a Bucket.

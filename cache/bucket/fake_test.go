@@ -186,6 +186,8 @@ func (f *fake) List(ctx context.Context, prefix, after string, n int) (list []Ob
 	return list, more, err
 }
 
+func (*fake) Sign(context.Context, string, time.Duration) (string, error) { return "", errNotDirect }
+
 func (f *fake) DropUnfinished(ctx context.Context, prefix string, _ time.Time) error {
 	return f.do(ctx, func() error {
 		f.unfinished = slices.DeleteFunc(f.unfinished, func(key string) bool { return strings.HasPrefix(key, prefix) })

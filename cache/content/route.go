@@ -27,6 +27,10 @@ type Route struct {
 	IsHosted        func(registry string) bool // a tag may have been pushed to it a moment ago
 	IsPersonal      func(Ref) bool             // the place is asked with the client's own credentials
 	IsSure          func(Ref) bool             // the place is known to have the object, so that no other has to be asked
+
+	// StandsIn reports whether a place may serve a name without having done so before, although the skipped ones are unreachable. That is
+	// for another spelling of the same registry, and for imports at an air-gapped site, where no registry can say that it lacks a name.
+	StandsIn func(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool
 }
 
 // RouteHint begins the keys of a Route's hints. A repository or a tag follows.
@@ -104,19 +108,12 @@ func (r Route) DependsOnCaller(tag Ref) bool {
 	return r.Hints != nil && r.Hints.Hint(routeKey(tag)+personalSuffix) != ""
 }
 
-// standInRule is an optional method of Hints, for places that need no history to serve a name: another spelling of the unreachable
-// registry, and imports at an air-gapped site, where no registry can ever say that it lacks a name.
-type standInRule interface {
-	StandsIn(ctx context.Context, skipped []Ref, place Ref, isOffline bool) bool
-}
-
 // bypass tries the places that have served the name instead of the unreachable one, and those that stand in for it. It leaves no hint.
 func (r Route) bypass(ctx context.Context, down int, outage error, try func(Ref) error) (Ref, error) {
-	rule, hasRule := r.Hints.(standInRule)
 	isOffline := errors.Is(outage, ErrOffline) || inContext(ctx).DryRun != 0 // a dry run's errors are less specific
 	for i := down + 1; i < len(r.Places); i++ {
 		place := r.Places[i]
-		isAllowed := r.leadsTo(down, i) || hasRule && rule.StandsIn(ctx, r.Places[down:i], place, isOffline)
+		isAllowed := r.leadsTo(down, i) || r.StandsIn != nil && r.StandsIn(ctx, r.Places[down:i], place, isOffline)
 		if !isAllowed {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/internal/testmode"
@@ -23,6 +24,10 @@ type FS interface {
 	Lstat(name string) (fs.FileInfo, error)
 	SyncFS(f File) error                             // syncs all data that was written to f's file system
 	Space(dir string) (free, total int64, err error) // in bytes
+
+	// CheckInterval is the least time between two checks of the disk; 0: the usual one. A simulated disk that neither fills up nor fails
+	// asks for fewer checks, so that months of virtual time pass quickly.
+	CheckInterval() time.Duration
 }
 
 // File is an open file. If it is an *os.File, its bytes are sent with sendfile.
@@ -81,6 +86,8 @@ func (OS) SyncFS(f File) error {
 	}
 	return system.SyncFS(d)
 }
+
+func (OS) CheckInterval() time.Duration { return 0 }
 
 func (OS) Space(dir string) (free, total int64, err error) {
 	free, total, err = system.Space(dir)

@@ -22,18 +22,8 @@ const (
 	ReserveRoom = 2 * reserveSize
 )
 
-// SteadyFS is a test's file system that neither fills up nor fails. It asks for fewer checks, so that months of virtual time pass quickly.
-type SteadyFS interface {
-	CheckInterval() time.Duration
-}
-
 // checkInterval returns the time between two checks of the disk.
-func (d *Store) checkInterval() time.Duration {
-	if fs, ok := d.FS.(SteadyFS); ok {
-		return max(CheckInterval, fs.CheckInterval())
-	}
-	return CheckInterval
-}
+func (d *Store) checkInterval() time.Duration { return max(CheckInterval, d.FS.CheckInterval()) }
 
 // record sets one of the problems that Health reports. It reports whether there was an error before and is none now, or the reverse.
 func (d *Store) record(problem *atomic.Pointer[error], err error) (changed bool) {

@@ -91,11 +91,11 @@ func (d *Store) Remedy() string {
 	return "raise disk"
 }
 
-// OverBudget returns a content.ErrNoRoom whose method Remedy says what helps.
-func (d *Store) OverBudget() error { return overBudgetError{d.Remedy()} }
+// OverBudget returns an *OverBudgetError.
+func (d *Store) OverBudget() error { return &OverBudgetError{d.Remedy()} }
 
-type overBudgetError struct{ remedy string }
+// OverBudgetError is a content.ErrNoRoom that says what would make room.
+type OverBudgetError struct{ Remedy string }
 
-func (e overBudgetError) Error() string  { return content.ErrNoRoom.Error() }
-func (e overBudgetError) Unwrap() error  { return content.ErrNoRoom }
-func (e overBudgetError) Remedy() string { return e.remedy }
+func (*OverBudgetError) Error() string { return content.ErrNoRoom.Error() }
+func (*OverBudgetError) Unwrap() error { return content.ErrNoRoom }

@@ -15,9 +15,6 @@ func (e *DoubtError) Error() string {
 	return "the store of pushed images is not usable: " + e.Cause.Error()
 }
 
-// StoreInDoubt identifies the error to package proxy, which cannot import its type.
-func (*DoubtError) StoreInDoubt() {}
-
 // Unwrap hides the cause, which must not be taken for a full disk.
 func (e *DoubtError) Unwrap() error { return content.ErrUnavailable }
 

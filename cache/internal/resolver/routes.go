@@ -129,7 +129,7 @@ func (r *Resolver) needsRoute(h *RouteHint) bool {
 // Route returns the route through the places of a name, as a client without credentials of its own takes it.
 func (r *Resolver) Route(ctx context.Context, places []Ref) content.Route {
 	return content.Route{
-		Places: places, Hints: r, DeniedIsMissing: r.policy.DeniedIsMissing, IsHosted: r.policy.HostedOrInBucket,
+		Places: places, Hints: r, StandsIn: r.StandsIn, DeniedIsMissing: r.policy.DeniedIsMissing, IsHosted: r.policy.HostedOrInBucket,
 		IsSure: func(place Ref) bool { return r.IsKnownToExist(content.RequestOf(ctx, place)) },
 	}
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
@@ -35,4 +36,5 @@ func (disk) MkdirAll(dir string, perm fs.FileMode) error { return os.MkdirAll(di
 func (disk) ReadDir(dir string) ([]fs.DirEntry, error)   { return os.ReadDir(dir) }
 func (disk) Lstat(name string) (fs.FileInfo, error)      { return os.Lstat(name) }
 func (disk) SyncFS(cache.File) error                     { return nil }
+func (disk) CheckInterval() time.Duration                { return 0 }
 func (disk) Space(string) (free, total int64, err error) { return 64 << 30, 100 << 30, nil }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/prefill"
@@ -90,4 +91,5 @@ func (noSync) MkdirAll(dir string, perm fs.FileMode) error { return os.MkdirAll(
 func (noSync) ReadDir(dir string) ([]fs.DirEntry, error)   { return os.ReadDir(dir) }
 func (noSync) Lstat(name string) (fs.FileInfo, error)      { return os.Lstat(filepath.Clean(name)) }
 func (noSync) SyncFS(cache.File) error                     { return nil }
+func (noSync) CheckInterval() time.Duration                { return 0 }
 func (noSync) Space(string) (free, total int64, err error) { return 1 << 40, 1 << 40, nil }

@@ -97,6 +97,10 @@ func (o *objects) List(_ context.Context, prefix, after string, _ int) (list []b
 
 func (o *objects) DropUnfinished(context.Context, string, time.Time) error { return nil }
 
+func (o *objects) Sign(context.Context, string, time.Duration) (string, error) {
+	return "", content.ErrUnsupported
+}
+
 // withBucket returns a plan whose server keeps its lists in a bucket.
 func withBucket(storage *objects, p plan) plan {
 	p.features = []feature.New{func(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {

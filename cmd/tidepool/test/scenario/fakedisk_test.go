@@ -58,7 +58,5 @@ func (*diskFS) Lstat(name string) (fs.FileInfo, error)      { return os.Lstat(na
 func (*diskFS) SyncFS(cache.File) error                     { return nil }
 
 // Space returns the size of a large disk, so that other files on the machine have no effect.
+func (*diskFS) CheckInterval() time.Duration                { return 0 }
 func (*diskFS) Space(string) (free, total int64, err error) { return 64 << 30, 100 << 30, nil }
-
-// The disk tier looks for this method at run time, as disk.SteadyFS.
-var _ interface{ CheckInterval() time.Duration } = (*steadyFS)(nil)

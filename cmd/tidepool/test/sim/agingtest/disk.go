@@ -35,6 +35,3 @@ func (unsyncedFile) Sync() error { return nil }
 
 // Fd hides the descriptor, so that nothing syncs through it.
 func (unsyncedFile) Fd() {}
-
-// The disk tier looks for this method at run time, as disk.SteadyFS.
-var _ interface{ CheckInterval() time.Duration } = SteadyDisk{}

@@ -1,5 +1,0 @@
-package cache
-
-import "github.com/tidepool-oci/tidepool/cache/internal/disk"
-
-var _ disk.SteadyFS = steadyDisk{}
