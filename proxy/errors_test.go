@@ -20,6 +20,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/inflight"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
@@ -38,20 +39,13 @@ type failing struct {
 // bare has the methods of a Store that holds nothing and has no limits.
 type bare struct{}
 
-func (bare) Restricts(cache.Ref) bool                          { return false }
-func (bare) Recalled(cache.Ref) error                          { return nil }
-func (bare) HasServed(cache.Ref) bool                          { return true }
-func (bare) HeldBack() []cache.HeldBackTag                     { return nil }
-func (bare) History(cache.Ref) []cache.TagVersion              { return nil }
-func (bare) FindPin(string, cache.Ref) (p cache.Pin, ok bool)  { return p, false }
-func (bare) HoldDocument([]byte, func()) (func(int64), func()) { return func(int64) {}, func() {} }
-func (bare) ReceiveDocument(ctx context.Context) (context.Context, func()) {
-	return context.WithCancel(ctx)
-}
-
-func (bare) BuildDocument() (func(context.Context, int64) error, func()) {
-	return func(context.Context, int64) error { return nil }, func() {}
-}
+func (bare) Restricts(cache.Ref) bool                         { return false }
+func (bare) Recalled(cache.Ref) error                         { return nil }
+func (bare) HasServed(cache.Ref) bool                         { return true }
+func (bare) HeldBack() []cache.HeldBackTag                    { return nil }
+func (bare) History(cache.Ref) []cache.TagVersion             { return nil }
+func (bare) FindPin(string, cache.Ref) (p cache.Pin, ok bool) { return p, false }
+func (bare) DocumentBudget() *inflight.Budget                 { return inflight.NewBudget(1<<40, time.Hour) }
 
 func (f failing) Stat(context.Context, cache.Ref) (cache.Found, error) { return cache.Found{}, f.err }
 func (f failing) Open(context.Context, cache.Ref, cache.Want) (*cache.Blob, error) {

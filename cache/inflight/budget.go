@@ -3,7 +3,7 @@
 // Whoever holds more than a small buffer charges it to a Budget, through a Lease. When a budget is used up, further requests wait, and
 // leases whose client or registry has stalled are reclaimed for them. A request fails only if that does not help in time.
 //
-// Sources reach it through package backpressure, and package proxy through Cache.Wiring.
+// Sources find the budget in the context of a request (source.go), and package proxy gets it from Cache.DocumentBudget.
 package inflight
 
 import (

@@ -35,7 +35,7 @@ type untyped interface {
 	Save() error
 	Unsaved() error
 	Compact() error
-	rewriteIfRead() error
+	Rewrite() error
 }
 
 func facadeOf[E Entry[E]](l *list[E]) *List[E] {

@@ -202,10 +202,8 @@ func (l *list[E]) Compact() error {
 	return l.rewrite()
 }
 
-// Rewrite removes forgotten entries from a list's file now. It is no method, because those are public through cache.KeyedList.
-func Rewrite[E Entry[E]](l *List[E]) error { return l.rewriteIfRead() }
-
-func (l *list[E]) rewriteIfRead() error {
+// Rewrite removes forgotten entries from the list's file now.
+func (l *list[E]) Rewrite() error {
 	defer l.file.lock()()
 	if l.file.unread {
 		return nil

@@ -25,17 +25,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 )
 
-// Watcher is the part of Tracker that a server needs. The cache hands out only this, because every name that other programs can reach
-// has to keep working.
-type Watcher interface {
-	Lists() (*keyed.List[*Record], *keyed.List[Failure])
-	Report(ctx context.Context, maxAge time.Duration) (r Report, ok bool)
-	RecheckAll()
-	ReplaceList(ctx context.Context, list string, platforms []string, images [][]Ref, isComplete bool) (skipped, failed []error, left int)
-	Answer(Question) Reply
-	Fetch(context.Context, Order) Problem
-}
-
 // Tracker looks after the images in use of one cache. The methods that requests call do nothing on a nil Tracker.
 type Tracker struct {
 	*inspector

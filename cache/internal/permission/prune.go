@@ -83,7 +83,7 @@ func (s *Store) forget(records []Record) (err error) {
 		for _, r := range records {
 			list.ForgetIf(r.Key(), func(now Record) bool { return !now.latest().After(r.latest()) })
 		}
-		err = errors.Join(err, keyed.Rewrite(list))
+		err = errors.Join(err, list.Rewrite())
 	}
 	s.rebuildIndex()
 	return err

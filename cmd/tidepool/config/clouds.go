@@ -85,7 +85,11 @@ func (l *loader) checkHosts(key string, c Credential, endpoints []Endpoint) {
 		said  bool
 		name  string
 		hosts *regexp.Regexp
-	}{{c.AWS != nil, "Amazon", cloud.AWSHosts}, {c.Google != nil, "Google", cloud.GoogleHosts}, {c.Azure != nil, "Azure", cloud.AzureHosts}} {
+	}{
+		{c.AWS != nil, "Amazon", upstream.AWSHosts},
+		{c.Google != nil, "Google", upstream.GoogleHosts},
+		{c.Azure != nil, "Azure", upstream.AzureHosts},
+	} {
 		for _, e := range endpoints {
 			if host := (*url.URL)(&e).Hostname(); one.said && c.Endpoint == "" && !one.hosts.MatchString(strings.ToLower(host)) {
 				l.wrong(key, "%s does not belong to %s, and the credentials would go there too: name the endpoint that they are for", host, one.name)

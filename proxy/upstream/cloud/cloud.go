@@ -18,13 +18,6 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
-// The clouds' own registries.
-var (
-	AWSHosts    = upstream.AWSHosts
-	GoogleHosts = upstream.GoogleHosts
-	AzureHosts  = upstream.AzureHosts
-)
-
 type proxyFunc = func(*http.Request) (*url.URL, error)
 
 type proxyKey struct{}

@@ -100,7 +100,7 @@ func (s *service) replace(ctx context.Context, names router, name string, o List
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Ends, cancel)() // a shutdown does not wait for it
-	skipped, failed, left := s.Store.ReplaceList(ctx, name, entries, !o.Partial && !isUseless)
+	skipped, failed, left := s.Store.InUse().ReplaceList(ctx, name, entries, !o.Partial && !isUseless)
 	for i, text := range o.Images {
 		switch why := cmp.Or(unroutable[i], skipped[i]); {
 		case failed[i] != nil:

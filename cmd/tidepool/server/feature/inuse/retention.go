@@ -101,5 +101,5 @@ func (s *service) listSkipped(list string, skipped []ListedFail, isComplete bool
 			digests = append(digests, item.Digest)
 		}
 	}
-	s.Store.ListDigests(list+skippedSuffix, digests, isComplete)
+	s.Store.InUse().ListDigests(list+skippedSuffix, digests, isComplete)
 }

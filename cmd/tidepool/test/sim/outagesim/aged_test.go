@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
 )
@@ -61,13 +62,13 @@ func (c *checker) checkNewcomersAreCompleted() {
 
 // list replaces a named list.
 func (c *checker) list(name string, workloads ...*workload) {
-	var images [][]content.Ref
+	var images []cache.ListEntry
 	for _, w := range workloads {
 		w.isListed = true
 		c.logf("%s is listed", w)
-		images = append(images, []content.Ref{{Registry: registry, Repo: w.repo, Kind: content.KindManifest, Tag: "1"}})
+		images = append(images, cache.ListEntry{Places: []content.Ref{{Registry: registry, Repo: w.repo, Kind: content.KindManifest, Tag: "1"}}})
 	}
-	skipped, failed, _ := c.site.running()[0].cache.InUse().ReplaceList(c.t.Context(), name, nil, images, true)
+	skipped, failed, _ := c.site.running()[0].cache.InUse().ReplaceList(c.t.Context(), name, images, true)
 	c.site.check(errors.Join(slices.Concat(skipped, failed)...))
 }
 
