@@ -118,7 +118,7 @@ func (d *Deltas) askFirst(ctx context.Context, members []Member, verb string, q 
 	return content.Answer{}, transport.ErrMember
 }
 
-// askDelta does not count a failure against the member: one of an earlier version refuses these requests.
+// askDelta does not count a failure against the member: the layer can be had without a delta, and a Peer without Deltas refuses.
 func (x peerClient) askDelta(ctx context.Context, path string) (a content.Answer, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {

@@ -262,7 +262,7 @@ func TestReceiversWithoutRoom(t *testing.T) {
 	})
 }
 
-// TestOldReceivers checks that members without Sharing, as of earlier versions, get the blob from the owner.
+// TestOldReceivers checks that members without Sharing get the blob from the owner.
 func TestOldReceivers(t *testing.T) {
 	skipInShort(t)
 	testenv.Extended(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
-// headRequester has a content.Requester in JSON, so that the owner charges the client and not the member. Earlier versions ignore it.
+// headRequester has a content.Requester in JSON, so that the owner charges the client and not the member.
 const headRequester = "Tidepool-Requester"
 
 // headProbing marks a dry run, of which the owner records nothing either.

@@ -68,7 +68,7 @@ func (r *Router) shareForCaller(ctx context.Context, v *membership.View, q peerR
 	}
 	owner := order[0]
 	plan, err := r.tellReceivers(ctx, owner, q.ref, receiverReport{Join: true})
-	if err != nil { // a member of an earlier version, for example
+	if err != nil { // sharing is optional
 		return r.askRegistry(ctx, q)
 	}
 	leave := func() { _, _ = r.tellReceivers(context.WithoutCancel(ctx), owner, q.ref, receiverReport{Left: true}) }

@@ -19,7 +19,7 @@ func (r *Router) askKeepers(ctx context.Context, q peerRequest) (a content.Answe
 	return q.asPushed(askByOpening(q, func(q peerRequest) (content.Answer, error) { return r.askAllStored(ctx, keepers, q) }))
 }
 
-// awaitKeepers looks again after the registry has failed, and now waits for slow members. Owners up to 1.5.0 have not looked at all.
+// awaitKeepers looks again after the registry has failed, and now waits for slow members.
 func (r *Router) awaitKeepers(ctx context.Context, q peerRequest, failure error) (a content.Answer, ok bool) {
 	isFailure := content.IsAbsent(failure) || content.IsUnreachable(failure) && !errors.Is(failure, content.ErrMembersMissing)
 	if !isFailure || q.ref.Mutable() || !r.claims.HasPushes(q.ref) {

@@ -15,8 +15,8 @@ import (
 // A member skips the access rules for what another member forwards. It therefore never gets the client's own request, which it might read
 // differently, but a new one for the single repository that was authorized.
 
-// These headers describe a forwarded request. Members of 1.4.0 and earlier pass on whatever their clients send, so a header that they do not
-// overwrite must only ever restrict a request.
+// These headers describe a forwarded request. They guard authorization, so one that the forwarding member does not always set must only
+// ever restrict a request: a client that smuggled it in would then gain nothing.
 const (
 	clientHeader        = "Tidepool-Client"         // who an upload counts against
 	clientAddressHeader = "Tidepool-Client-Address" // who uses the image

@@ -20,7 +20,7 @@ type WarmOrder struct {
 	Here      bool     `json:"here,omitempty"` // pin them at this member of a cluster, even if others own their tags
 
 	DryRun bool `json:"dry_run,omitempty"` // only say how many pulls it would cost
-	Cost   bool `json:"-"`                 // say that first; it is ?cost=true, which earlier versions ignore
+	Cost   bool `json:"-"`                 // say that first; it is sent as ?cost=true
 }
 
 // PurgeOrder is the body of POST /api/v1/purge.

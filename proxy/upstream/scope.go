@@ -54,8 +54,8 @@ func isDenial(status int) bool {
 	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
-// markedScope returns the scope that another tidepool has given its error, or "". Earlier versions send no scope, but their Cache-Status
-// shows when they relay the failure of their own upstream, or withhold one image.
+// markedScope returns the scope that another tidepool has given its error, or "". The header is missing if a proxy strips it or the
+// central cache is old. Cache-Status then still shows when it relays the failure of its own upstream, or withholds one image.
 func markedScope(r *response) chain.Scope {
 	statuses, isTidepool := tidepoolStatus(r)
 	if !isTidepool || r.foreign {

@@ -76,7 +76,7 @@ func mergeListings(all []Listing) []Listing {
 		switch {
 		case l.Left:
 			return 1
-		case l.Observed || l.Obstacle != "": // members of release 1.0.0 pass a listing on without these
+		case l.Observed || l.Obstacle != "": // a file that release 1.0.0 wrote may have the same listing without these
 			return -1
 		}
 		return 0

@@ -17,7 +17,7 @@ type Stored struct {
 	Blobs     int              `json:"blobs,omitempty"`     // and this many blobs, of the complete version
 	Parts     []content.Digest `json:"parts,omitempty"`     // the rest are referrers lists, and parts of newer versions
 
-	// Sizes has the size of each part: at least 1, or 0 if only an earlier version needs the part. Release 1.0.0 omits it.
+	// Sizes has the size of each part: at least 1, or 0 if only an earlier version needs the part. Files of release 1.0.0 lack it.
 	Sizes []int64 `json:"sizes,omitempty"`
 }
 
@@ -59,7 +59,7 @@ func (s Stored) saysSame(other Stored) bool {
 	return isSameVersion && isSameContent && slices.Equal(s.Sizes, other.Sizes)
 }
 
-// supersedes reports whether s replaces other in a merge. A member of an earlier release passes a result on without its sizes.
+// supersedes reports whether s replaces other in a merge. A file that release 1.0.0 wrote may have the same result without its sizes.
 func (s Stored) supersedes(other Stored) bool {
 	return s.At.After(other.At) || s.At.Equal(other.At) && len(s.Sizes) > len(other.Sizes)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Inherited is a record of the tidepool behind an upstream. It applies only to content of that upstream. These records have a list of their
-// own, because members of earlier versions would apply them to everything.
+// own, because a Record in the main list applies to the content of every upstream.
 type Inherited struct {
 	Upstream string `json:"upstream"`
 	Hops     int    `json:"hops,omitempty"` // how many instances have passed it on, so that none of them lifts another's recall

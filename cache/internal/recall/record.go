@@ -18,8 +18,8 @@ type Record struct {
 	By     string    `json:"by,omitempty"`
 	At     time.Time `json:"at"`
 	Undone bool      `json:"undone,omitempty"`
-	// Extra is kept and sent to other members unchanged. Fields that no decision here needs belong into it: members of an earlier version
-	// would drop a field of its own.
+	// Extra is kept and sent to other members unchanged. Fields that no decision here needs belong into it: during a rolling upgrade,
+	// the members that are not upgraded yet would drop a new field.
 	Extra string `json:"extra,omitempty"`
 
 	// Manifests are the platforms of a recalled index. They are refused too, but for those in Shared: an earlier digest of the

@@ -30,7 +30,7 @@ type Record struct {
 	// Copies is the least number of members that have any one of its entries. If as many members are missing, the others may know
 	// nothing of it.
 	Copies int `json:"copies"`
-	// Protocol is that of its version. Earlier versions drop this and the next three fields when they pass a record on.
+	// Protocol is that of its version. Stored rosters may have records from before this and the next three fields existed.
 	Protocol int `json:"protocol,omitempty"`
 	// Placed means that the keepers of all its repositories are recorded. Without it, the member may have any repository.
 	Placed bool `json:"placed,omitempty"`

@@ -17,7 +17,7 @@ var (
 	ErrTimeout = errors.New("no response in time")
 	// ErrNotSent is a part of the error of a request that has not left this member.
 	ErrNotSent = errors.New("no connection")
-	// ErrNotUnderstood means that a member of an earlier version does not know a request.
+	// ErrNotUnderstood means that a member does not know a request, as happens during a rolling upgrade.
 	ErrNotUnderstood = errors.New("it does not support this request")
 	// ErrInvalidRequest means that a request is malformed.
 	ErrInvalidRequest = errors.New("not a request of a member")
@@ -43,7 +43,7 @@ type failure struct {
 	Until    time.Time `json:"until,omitzero"`
 	Detail   string    `json:"detail,omitempty"`
 	Personal bool      `json:"personal,omitempty"`
-	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; earlier versions would reject a new Kind
+	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; not a Kind, because members reject kinds that they do not know
 	Withheld bool      `json:"withheld,omitempty"` // see content.ErrWithheld
 }
 

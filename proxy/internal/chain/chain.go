@@ -37,7 +37,7 @@ const (
 	PriorityHeader = "Tidepool-Priority"
 
 	// LimitHeader and RemainingHeader tell a site its pull rate limit, in the syntax of Docker Hub's headers. They have names of their own
-	// because earlier versions would enforce Docker Hub's, even for images that the central cache has.
+	// because a site may run any version, and old ones would enforce Docker Hub's, even for images that the central cache has.
 	LimitHeader     = "Tidepool-Pull-Limit"
 	RemainingHeader = "Tidepool-Pulls-Remaining"
 )

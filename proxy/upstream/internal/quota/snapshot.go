@@ -141,7 +141,7 @@ func (q *Quota) applyReports(a *account, now time.Time) (blockedUntil time.Time,
 	if a.isRelayed && a.hasPullsAfter(a.Refused) {
 		a.Blocked = time.Time{}
 	}
-	if a.hasPullsAfter(cmp.Or(block.Refused, block.Observed)) { // Earlier versions do not report when they were refused.
+	if a.hasPullsAfter(cmp.Or(block.Refused, block.Observed)) { // old saved records have no time of refusal
 		return time.Time{}, ""
 	}
 	return block.Blocked, cmp.Or(block.Source, ownSource)
