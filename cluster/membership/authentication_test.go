@@ -183,13 +183,18 @@ func TestARemovedMemberIsOut(t *testing.T) {
 // bare starts plain memberlist with the cluster's key and any metadata.
 func (f *field) bare(name string, n int, meta []byte) *memberlist.Memberlist {
 	f.t.Helper()
+	return f.bareWith(name, n, says(meta))
+}
+
+func (f *field) bareWith(name string, n int, delegate memberlist.Delegate) *memberlist.Memberlist {
+	f.t.Helper()
 	transport, err := f.net.Listen(host(n))
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	c := memberlist.DefaultLANConfig()
 	c.Name, c.Label, c.Transport, c.SecretKey, c.Logger = name, "tidepool", transport, gossipKey(f.t), log.New(io.Discard, "", 0)
-	c.Delegate = says(meta)
+	c.Delegate = delegate
 	list, err := memberlist.Create(c)
 	if err != nil {
 		f.t.Fatal(err)

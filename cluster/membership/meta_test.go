@@ -48,6 +48,15 @@ func TestMetaOfOtherVersions(t *testing.T) {
 	}
 }
 
+// Members of 1.6.0 stop claiming repositories unless all members announce tag 8. Later versions go by tag 9.
+func TestMetaAnnouncesClaimsAndTheProtocol(t *testing.T) {
+	for _, tag := range []byte{8, 9} {
+		if got := fieldOf(encodeMeta(Member{}), tag); !bytes.Equal(got, []byte{1}) {
+			t.Errorf("tag %d is %v, want [1]", tag, got)
+		}
+	}
+}
+
 func TestMetaWithoutAHost(t *testing.T) {
 	for _, addr := range []string{":5002", "0.0.0.0:5002", "[::]:5002"} {
 		m, err := decodeMeta("m", here, encodeMeta(Member{Addr: addr}))
