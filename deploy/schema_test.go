@@ -56,6 +56,8 @@ func TestSchemaOfConfiguration(t *testing.T) {
 	access := keys["access"].(map[string]any)["properties"].(map[string]any)
 	delete(access, "tls_cert")
 	delete(access, "tls_key")
+	// A schema's error cannot name the replacement, so the template tidepool.check rejects this key.
+	keys["door"] = map[string]any{"deprecated": true, "description": "rejected: rename it to access"}
 	asHelmReads(schema)
 	want, err := json.MarshalIndent(map[string]any{"config": schema}, "  ", "  ")
 	must(t, err)

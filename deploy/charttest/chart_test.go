@@ -105,9 +105,6 @@ extraEnv: [{name: GOMEMLIMIT, value: 300MiB}]`,
 	"TLS": `
 tls: {existingSecret: server}
 config: {access: {forward_proxy: true}}`,
-	"TLS, and the old name of a key": `
-tls: {existingSecret: server}
-config: {door: {forward_proxy: true}}`,
 	"scraped": `
 metrics: {expose: true}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
@@ -293,13 +290,15 @@ func TestLint(t *testing.T) {
 // TestRefused has values refused that would do nothing, or harm.
 func TestRefused(t *testing.T) {
 	for text, says := range map[string]string{
-		"replica: 3":                                               "replica",
-		"cluster: {secret: x}":                                     "secret",
-		"kind: Deployment":                                         "kind",
-		"config: {listen: ':80'}":                                  "listen",
-		"config: {cluster: {}}":                                    "cluster",
-		"config: {access: {tls_cert: /a}}":                         "access",
-		"config: {door: {tls_cert: /a}}":                           "door",
+		"replica: 3":                       "replica",
+		"cluster: {secret: x}":             "secret",
+		"kind: Deployment":                 "kind",
+		"config: {listen: ':80'}":          "listen",
+		"config: {cluster: {}}":            "cluster",
+		"config: {access: {tls_cert: /a}}": "access",
+		"config: {door: {rules: [{who: anyone, deny: pull}]}}":     "config.door is now config.access",
+		"config: {door: {open: false}, access: {open: true}}":      "config.door is now config.access",
+		"config: {door: {}}\nclientNetworks: [10.0.0.0/24]":        "config.door is now config.access",
 		"persistence: {size: 50G}":                                 "size",
 		"clientNetworks: [nodes]":                                  "clientNetworks",
 		"drainSeconds: 1m":                                         "drainSeconds",

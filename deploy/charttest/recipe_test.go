@@ -15,24 +15,22 @@ import (
 
 func TestClientNetworksGuardTheServiceAndThePulls(t *testing.T) {
 	const set = "clientNetworks: [10.0.0.0/24]\nservice: {type: LoadBalancer}\n"
-	for _, key := range []string{"access", "door"} {
-		all := rendered(t, set+"config: {"+key+`: {rules: [{who: anyone, deny: pull, on: "ghcr.io/**"}]}}`)
-		service := only[*core.Service](all)[0].Spec
-		if !slices.Equal(service.LoadBalancerSourceRanges, []string{"10.0.0.0/24"}) || service.ExternalTrafficPolicy != "Local" {
-			t.Errorf("want a load balancer that admits the network and preserves addresses, got %+v", service)
-		}
-		guard, err := access.NewGuard(access.GuardOptions{Rules: load(t, all, podsOf(t, all)).Guard().Rules})
+	all := rendered(t, set+`config: {access: {rules: [{who: anyone, deny: pull, on: "ghcr.io/**"}]}}`)
+	service := only[*core.Service](all)[0].Spec
+	if !slices.Equal(service.LoadBalancerSourceRanges, []string{"10.0.0.0/24"}) || service.ExternalTrafficPolicy != "Local" {
+		t.Errorf("want a load balancer that admits the network and preserves addresses, got %+v", service)
+	}
+	guard, err := access.NewGuard(access.GuardOptions{Rules: load(t, all, podsOf(t, all)).Guard().Rules})
+	must(t, err)
+	for request, want := range map[string]bool{
+		"10.0.0.7 pull docker.io": true, "10.0.0.7 pull ghcr.io": false, "10.0.1.7 pull docker.io": false,
+		"10.0.0.7 admin ": false, "127.0.0.1 admin ": true,
+	} {
+		words := strings.Split(request, " ")
+		id, err := guard.IdentityOf(access.Who("network:" + words[0]))
 		must(t, err)
-		for request, want := range map[string]bool{
-			"10.0.0.7 pull docker.io": true, "10.0.0.7 pull ghcr.io": false, "10.0.1.7 pull docker.io": false,
-			"10.0.0.7 admin ": false, "127.0.0.1 admin ": true,
-		} {
-			words := strings.Split(request, " ")
-			id, err := guard.IdentityOf(access.Who("network:" + words[0]))
-			must(t, err)
-			if got := guard.Decide(id, access.Action(words[1]), words[2], "app").Allowed; got != want {
-				t.Errorf("with rules under %s, %s: allowed is %t, want %t", key, request, got, want)
-			}
+		if got := guard.Decide(id, access.Action(words[1]), words[2], "app").Allowed; got != want {
+			t.Errorf("%s: allowed is %t, want %t", request, got, want)
 		}
 	}
 	if service := only[*core.Service](rendered(t, "clientNetworks: [10.0.0.0/24]"))[0].Spec; service.ExternalTrafficPolicy != "" ||

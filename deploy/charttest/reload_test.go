@@ -32,7 +32,7 @@ func TestRestarts(t *testing.T) {
 	for key := range keys.Properties {
 		if example, ok := examples[key]; ok {
 			changes = append(changes, key+": "+example)
-		} else if !slices.Contains(chartKeys, key) && key != "door" {
+		} else if !slices.Contains(chartKeys, key) {
 			t.Errorf("examples has nothing for %s", key)
 		}
 	}

@@ -60,7 +60,6 @@ func TestEgress(t *testing.T) {
 		"token servers":          {`config: {upstreams: {r.corp: {realm: "auth.corp:8444"}}}`, []string{"8444"}, nil},
 		"redirects":              {`config: {upstreams: {r.corp: {redirect_hosts: ["minio.corp:9000", 10.1.0.0/16]}}}`, []string{"9000", "10.1.2.3:1234"}, []string{"1234"}},
 		"keys":                   {`config: {access: {issuers: {a: {issuer: "https://a", keys_url: "https://oidc.corp:8445/jwks"}}}}`, []string{"8445"}, nil},
-		"keys, by the old name":  {`config: {door: {issuers: {a: {issuer: "https://a", keys_url: "https://oidc.corp:8445/jwks"}}}}`, []string{"8445"}, nil},
 		"a proxy":                {`extraEnv: [{name: HTTPS_PROXY, value: "http://user:word@proxy.corp:3128"}]`, []string{"3128"}, nil},
 		"a proxy, briefly":       {`extraEnv: [{name: https_proxy, value: "proxy.corp:3128"}, {name: NO_PROXY, value: "a:1"}]`, []string{"3128"}, []string{"1"}},
 		"an upstream's proxy": {`config: {upstreams: {r.corp: {proxy: "a:b/c@proxy.corp:3129"}, s.corp: {proxy: off}}}`,

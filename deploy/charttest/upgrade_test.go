@@ -161,64 +161,32 @@ func TestOnlyTheFirstListHasAJobOfItsOwn(t *testing.T) {
 }
 
 func TestUpgradeTakesTheNewImageUnlessOneWasChosen(t *testing.T) {
-	digest := func(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }
-	running := func(image, inherited string) runtime.Object {
-		s := &apps.StatefulSet{ObjectMeta: meta.ObjectMeta{Name: "pool-tidepool", Namespace: namespace}}
-		if inherited != "" {
-			s.Annotations = map[string]string{"tidepool/inherited-digest": inherited}
-		}
-		s.Spec.Template.Spec.Containers = []core.Container{{Image: image}}
-		return s
-	}
-	old := digest("1")
-	released := digest("3")
-	mine := digest("4")
-	first := running("tidepool@"+old, "")
-	own := running("mine@"+old, "")
-	later := running("tidepool@"+digest("2"), old)
-	const ignored, notUpgraded = "is ignored", "was not upgraded"
+	released, mine := "sha256:"+strings.Repeat("1", 64), "sha256:"+strings.Repeat("2", 64)
 	for name, x := range map[string]struct {
-		image      string
-		isReused   bool // from chart 1.0.0
-		running    runtime.Object
-		want, note string
+		image, want string
+		hasNote     bool
 	}{
-		"defaults":                         {"", false, later, released, ""},
-		"a tag":                            {"tag: mine", false, later, ":mine", ""},
-		"a digest as the tag":              {"tag: " + old, false, first, old, notUpgraded},
-		"back to the first digest":         {"tag: " + old, false, later, old, notUpgraded},
-		"reused values":                    {"digest: null, tag: " + old, true, first, released, ignored},
-		"reused again":                     {"digest: null, tag: " + old, true, later, released, ignored},
-		"reused, with a tag":               {"digest: null, tag: mine", true, first, ":mine", ""},
-		"reused, with a new digest":        {"digest: null, tag: " + mine, true, later, mine, notUpgraded},
-		"reused, and held back":            {"digest: " + old + ", tag: " + old, true, first, old, ""},
-		"reused, and image.digest cleared": {"digest: '', tag: " + old, true, running("tidepool@"+mine, old), released, ignored},
-		"reused, in an own repository":     {"digest: null, repository: mine, tag: " + old, true, own, "mine@" + old, notUpgraded},
-		"reused, and chosen once before":   {"digest: null, tag: " + mine, true, running("tidepool@"+mine, "none"), mine, notUpgraded},
+		"defaults":                   {"", released, false},
+		"values without a digest":    {"digest: null", released, false},
+		"a tag":                      {"tag: mine", ":mine", false},
+		"a digest":                   {"digest: " + mine + ", tag: " + mine, mine, false},
+		"a digest as the tag":        {"tag: " + mine, mine, true},
+		"the release's as the tag":   {"tag: " + released, released, false},
+		"in a repository of its own": {"repository: mine, tag: " + mine, "mine@" + mine, true},
 	} {
 		c, err := loader.Load(dir)
 		must(t, err)
-		c.Metadata.Annotations["tidepool/image-repository"] = "tidepool"
 		c.Metadata.Annotations["tidepool/image-digest"] = released
-		text := "image: {" + x.image + "}"
-		if x.isReused {
-			text += "\nservice: {trafficDistribution: null}\nimageList: {extraImages: null}\nclientNetworks: null"
-		}
-		v, err := chartutil.ToRenderValues(c, values(t, text), chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, nil)
+		options := chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}
+		v, err := chartutil.ToRenderValues(c, values(t, "image: {"+x.image+"}"), options, nil)
 		must(t, err)
-		texts, err := withCluster(t, x.running)(c, v)
+		texts, err := withCluster(t)(c, v)
 		must(t, err)
-		all := objects(t, texts)
-		if got := podsOf(t, all).container().Image; !strings.HasSuffix(got, x.want) {
+		if got := podsOf(t, objects(t, texts)).container().Image; !strings.HasSuffix(got, x.want) {
 			t.Errorf("%s: the image is %s, want %s", name, got, x.want)
 		}
-		for _, note := range []string{ignored, notUpgraded} {
-			if notes := texts["tidepool/templates/NOTES.txt"]; strings.Contains(notes, note) != (note == x.note) {
-				t.Errorf("%s: want only the note %q about the image, got:\n%s", name, x.note, notes)
-			}
-		}
-		if remembered := only[*apps.StatefulSet](all)[0].Annotations["tidepool/inherited-digest"]; name == "reused, and held back" && remembered != old {
-			t.Errorf("%s: the workload remembers %q, want the inherited digest for when image.digest is cleared", name, remembered)
+		if notes := texts["tidepool/templates/NOTES.txt"]; strings.Contains(notes, "--set image.tag= ") != x.hasNote {
+			t.Errorf("%s: want a note that the image was not upgraded: %t, got:\n%s", name, x.hasNote, notes)
 		}
 	}
 }

@@ -4,7 +4,6 @@ kind: DaemonSet
 metadata:
   name: {{ include "tidepool.fullname" . }}
   labels: {{- include "tidepool.labels" . | nindent 4 }}
-  annotations: {tidepool/inherited-digest: {{ include "tidepool.inheritedDigest" . | default "none" | quote }}}
 spec:
   selector:
     matchLabels: {{- include "tidepool.selector" . | nindent 6 }}

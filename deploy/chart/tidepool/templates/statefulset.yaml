@@ -4,7 +4,6 @@ kind: StatefulSet
 metadata:
   name: {{ include "tidepool.fullname" . }}
   labels: {{- include "tidepool.labels" . | nindent 4 }}
-  annotations: {tidepool/inherited-digest: {{ include "tidepool.inheritedDigest" . | default "none" | quote }}}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "tidepool.fullname" . }}-headless
