@@ -29,7 +29,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          fetch-depth: 0 # the API is compared with released commits
+          fetch-depth: 0 # some steps build released commits, and run their examples
       - run: git config --global --add safe.directory "$PWD"
       - name: Install micromamba, which provides Kubernetes, the release tools and the programs of interop
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0

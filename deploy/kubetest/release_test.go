@@ -202,21 +202,13 @@ func (r *release) removeNode(node string) {
 	r.query("kubectl delete pods -A --force --wait=false --field-selector spec.nodeName=node-" + node)
 }
 
-// earlierChart unpacks the chart of a commit.
-func (c *cluster) earlierChart(commit string) string {
+// publishLastRelease publishes 1.6.0, whose binary the step longcluster has built, and returns its image.
+func (c *cluster) publishLastRelease() string {
+	const commit = "91c38929"
 	dir := filepath.Join(c.dir, commit)
 	out, err := exec.Command("sh", "-c", `mkdir -p "$1" && git -C ../.. archive "$0" deploy/chart | tar -x -C "$1"`, commit, dir).CombinedOutput()
 	if err != nil {
 		c.Fatalf("%v: %s", err, out)
 	}
-	return filepath.Join(dir, "deploy/chart/tidepool")
-}
-
-// publishEarlier releases a commit, whose binary the step longcluster has built, and returns its image.
-func (c *cluster) publishEarlier(commit, version string) string {
-	if version == "1.0.0" {
-		c.Setenv("DIGEST_IN_VALUES", "1")
-		defer c.Setenv("DIGEST_IN_VALUES", "")
-	}
-	return c.rig("publish", filepath.Join(os.Getenv("TIDEPOOL_RELEASES"), "tidepool-"+commit), c.earlierChart(commit), version)
+	return c.rig("publish", os.Getenv("TIDEPOOL_LAST_RELEASE"), filepath.Join(dir, "deploy/chart/tidepool"), "1.6.0")
 }

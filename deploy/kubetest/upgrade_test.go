@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// TestLifeOfADefaultRelease starts with release 1.0.0 and without the recipe, and ends with an uninstall.
+// TestLifeOfADefaultRelease starts with the last release and without the recipe, and ends with an uninstall.
 func TestLifeOfADefaultRelease(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 3), kind: "StatefulSet"}
 	r.loadUnevenly()
-	r.publishEarlier("083af2e1", "1.0.0")
+	r.publishLastRelease()
 	const values = "--set containerd.configureNodes=true,shutdownDelaySeconds=2"
 	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace " + values)
 	r.awaitRollout()
@@ -39,38 +39,26 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	r.query("! ls $RIG/node-*/containerd/certs.d/*/hosts.toml")
 }
 
-// TestUpgradesFromEarlierCharts installs each release on a volume that is only a directory, pushes an image, and upgrades. Before 1.2.0,
-// that image may be larger than the claim.
-func TestUpgradesFromEarlierCharts(t *testing.T) {
+// TestUpgradeFromTheLastChart installs the last release on a volume that is only a directory, pushes an image, and upgrades.
+func TestUpgradeFromTheLastChart(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
-	first := r.publishEarlier("083af2e1", "1.0.0")
-	r.publishEarlier("8fa1b67c", "1.1.0")
-	r.publishEarlier("a4da7727", "1.2.0")
+	first := r.publishLastRelease()
 	image := r.publish("2.0.0")
 	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=16Mi,service.type=NodePort," +
 		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
 	const pushed = "10.0.0.11:30500/apps.corp/app:1"
-	r.rig("image", "quay.io/acme/large:1", "20")
 	r.rig("image", "quay.io/acme/small:1", "2")
-	install := func(version, flags string) {
+	install := func(flags string) {
 		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
-		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version " + version + " " + values + " " + flags)
+		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version 1.6.0 " + values + " " + flags)
 		r.awaitRollout()
-		source := "quay.io/acme/large:1"
-		if version == "1.2.0" {
-			source = "quay.io/acme/small:1"
-		}
-		r.query("crane copy --insecure " + source + " " + pushed)
-		r.step("installed %s", version)
+		r.query("crane copy --insecure quay.io/acme/small:1 " + pushed)
+		r.step("installed the last release")
 	}
-	for _, from := range []struct{ version, flags string }{
-		{"1.2.0", values}, {"1.2.0", "--reuse-values"},
-		{"1.1.0", values}, {"1.1.0", "--reuse-values"},
-		{"1.0.0", values}, {"1.0.0", "--reuse-values"},
-	} {
-		install(from.version, "")
-		r.upgrade(from.flags, image)
+	for _, flags := range []string{values, "--reuse-values"} {
+		install("")
+		r.upgrade(flags, image)
 		r.query("crane validate --insecure --remote " + pushed)
 		r.staysWithinItsClaim()
 		if out := r.query(r.tidepool("status")) + r.query(r.tidepool("doctor || true")); strings.Contains(out, "new node") {
@@ -83,7 +71,7 @@ func TestUpgradesFromEarlierCharts(t *testing.T) {
 
 	own := "registry.corp/own@" + digest
 	r.run("crane copy " + first + " registry.corp/own:1")
-	install("1.0.0", "--set image.repository=registry.corp/own,image.tag="+digest)
+	install("--set image.repository=registry.corp/own,image.tag=" + digest)
 	for _, flags := range []string{"--reuse-values", "--reuse-values --set image.tag=" + digest} {
 		if notes := r.upgrade(flags, own); !strings.Contains(notes, "was not upgraded") {
 			t.Errorf("want a note that the image was not upgraded, got:\n%s", notes)

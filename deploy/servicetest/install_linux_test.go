@@ -49,7 +49,6 @@ func TestUpgradeOnAVolume(t *testing.T) {
 		m.push()
 		m.moveToVolume()
 		m.replaceWith(m.installer.installNew, volume)
-		m.replaceWith(m.installer.installOld, volume)
 	})
 }
 

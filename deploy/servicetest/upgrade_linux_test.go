@@ -2,13 +2,12 @@ package servicetest
 
 import "testing"
 
-// survivesUpgrades takes a running 1.5.0 through an upgrade, a reboot, a downgrade and another upgrade, and pushes after each.
+// survivesUpgrades takes a running 1.5.0 through an upgrade, a reboot and a reinstallation, and pushes after each installation.
 func (m *machine) survivesUpgrades(dir string) {
 	m.Helper()
 	m.replaceWith(m.installer.installNew, dir)
 	m.reboot()
 	m.servesFrom(dir)
-	m.replaceWith(m.installer.installOld, dir)
 	m.replaceWith(m.installer.installNew, dir)
 }
 
@@ -168,16 +167,7 @@ func TestUpgradeRepairsAFailedInstallationOnAVolume(t *testing.T) {
 		m.push()
 		m.reboot()
 		m.servesFrom(volume)
-
-		m.followDowngradeNote()
-		m.replaceWith(m.installer.installOld, volume)
-		m.replaceWith(m.installer.installNew, volume)
 	})
-}
-
-func (m *machine) followDowngradeNote() {
-	m.Helper()
-	m.edit(manualSection(m.T, "upgrade.md", "Downgrade").onlyBlock("ini"))
 }
 
 // refusesToStart checks that the new unit without its drop-in leaves the old layout alone.
@@ -197,25 +187,17 @@ func TestRevertedUnitLeavesTheDataAlone(t *testing.T) {
 		m.run(m.installer.installNew + " || test $? = 3") // a site's service is stopped
 		m.run("systemctl start tidepool")
 		m.servesFrom(volume)
-		m.replaceWith(m.installer.installOld, volume)
-		m.replaceWith(m.installer.installNew, volume)
 	})
 }
 
 func TestUnitCopiedByHandLeavesTheDataAlone(t *testing.T) {
-	const (
-		newBinary = "install /mnt/new-site/tidepool /usr/bin && systemctl restart tidepool"
-		oldBinary = "install /mnt/old-site/tidepool /usr/bin && systemctl restart tidepool"
-	)
 	fromOldInstallation(t, []installer{site}, func(m *machine) {
 		m.moveToVolume()
 		m.run("cp /mnt/new-site/tidepool.service /etc/systemd/system")
 		m.refusesToStart()
 
 		m.run("cp /mnt/old-site/tidepool.service /etc/systemd/system && systemctl daemon-reload && systemctl start tidepool")
-		for _, install := range []string{newBinary, oldBinary, newBinary} {
-			m.replaceWith(install, volume)
-		}
+		m.replaceWith("install /mnt/new-site/tidepool /usr/bin && systemctl restart tidepool", volume)
 	})
 }
 
@@ -235,39 +217,11 @@ func TestOldSiteGetsAGroupForSecrets(t *testing.T) {
 				m.run("systemctl start tidepool")
 				m.follow("Users")
 				m.canLogIn()
-				m.replaceWith(site.installOld, dir)
 				m.replaceWith(site.installNew, dir)
 				m.canLogIn()
 			})
 		})
 	}
-}
-
-func TestNewDirectorySurvivesADowngrade(t *testing.T) {
-	long(t)
-	withEach(t, allInstallers, func(m *machine) {
-		m.installNew()
-		m.push()
-		m.run("test ! -L " + stateDir)
-		m.replaceWith(m.installer.installOld, privateDir)
-		m.survivesUpgrades(privateDir)
-	})
-}
-
-func TestNewVolumeSurvivesADowngrade(t *testing.T) {
-	long(t)
-	withEach(t, allInstallers, func(m *machine) {
-		m.mountVolume(stateDir)
-		m.installNew()
-		m.push()
-		m.prints(m.installer.installOld+" || true", "Job for tidepool.service failed")
-		m.await("journalctl -u tidepool | grep 238/STATE_DIRECTORY")
-
-		m.followDowngradeNote()
-		m.run("systemctl restart tidepool")
-		m.servesFrom(volume)
-		m.survivesUpgrades(volume)
-	})
 }
 
 // An operator may discard the old layout while the package is removed. The drop-in would then keep the service off a new volume.

@@ -56,7 +56,7 @@ system_images() {
   push registry.k8s.io/kube-proxy:1 kube-proxy "$(layer "$root")"
 }
 
-# The image trusts the test CA, so the manual's commands work unchanged. With DIGEST_IN_VALUES=1, the chart is packaged as 1.0.0 was.
+# The image trusts the test CA, so the manual's commands work unchanged.
 publish() {
   local repository=registry.corp/tidepool root pushed
   root=$(new_root)
@@ -68,7 +68,6 @@ publish() {
   root=$(new_root)
   cp -r "$2" "$root/chart"
   bash "$parts/../../package/pin-image" "$root/chart" $repository "${pushed#*@}"
-  [ -z "${DIGEST_IN_VALUES:-}" ] || sed -i "s|^  tag: .*|  tag: ${pushed#*@}|" "$root/chart/values.yaml"
   run helm package "$root/chart" --version "$3" --app-version "$3" --destination "$root" >/dev/null
   run helm push "$root"/*.tgz oci://registry.corp/charts >&2
   echo "$pushed"
