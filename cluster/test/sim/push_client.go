@@ -31,9 +31,6 @@ type Target interface {
 
 // Clients push, pull and delete images at the members of a cluster, simulated or real, and check that all answers are those of one registry.
 type Clients struct {
-	// Earlier leaves out what earlier versions answer otherwise even if nothing happens: If-Match, and deletions by digest.
-	Earlier bool
-
 	targets func() []Target
 	repos   []*repository
 	began   time.Time
@@ -156,9 +153,7 @@ func (c *Clients) Run(random *rand.Rand, pause time.Duration, stop <-chan struct
 			if c.resting.Load() {
 				continue
 			}
-			if what := action(random.IntN(int(actions))); !c.Earlier || what != pushIfMatch && what != deleteDigest {
-				c.askAnything(random, what)
-			}
+			c.askAnything(random, action(random.IntN(int(actions))))
 		}
 	}
 }
@@ -273,11 +268,8 @@ func (c *Clients) send(to Target, q question) (status int) {
 	return w.Code
 }
 
-// mayHaveChanged reports whether a rejection says that its result is unknown. Earlier versions say only when it is known.
+// mayHaveChanged reports whether a rejection says that its result is unknown.
 func (c *Clients) mayHaveChanged(w *httptest.ResponseRecorder) bool {
-	if c.Earlier {
-		return !strings.Contains(w.Header().Get("Cache-Status"), "detail=members-missing")
-	}
 	return strings.Contains(w.Body.String(), "not known whether")
 }
 

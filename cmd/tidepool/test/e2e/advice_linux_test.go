@@ -287,9 +287,9 @@ func TestAdviceAfterRecall(t *testing.T) {
 }
 
 func TestUpgradeOfDockerSetup(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step upgrade of .ci/run builds those binaries")
+	releases := []string{lastRelease(t)}
+	if n := len(olderReleases); n > 0 { // 1.5.0 wrote other files, which setup still has to remove
+		releases = append(releases, olderReleases[n-1])
 	}
 	if !inAdviceNetwork(t) {
 		return

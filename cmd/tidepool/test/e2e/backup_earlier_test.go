@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,11 +15,7 @@ import (
 
 // TestUpgradeKeepsBucketsAndBackups has this version take over the bucket and a backup of the last release, and hand both back.
 func TestUpgradeKeepsBucketsAndBackups(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step upgrade of .ci/run builds those binaries")
-	}
-	release := releases[len(releases)-1]
+	release := lastRelease(t)
 	o := origintest.New()
 	o.PutImage("library/base", "1", origintest.Spec{})
 	flags := []string{"--hosted", hosted, "--upstream", "docker.io=" + origintest.Serve(t, o).URL}

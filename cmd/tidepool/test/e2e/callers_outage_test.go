@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -75,11 +74,8 @@ func TestRuntimesPullPrivateImagesAtAnyMemberDuringOutage(t *testing.T) {
 
 // TestUpgradeKeepsSavedPermissions runs the last release beside this version, and upgrades it during an outage.
 func TestUpgradeKeepsSavedPermissions(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step upgrade of .ci/run builds those binaries")
-	}
-	c, at := savingCluster(t, releases[len(releases)-1], "", "")
+	release := lastRelease(t)
+	c, at := savingCluster(t, release, "", "")
 	earlier := at[0]
 	private := earlier.imgs[0]
 	earlier.pulled(t, earlier.craneAs(t), private, "alice")
@@ -94,7 +90,7 @@ func TestUpgradeKeepsSavedPermissions(t *testing.T) {
 	at[2].pulled(t, at[2].craneAs(t), private, "carol")
 
 	earlier.pool.binary = ""
-	for range 2 { // the first start converts the records
+	for range 2 { // the second start reads what this version has saved
 		must(t, earlier.pool.Stop())
 		earlier.pool.restart()
 		c.settle(3)

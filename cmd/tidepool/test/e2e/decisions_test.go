@@ -148,11 +148,7 @@ func TestDecisionsSurviveNewMembersAndDisks(t *testing.T) {
 }
 
 func TestUpgradeKeepsDecisions(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step upgrade of .ci/run builds those binaries")
-	}
-	release := releases[len(releases)-1]
+	release := lastRelease(t)
 	c := decide(t, release)
 	c.rollOut("during the upgrade", "", false)
 	if testenv.Long {

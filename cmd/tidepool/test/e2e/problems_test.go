@@ -113,11 +113,7 @@ func certificateExpired(t *testing.T, _ *origintest.Origin, at *origintest.Serve
 
 // TestUpgradeKeepsStatusAndDoctor runs the commands of the last release and of this version against the servers of both.
 func TestUpgradeKeepsStatusAndDoctor(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step lastupgrade of .ci/run builds those binaries")
-	}
-	earlier := releases[len(releases)-1]
+	earlier := lastRelease(t)
 	current, err := program()
 	must(t, err)
 	for _, c := range []struct {

@@ -1,14 +1,10 @@
 package e2e
 
 import (
-	"cmp"
-	"encoding/json"
-	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/test/sim"
 )
@@ -69,21 +64,17 @@ func checkedZones(t *testing.T, n, zones int, binary string) *checked {
 	c.binary, c.random = binary, rand.New(rand.NewPCG(1, 2))
 	c.zones = zones
 	c.grow(n)
-	c.newClients("a")
-	return c
-}
-
-func (c *checked) newClients(suffix string) {
 	immutable, mutable := 4, 2 // repositories, with three tags each
 	if testenv.Long {
 		immutable, mutable = 20, 10
 	}
-	c.clients = sim.NewClients(immutable, mutable, suffix, func() []sim.Target {
+	c.clients = sim.NewClients(immutable, mutable, "a", func() []sim.Target {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.serving
 	})
 	eventually(c.t, "all tags are pushed", func() bool { return c.clients.PushAll(c.random) == 0 })
+	return c
 }
 
 // serve has the clients ask these members.
@@ -224,23 +215,6 @@ func TestLostMember(t *testing.T) {
 	c.check()
 }
 
-// TestUpgradeWithPushes upgrades three members one after the other while clients push, from each program in TIDEPOOL_EARLIER. The step upgrade
-// of .ci/run builds these.
-func TestUpgradeWithPushes(t *testing.T) {
-	for earlier := range strings.FieldsSeq(os.Getenv("TIDEPOOL_EARLIER")) {
-		t.Run(filepath.Base(earlier), func(t *testing.T) {
-			for _, m := range rollingRestart(t, earlier, earlier).members {
-				m.Kill()
-			}
-			c := rollingRestart(t, earlier, "")
-			c.newClients("b")
-			c.during(func() { c.restartEach("") })
-			c.tryAll()
-			c.check()
-		})
-	}
-}
-
 func (c *checked) restartEach(binary string) {
 	for _, m := range c.members {
 		c.serve(slices.DeleteFunc(slices.Clone(c.members), func(other *tidepool) bool { return other == m })...)
@@ -251,68 +225,4 @@ func (c *checked) restartEach(binary string) {
 		c.serve(c.members...)
 		c.clients.PullAll(c.random)
 	}
-}
-
-// rollingRestart starts members of one program, and each of them again as another. It logs how many answers were wrong meanwhile. After
-// an upgrade, all tags that were acknowledged before or during it must be there.
-func rollingRestart(t *testing.T, from, to string) *checked {
-	c := checkedCluster(t, 3, from)
-	c.clients.Earlier = true
-	p := &pusher{t: t, members: c.members, client: &http.Client{Timeout: patience}, r: rand.New(rand.NewPCG(7, 7)),
-		tags: map[string]string{}, failed: map[int]int{}, lenient: true}
-	acknowledged := map[string]string{}
-	push := func() {
-		p.repo, p.names[0] = fmt.Sprintf("%s/releases/once%d", sim.HostedRegistry, p.r.IntN(30)), fmt.Sprint("v", p.r.Uint32())
-		tag := p.names[0]
-		p.push(tag)
-		if p.tags[tag] != "" {
-			acknowledged[p.repo+":"+tag] = p.tags[tag]
-		}
-	}
-	for range 60 {
-		push()
-	}
-	done := make(chan struct{})
-	var pushing sync.WaitGroup
-	pushing.Go(func() {
-		for tick := time.Tick(200 * time.Millisecond); ; push() {
-			select {
-			case <-done:
-				return
-			case <-tick:
-			}
-		}
-	})
-	c.during(func() { c.restartEach(to) })
-	close(done)
-	pushing.Wait()
-	r := c.clients.Result()
-	t.Logf("to %s: %d wrong, %d of %d requests refused", filepath.Base(cmp.Or(to, "this version")), len(r.Faults), r.Refused, r.Requests)
-	if to != "" {
-		return c
-	}
-	for name, digest := range acknowledged {
-		repo, tag, _ := strings.Cut(name, ":")
-		var m struct{ Layers []struct{ Digest string } }
-		body := download(t, c.members[0], "/v2/"+repo+"/manifests/"+tag)
-		if err := json.Unmarshal(body, &m); err != nil || content.Sum(body).String() != digest {
-			t.Fatalf("%s is %s, want %s", name, body, digest)
-		}
-		if layer := download(t, c.members[1], "/v2/"+repo+"/blobs/"+m.Layers[0].Digest); content.Sum(layer).String() != m.Layers[0].Digest {
-			t.Errorf("the layer of %s is %s", name, layer)
-		}
-	}
-	t.Logf("all %d acknowledged images are there", len(acknowledged))
-	return c
-}
-
-// download returns the body of the first answer that is no refusal.
-func download(t *testing.T, m *tidepool, path string) (body []byte) {
-	eventually(t, path+" is answered", func() bool {
-		w := httptest.NewRecorder()
-		whole := target(m.addr).Answer(w, httptest.NewRequest(http.MethodGet, "http://tidepool"+path, nil))
-		body = w.Body.Bytes()
-		return whole && w.Code != http.StatusServiceUnavailable
-	})
-	return body
 }

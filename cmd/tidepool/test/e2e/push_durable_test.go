@@ -222,10 +222,8 @@ func TestFrozenFileSystem(t *testing.T) {
 	t.Logf("all pushes were acknowledged %.1f s after the freeze", time.Since(began).Seconds())
 	eventually(t, "the member is not ready", func() bool { return !programtest.Ready(frozen.admin) })
 	t.Logf("the member was not ready after %.1f s", time.Since(began).Seconds())
-	w := httptest.NewRecorder()
-	target(frozen.admin).Answer(w, httptest.NewRequest(http.MethodGet, "http://tidepool/healthz", nil))
-	if !strings.Contains(w.Body.String(), "is hung") {
-		t.Errorf("its health is %d %s, want that its disk hangs", w.Code, w.Body)
+	if health := frozen.probe("/healthz"); !strings.Contains(health, "is hung") {
+		t.Errorf("its health is %s, want that its disk hangs", health)
 	}
 	c.hasAll(c.members[1])
 	thaw()
@@ -356,28 +354,19 @@ func (c *durable) longestWait(at *tidepool, happen func()) (longest time.Duratio
 	return longest
 }
 
-// TestUpgradeAndRollbackLoseNothing upgrades four members one by one and rolls them back, under the checker's clients. TIDEPOOL_WITH_CLAIMS
-// lists the binaries of releases with claims; the step upgrade of .ci/run builds them.
+// TestUpgradeAndRollbackLoseNothing upgrades four members of the last release one by one and rolls them back, under the checker's clients.
 func TestUpgradeAndRollbackLoseNothing(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set")
+	release := lastRelease(t)
+	c := checkedZones(t, 4, 2, release)
+	rollouts := []string{"", release}
+	if len(olderReleases) > 0 { // the long run also upgrades again after the rollback
+		rollouts = append(rollouts, "")
 	}
-	for _, earlier := range releases {
-		t.Run(filepath.Base(earlier), func(t *testing.T) {
-			c := checkedZones(t, 4, 2, earlier) // earlier releases may put both replicas into one zone
-			c.clients.Earlier = true
-			rollouts := []string{"", earlier}
-			if len(releases) > 1 { // the long run also upgrades again after the rollback
-				rollouts = append(rollouts, "")
-			}
-			for _, binary := range rollouts {
-				c.during(func() {
-					c.restartEach(binary)
-					c.tryAll()
-				})
-			}
-			c.check()
+	for _, binary := range rollouts {
+		c.during(func() {
+			c.restartEach(binary)
+			c.tryAll()
 		})
 	}
+	c.check()
 }

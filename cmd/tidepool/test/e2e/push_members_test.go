@@ -30,7 +30,6 @@ type pusher struct {
 	names   [20]string        // the tags in use
 	pushes  int
 	deletes int
-	lenient bool        // members of an earlier version may answer wrongly
 	failed  map[int]int // requests that were refused or not answered, by status
 }
 
@@ -56,7 +55,7 @@ func (p *pusher) do(method, path string, body []byte, kind string) (status int, 
 		}
 		text, _ := io.ReadAll(res.Body)
 		_ = res.Body.Close()
-		if (res.StatusCode == 500 || res.StatusCode == 400) && !p.lenient {
+		if res.StatusCode == 500 || res.StatusCode == 400 {
 			p.t.Errorf("%s %s at %s: %d %s", method, path, m.addr, res.StatusCode, text)
 		}
 		return res.StatusCode, res.Header

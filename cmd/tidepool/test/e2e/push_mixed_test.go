@@ -16,16 +16,13 @@ import (
 // TestUpgradeKeepsForwarding has real clients push, mount, list and pull at every member of a cluster in which first two members and then
 // one run the last release. Each repository has another owner, so requests are forwarded in both directions.
 func TestUpgradeKeepsForwarding(t *testing.T) {
-	releases := strings.Fields(os.Getenv("TIDEPOOL_WITH_CLAIMS"))
-	if len(releases) == 0 {
-		t.Skip("TIDEPOOL_WITH_CLAIMS is not set: the step lastupgrade of .ci/run builds those binaries")
-	}
+	release := lastRelease(t)
 	needs(t, "crane", "skopeo")
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	must(t, os.WriteFile(config, []byte("aliases: [{from: old.test/**, to: "+hosted+"/**}]"), 0o600))
 	c := gather(t, 0, nowhere, "--hosted", hosted, "--config", config, "--log-level", "warn")
 	c.start(nowhere)
-	c.binary = releases[len(releases)-1]
+	c.binary = release
 	c.start(nowhere)
 	c.start(nowhere)
 	c.settle(3)
