@@ -27,9 +27,9 @@ func TestViewsAgreeOnALostMember(t *testing.T) {
 			f.members[2].close() // nobody hears it leave
 			survivors := []*pool{f.members[0], f.members[1], f.add()}
 			time.Sleep(wait)
-			check := func(members []*pool, want int) {
+			check := func(servers []*pool, want int) {
 				t.Helper()
-				for _, m := range members {
+				for _, m := range servers {
 					got := map[string]int{
 						"status": len(m.status(t).Cluster.Lost),
 						"ring":   len(docOf[members.Ring](t, m, "/api/v1/ring").Lost),
