@@ -173,7 +173,7 @@ func (a *response) callerError(r *httpError, err error) *httpError {
 	switch {
 	case a.goesOn:
 		r.message = ref + ": " + registry + " denies access to it"
-	case errors.Is(err, content.ErrWithheld): // the caller may read the repository, and the message has the registry's reason
+	case errors.Is(err, content.ErrWithheld), a.isBlockedLookup(err): // the caller may read the repository, and the message has the registry's reason
 	case errors.Is(err, content.ErrDenied) && a.caller == anonymous:
 		r = wantLogin(sentence(ref+": "+registry+" requires credentials for this, and the request has none",
 			a.loginAdvice()))

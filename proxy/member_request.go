@@ -23,6 +23,7 @@ const (
 	mountHeader         = "Tidepool-Mount"          // the repositories from which a push may take parts
 	repositoryHeader    = "Tidepool-Repository"     // the only repository that the request may be about
 	pullOnlyHeader      = "Tidepool-Pull-Only"      // the request is not part of a push
+	signedOnlyHeader    = "Tidepool-Signed-Only"    // the client may not read pushed manifests that lack a required signature
 )
 
 // These are all the headers and parameters of a client that another member gets. Leaving one out fails only at members that do not own the
@@ -69,6 +70,7 @@ func (a *response) requestFor(method string, ref content.Ref) *memberRequest {
 	q.header.Set(clientHeader, a.client())
 	q.header.Set(clientAddressHeader, content.ClientOf(a.r.Context()))
 	q.header.Set(pullOnlyHeader, "1")
+	q.header.Set(signedOnlyHeader, "1")
 	if ref.Registry == "" { // an upload is continued by its ID alone
 		return q
 	}

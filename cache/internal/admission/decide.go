@@ -15,7 +15,7 @@ type Facts struct {
 	Named      content.Digest // by the registry, or by the member that owns the tag
 	Newest     content.Digest // that the tag is known to have had; usually Named
 	From       time.Time      // when the quarantine of Newest ends; zero: when it is admitted
-	Scan       string         // a scanner's last report about Newest, which explains but never decides
+	Scan       string         // a scanner's last report about Newest, for messages
 }
 
 // Candidate is an image that a tag has, or had.

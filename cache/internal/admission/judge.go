@@ -22,6 +22,9 @@ func (r *repository) judge(image content.Ref, rule Rule, now time.Time) (v Verdi
 	if r.isAdmitted(image, image.Digest) {
 		return Allowed, time.Time{}
 	}
+	if r.isRejected(image, image.Digest) {
+		return Refused, time.Time{}
+	}
 	since, isKnown := r.knownSince(image.Digest)
 	if !isKnown {
 		since = now
@@ -62,7 +65,7 @@ func (r *repository) wasServedByTag(image content.Ref, rule Rule, now time.Time)
 func (r *repository) hadNoEarlierCandidate(periods timeline, image content.Ref) bool {
 	for i, p := range periods {
 		switch {
-		case periods.wasReverted(i):
+		case periods.wasReverted(i), r.isRejected(image, p.Digest):
 		case p.Digest == image.Digest:
 			return true
 		case p.settled() || r.isAdmitted(image, p.Digest):

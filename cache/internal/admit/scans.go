@@ -1,13 +1,14 @@
 package admit
 
 import (
+	"context"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
-// Scans are the reports of vulnerability scanners. A report only explains: it never changes which image clients get.
+// Scans are the reports of vulnerability scanners. They only explain, and expire. What a rejection decides, Reject records.
 type Scans = interface {
 	// Report returns the last report about an image in words, and if that is a rejection, its time.
 	Report(image Ref) (text string, rejected time.Time)
@@ -23,6 +24,16 @@ func (c *Controller) scanOf(image Ref) (text string, rejected time.Time) {
 		return (*scans).Report(image)
 	}
 	return "", time.Time{}
+}
+
+// Reject keeps an image in quarantine until it is admitted, and reports whether it has. An image that is already served stays served,
+// because workloads may have to restart from it.
+func (c *Controller) Reject(ctx context.Context, image Ref) (isHeld bool, err error) {
+	rule := c.RuleOf(image)
+	if rule == nil || rule.DryRun || c.passesAge(image, rule) || c.o.AdmittedElsewhere != nil && c.o.AdmittedElsewhere(ctx, image) {
+		return false, nil
+	}
+	return true, c.AdmitOrdered(AdmissionRecord{Registry: image.Registry, Repo: image.Repo, Digest: image.Digest, Rejected: true})
 }
 
 // rejectionOf returns a scanner's rejection of an image, unless the image was admitted afterwards.

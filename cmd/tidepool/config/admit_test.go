@@ -1,6 +1,11 @@
 package config_test
 
 import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -56,6 +61,43 @@ func TestChecksForOnlyHostedImagesAreWarnedOf(t *testing.T) {
 		cfg, err := load(t, "upstreams: {apps.corp: {type: hosted}, all.corp: {type: virtual, of: [apps.corp]}}\n"+file, config.Inputs{})
 		if err != nil || strings.Contains(strings.Join(cfg.Warnings, "\n"), "matches only hosted images") != warns {
 			t.Errorf("%s: warnings %q, error %v, want the warning: %t", file, cfg.Warnings, err, warns)
+		}
+	}
+}
+
+func TestSignedByMustNameRegistriesWithPushes(t *testing.T) {
+	public, _, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKIXPublicKey(public) // it knows this type
+	key := filepath.Join(t.TempDir(), "key.pub")
+	if err := os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const hosted, exempt = "upstreams: {apps.corp: {type: hosted}, all.corp: {type: virtual, of: [apps.corp]}}", `{on: ["apps.corp/**"]}`
+	for _, c := range []struct{ file, rules, want string }{
+		{hosted, `{on: "**", SIGNED}`, exempt},
+		{hosted, `{on: "*.corp/team/**", SIGNED}`, exempt},
+		{hosted, `{on: apps.corp/team/**}, {on: "**", SIGNED}`, exempt},
+		{"upstreams: {ghcr.io: {push: true}, quay.io: {offline: true}}", `{on: "**", SIGNED}`, `{on: ["ghcr.io/**", "quay.io/**"]}`},
+		{"offline: true", `{on: "**", SIGNED}`, `"docker.io/**"`},
+		{hosted, exempt + `, {on: "**", SIGNED}`, ""},
+		{hosted, `{on: ["**", "apps.corp/**"], SIGNED}`, ""},
+		{hosted, `{on: apps.corp/team/**}, {on: "*/team/**", SIGNED}`, ""},
+		{hosted, `{on: "*.io/**", SIGNED}`, ""},
+		{hosted, `{on: "**", dry_run: true, SIGNED}`, ""},
+		{hosted, `{on: "**", age: 3d}`, ""},
+		{hosted, `{on: "apps.corp/**", SIGNED}`, ""},
+		{"", `{on: "**", SIGNED}`, ""},
+	} {
+		file := c.file + "\nadmit: {rules: [" + strings.ReplaceAll(c.rules, "SIGNED", "signed_by: [{key_file: "+key+"}]") + "]}"
+		cfg, err := load(t, file, config.Inputs{})
+		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", file, err, c.want)
+		}
+		if warnings := strings.Join(cfg.Warnings, "\n"); strings.Contains(warnings, "only hosted images") {
+			t.Errorf("%s: %s", file, warnings)
+		}
+		if _, err := load(t, file, config.Inputs{IsClient: true}); err != nil {
+			t.Errorf("%s: a client command fails: %v", file, err)
 		}
 	}
 }

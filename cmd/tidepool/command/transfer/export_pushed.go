@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/transfer/restore"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
 )
@@ -64,9 +65,34 @@ func (x *exporting) everythingPushed(cmd *cobra.Command, cfg config.Loaded) (r b
 	// A nightly backup must not count as use, or retention would never delete anything.
 	x.registry.Inspects = true
 	cmd.SetContext(content.WithRequester(cmd.Context(), &content.Requester{Purpose: content.ToInspect}))
-	x.source, err = x.registry.Open(cfg, registries, false)
+	registry, err := x.registry.Open(cfg, registries, false)
+	x.source = withUnsigned{registry, forBackups(t)}
 	return r, err
 }
+
+// withUnsigned reads from the admin API what the registry API denies for lack of a signature. A backup does not need the push permission.
+type withUnsigned struct {
+	closingSource
+	admin *restore.Admin
+}
+
+func (s withUnsigned) Resolve(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	a, err := s.closingSource.Resolve(ctx, ref, want)
+	if errors.Is(err, content.ErrUnsigned) {
+		return s.admin.Resolve(ctx, ref, want)
+	}
+	return a, err
+}
+
+func (s withUnsigned) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
+	a, err := s.closingSource.Open(ctx, ref, want)
+	if errors.Is(err, content.ErrUnsigned) {
+		return s.admin.Open(ctx, ref, want)
+	}
+	return a, err
+}
+
+func (s withUnsigned) Close() error { return errors.Join(s.closingSource.Close(), s.admin.Close()) }
 
 // everything returns the request for --backup.
 func (x *exporting) everything(ctx context.Context) (r bundle.Request, err error) {

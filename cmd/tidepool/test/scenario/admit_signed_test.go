@@ -303,12 +303,11 @@ func TestSignaturesInAnotherRepository(t *testing.T) {
 	}
 }
 
-func TestPushedImagesSkipAdmitRulesButNotRecalls(t *testing.T) {
+func TestPushedImagesSkipQuarantineButNotRecalls(t *testing.T) {
 	t.Parallel()
 	for name, check := range map[string]string{
-		"age":       "age: 3d, if_none: refuse",
-		"approval":  "age: forever, if_none: refuse",
-		"signed_by": "signed_by: [{key_file: " + newSigner(t, "key.pub").file + "}]",
+		"age":      "age: 3d, if_none: refuse",
+		"approval": "age: forever, if_none: refuse",
 	} {
 		bubble(t, name, func(t *testing.T) {
 			w := inBubble(t, origintest.New(), plan{

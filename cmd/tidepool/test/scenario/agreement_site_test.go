@@ -144,7 +144,7 @@ func (s *wholeSite) configuration() string {
 		rule += ", signed_by: [{key_file: " + s.signer.file + "}]"
 	}
 	if rule != "" {
-		lines = append(lines, `admit: {rules: [{on: "*/team/**"`+rule+"}]}")
+		lines = append(lines, `admit: {rules: [{on: "apps.test/**"}, {on: "*/team/**"`+rule+"}]}")
 	}
 	return strings.Join(lines, "\n")
 }

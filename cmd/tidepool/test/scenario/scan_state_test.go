@@ -3,9 +3,13 @@ package scenario
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -71,4 +75,97 @@ func TestStatusHasImagesRefusedByDigest(t *testing.T) {
 			t.Errorf("%s lists %+v after it was admitted", w.cluster.Name, waiting)
 		}
 	}
+}
+
+const quarantineForThreeDays = `admit: {rules: [{on: "docker.io/**", age: 3d}]}` + alwaysRevalidate
+
+func (w *pool) rejects(d content.Digest) answered {
+	w.t.Helper()
+	a := w.reportScan("app@"+d.String(), "rejected", "CVE-1")
+	a.is(w.t, http.StatusOK)
+	return a
+}
+
+func TestRejectionHoldsAnImageUntilItIsAdmitted(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		old := o.PutImage(repo, "1", origintest.Spec{})
+		w := inBubble(t, o, plan{file: quarantineForThreeDays})
+		w.pulls("1", old)
+		time.Sleep(4 * day)
+		next := o.PutImage(repo, "1", origintest.Spec{Platforms: twoPlatforms, Seed: 1})
+		o.Tag(repo, "2", next.Top.Digest)
+		w.pulls("1", old)
+		w.isRefused(t, "new here", manifestPath("2"), digestPath(next.Top.Digest))
+		w.rejects(next.Top.Digest)
+		w.rejects(old.Top.Digest).includes(t, `"served"`)
+
+		time.Sleep(4 * day)
+		w.pulls("1", old)
+		w.isRefused(t, "rejected by the scan: CVE-1; not approved", manifestPath("2"), digestPath(next.Top.Digest))
+		w.isRefused(t, "not approved", digestPath(next.Variants[0].Manifest.Digest))
+		for _, x := range docOf[health.Status](t, w, "/api/v1/status").Waiting {
+			if !x.From.IsZero() {
+				t.Errorf("status says that %s is served from %s", x.Image, x.From)
+			}
+		}
+
+		w.close()
+		check(t, os.Remove(filepath.Join(w.plan.dir, "quarantine.jsonl"))) // as when the report has expired, or after a restore
+		w.open()
+		w.pulls("1", old)
+		w.isRefused(t, "not approved", manifestPath("2"), digestPath(next.Top.Digest))
+		w.admitsDigest(next)
+		w.pulls("1", next)
+		w.pulls("2", next)
+	})
+}
+
+func TestOnlyRejectionsInQuarantineHoldAnImage(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		first := o.PutImage(repo, "1", origintest.Spec{})
+		w := inBubble(t, o, plan{file: quarantineForThreeDays})
+		w.pulls("1", first) // it is new, but its tag has nothing older
+		w.rejects(first.Top.Digest).includes(t, `"served"`)
+		time.Sleep(4 * day)
+		rejected := o.PutImage(repo, "1", origintest.Spec{Seed: 1})
+		w.pulls("1", first)
+		w.rejects(rejected.Top.Digest)
+		time.Sleep(day)
+		fixed := o.PutImage(repo, "1", origintest.Spec{Seed: 2})
+		w.pulls("1", first)
+		w.reportScan("app@"+fixed.Top.Digest.String(), "failed", "no database").is(t, http.StatusOK)
+		time.Sleep(2*day + time.Hour)
+		w.pulls("1", first)
+		time.Sleep(day)
+		w.pulls("1", fixed)
+	})
+}
+
+func TestRejectionReachesAllMembers(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startSite(t, siteSetup{members: 3, names: "direct", access: "anonymous", bucket: "none", aged: true})
+		const name = "docker.io/team/app"
+		expect := func(image *origintest.Image) {
+			t.Helper()
+			for _, w := range s.members {
+				w.get(at(name, "1")).brings(t, image.Top.Content)
+			}
+		}
+		old := s.hub.PutImage("team/app", "1", origintest.Spec{})
+		expect(old)
+		s.restartAfter(4 * day)
+		next := s.hub.PutImage("team/app", "1", origintest.Spec{Seed: 1})
+		time.Sleep(2 * siteTTL)
+		expect(old)
+		s.members[1].reportScan(name+"@"+next.Top.Digest.String(), "rejected", "CVE-1").is(t, http.StatusOK)
+		s.restartAfter(4 * day)
+		expect(old)
+		for _, w := range s.members {
+			w.isRefused(t, "rejected by the scan", at(name, next.Top.Digest.String()))
+		}
+		s.members[2].admit(name+":1", false).is(t, http.StatusOK)
+		expect(next)
+	})
 }

@@ -15,7 +15,7 @@ paths:
   /api/v1/scan:
     post:
       operationId: reportScan
-      summary: Report the state of a vulnerability scan, for clients that pull the quarantined image; this admits nothing
+      summary: Report the state of a vulnerability scan; a rejection keeps a quarantined image there until it is admitted
       requestBody: {$ref: "#/components/requestBodies/scan"}
       responses:
         "200":

@@ -15,8 +15,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
-// A scanner reports what has become of a quarantined image, so that the developer who is refused learns whether to wait. A report only
-// explains: what clients get is decided by the rules and by tidepool admit alone.
+// A scanner reports what has become of a quarantined image, so that the developer who is refused learns whether to wait. A rejection also
+// keeps the image in quarantine. That is recorded with the admissions, because reports expire and reach neither buckets nor backups.
 
 const (
 	scanPath       = "/api/v1/scan" // ScanOrder → Scanned
@@ -166,6 +166,15 @@ func (s *service) reportScan(ctx context.Context, o ScanOrder, find feature.Find
 		q.Scan = Scan{o.State, strings.TrimSpace(content.OneLine(because)), shared.Later(s.Now(), s.lastVerdict(image))}
 		s.record(q)
 		s.quarantine.Tell(ctx)
+	}
+	if o.State == rejected {
+		isHeld, err := s.Store.Reject(ctx, image)
+		if isHeld {
+			s.list.Tell(ctx)
+		}
+		if err != nil {
+			return Scanned{}, err
+		}
 	}
 	pull := feature.DryRun{Names: []content.Ref{image}, Mode: content.Probing, Within: s.Timing.MemberTimeout}
 	next := s.DryRun(ctx, pull, 2*s.Timing.MemberTimeout, nil)[0]

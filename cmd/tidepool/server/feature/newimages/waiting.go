@@ -89,7 +89,11 @@ func (s *service) waitingDigests(tags []cache.HeldTag) (all []cache.HeldTag) {
 	for _, q := range s.quarantine.All() {
 		rule := s.ruleOf(q.ref().Repository())
 		wasRefused := rule != nil && rule.Age != 0 && s.Now().Sub(q.Refused) < keepQuarantined
-		isDecided := s.Store.AdmissionOf(q.ref()).Admitted != nil || s.Store.Recalled(q.ref()) != nil
+		record := s.Store.AdmissionOf(q.ref())
+		if record.Rejected {
+			q.From = time.Time{}
+		}
+		isDecided := record.Admitted != nil || s.Store.Recalled(q.ref()) != nil
 		if wasRefused && !isDecided && !hasTag[q.ref()] && !s.Store.Admits(q.ref()) {
 			all = append(all, cache.HeldTag{Ref: q.ref(), Newest: q.Digest, From: q.From, Rule: rule.Name, DryRun: rule.DryRun})
 		}
