@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -35,8 +36,15 @@ func TestFieldsOfLaterMembersAreKept(t *testing.T) {
 		w.close()
 		w.open()
 		for _, path := range []string{"/recalls", "/admissions"} {
-			if a := w.fromMember(path, `{"whole":true}`); !strings.Contains(a.Body.String(), `"extra":"T-1"`) {
-				t.Errorf("%s: %s", path, a.Body)
+			var reply shared.Reply
+			for _, q := range []shared.Question{{Step: "meet"}, {Step: "offer"}, {Step: "transfer"}} {
+				q.Whole, q.Process, q.Want = true, reply.Process, reply.Offer
+				question, err := json.Marshal(q)
+				orFatal(t, err)
+				orFatal(t, json.Unmarshal(w.fromMember(path, string(question)).Body.Bytes(), &reply))
+			}
+			if records := fmt.Sprintf("%s", reply.Records); !strings.Contains(records, `"extra":"T-1"`) {
+				t.Errorf("%s: %s", path, records)
 			}
 		}
 	})
