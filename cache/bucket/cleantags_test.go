@@ -13,6 +13,7 @@ import (
 type keepsOne struct{ hosted.Local }
 
 func (keepsOne) PushRule(content.Ref) hosted.PushRule  { return hosted.PushRule{Newest: 1} }
+func (keepsOne) KeepsReplaced() bool                   { return false }
 func (keepsOne) UnusedFor(hosted.Unused) time.Duration { return time.Hour }
 
 func TestTagDeletedDuringACleanUpDisplacesNoOther(t *testing.T) {

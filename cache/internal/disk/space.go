@@ -78,6 +78,15 @@ func (d *Store) warnIfUnlimited() {
 
 // Remedy returns what gives the store more room. A larger budget helps only if the file system has the space.
 func (d *Store) Remedy() string {
+	if d.OtherRemedy != nil {
+		if other := d.OtherRemedy(); other != "" {
+			return other + ", or " + d.howToEnlarge()
+		}
+	}
+	return d.howToEnlarge()
+}
+
+func (d *Store) howToEnlarge() string {
 	d.Index.mu.Lock()
 	isVolumeTheLimit := d.Index.budget < d.Index.configured
 	d.Index.mu.Unlock()

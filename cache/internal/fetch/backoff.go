@@ -27,7 +27,7 @@ func (f *Fetcher) StartBackoff(req Request, err error) {
 	switch limit, isLimited := errors.AsType[*content.LimitedError](err); {
 	case !isLimited:
 	case limit.Of == content.LimitOnPulls:
-		wait = max(wait, f.policy.Aging(req.Ref).Fresh)
+		wait = max(wait, f.policy.FreshUnderLimit(req.Ref))
 		if !limit.Until.IsZero() {
 			wait = max(MinBackoff, min(wait, time.Until(limit.Until)))
 		}

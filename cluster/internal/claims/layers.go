@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -86,7 +87,7 @@ func (c *Claims) Sources(ref content.Ref, all bool) (members []member) {
 func (c *Claims) fetcher(ctx context.Context, sender string, needed bool) func(cache.Pin, cache.Part) error {
 	ctx = content.WithKeep(content.WithUrgency(ctx, content.Repair))
 	return func(p cache.Pin, x cache.Part) error {
-		old := p.Unused != cache.Waiting // replaced or deleted: no push waits for it, and it takes no room from others
+		old := p.IsUnused() && p.Unused != cache.Waiting // replaced or deleted: no push waits for it, and it takes no room from others
 		if old && (needed || c.store.Room() < minFree) {
 			return nil
 		}
@@ -105,6 +106,12 @@ func (c *Claims) fetcher(ctx context.Context, sender string, needed bool) func(c
 		}
 		return nil
 	}
+}
+
+// skipsLayers reports whether a member stores some entries without their layers, and has to be told to fetch them. Version 1.6.0 takes
+// the mark of a client's push for that of a replaced image.
+func skipsLayers(m member, e cache.Entries) bool {
+	return strings.HasPrefix(strings.TrimPrefix(m.Version, "v"), "1.6.") && slices.ContainsFunc(e.Pins, cache.Pin.IsByClient)
 }
 
 func (c *Claims) serveLayers(ctx context.Context, x *claim, _ claimRequest, from string) (any, error) {

@@ -5,12 +5,16 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -325,6 +329,68 @@ func TestCallersContentEntersNeitherBucketNorBackup(t *testing.T) {
 	for _, trace := range []string{repo, img.Top.Digest.Hex(), img.Blobs[0].Digest.Hex()} {
 		if objects.has(trace) || strings.Contains(string(written), trace) {
 			t.Errorf("the bucket or the backup mentions %s", trace)
+		}
+	}
+}
+
+func TestRestoredTagsOfClientsStillWin(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const app = "docker.io/team/app"
+	hub, clock := origintest.New(), newCalendar()
+	theirs, ours := tinyImage(1), tinyImage(2)
+	hub.Put("team/app", "pushed", theirs)
+	hub.Put("team/app", "imported", theirs)
+	start := func() *retaining {
+		const config = "upstreams: {docker.io: {push: true}}\ntags: [{fresh: never}]\n"
+		return &retaining{simSite: startSite(t, clock.now, 1, "1GiB", origintest.Serve(t, hub).URL, config), clock: clock}
+	}
+	s := start()
+	s.push(app, "pushed", ours)
+	if status, body := s.request(http.MethodPut, s.url(app, "manifests/imported"), ours.Top.Content.Bytes(), content.ImportHeader, "1"); status != 201 {
+		t.Fatalf("the import gets %d: %s", status, body)
+	}
+
+	restored := start()
+	restored.run("import", s.export("--backup"))
+	clock.skip(time.Minute)
+	restored.wantImage(app, "pushed", ours)
+	restored.wantImage(app, "imported", theirs)
+}
+
+func TestBackupHasTheLastCopyOfAKeptImage(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const app = "docker.io/team/app"
+	for _, members := range []int{1, 3} {
+		hub, clock := origintest.New(), newCalendar()
+		start := func(members int) *retaining {
+			const config = "tags: [{fresh: never, on_delete: keep}]\n"
+			return &retaining{simSite: startSite(t, clock.now, members, "1GiB", origintest.Serve(t, hub).URL, config), clock: clock}
+		}
+		s := start(members)
+		kept, cached := tinyImage(1), tinyImage(2)
+		for tag, image := range map[string]*origintest.Image{"kept": kept, "cached": cached} {
+			hub.Put("team/app", tag, image)
+			s.wantImage(app, tag, image)
+		}
+		hub.Untag("team/app", "kept")
+		hub.Delete("team/app", kept.Top.Digest)
+		clock.skip(time.Minute)
+		eventually(t, "every member lists the tag as deleted upstream", func() bool {
+			s.wantImage(app, "kept", kept)
+			return !slices.ContainsFunc(s.members, func(m *server.Server) bool {
+				return ask[health.Status](t, "status", "--server", m.AdminAddr.String()).Vanished == nil
+			})
+		})
+		file := s.export("--backup")
+
+		hub.When().Status(http.StatusNotFound)
+		restored := start(1)
+		restored.run("import", file, "--decisions")
+		restored.wantImage(app, "kept", kept)
+		if got := restored.pulled(app, "cached"); got == cached.Top.Digest.String() {
+			t.Errorf("an image that its registry still had is in the backup: %s", got)
 		}
 	}
 }

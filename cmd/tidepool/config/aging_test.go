@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -65,5 +66,41 @@ func TestUplink(t *testing.T) {
 	}
 	if _, err := load(t, "uplink: {windows: [{from: '25:00', to: noon, limit: 5}]}\n", config.Inputs{}); err == nil {
 		t.Error("anything is a time of the day")
+	}
+}
+
+func TestOwnTagsAreRevalidatedByDefault(t *testing.T) {
+	const upstreams = `access: {open: true}
+any_upstream: true
+upstreams:
+  r.corp: {}
+  apps.corp: {type: hosted}
+  docker.io: {access: caller}
+  ghcr.io: {access: caller}
+  quay.io: {endpoints: ["https://mirror.corp"]}
+`
+	const ttl = 5 * time.Minute
+	for rules, own := range map[string]cache.Aging{
+		"":                          {YieldsToLimits: true},
+		"tags: [{fallback: never}]": {YieldsToLimits: true},
+		"tags: [{fresh: 5m}]":       {Fresh: ttl},
+	} {
+		l, err := load(t, upstreams+rules, config.Inputs{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, want := range map[string]cache.Aging{
+			"r.corp/app": own, "docker.io/me/app": own, "ghcr.io/me/app": own,
+			"docker.io/library/redis": {Fresh: ttl}, "quay.io/a/b": {Fresh: ttl}, "other.example/app": {Fresh: ttl}, "apps.corp/app": {Fresh: ttl},
+		} {
+			registry, repo, _ := strings.Cut(name, "/")
+			got := l.Aging(cache.Ref{Registry: registry, Repo: repo, Kind: cache.KindManifest, Tag: "1"})
+			if got.Fresh != want.Fresh || got.YieldsToLimits != want.YieldsToLimits {
+				t.Errorf("with %q, a tag of %s ages as %+v, want %+v", rules, name, got, want)
+			}
+			if list := l.Aging(cache.Ref{Registry: registry, Repo: repo, Kind: cache.KindTags}); list.Fresh != ttl {
+				t.Errorf("with %q, the tag list of %s has the TTL %v, want %v", rules, name, list.Fresh, ttl)
+			}
+		}
 	}
 }

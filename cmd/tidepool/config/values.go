@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -239,20 +240,25 @@ func (c *Clock) UnmarshalText(b []byte) error {
 
 func (c Clock) String() string { return fmt.Sprintf("%02d:%02d", c/60, c%60) }
 
-// Freshness is a Duration that may be never.
+// Freshness is a Duration that may be never. Zero means that it is not set.
 type Freshness time.Duration
+
+const never Freshness = -1
 
 // UnmarshalText reads a Duration, or never.
 func (f *Freshness) UnmarshalText(text []byte) error {
-	if strings.EqualFold(string(text), "never") {
-		*f = 0
-		return nil
+	var d Duration
+	if !strings.EqualFold(string(text), "never") {
+		if err := d.UnmarshalText(text); err != nil {
+			return err
+		}
 	}
-	return (*Duration)(f).UnmarshalText(text)
+	*f = cmp.Or(Freshness(d), never)
+	return nil
 }
 
 func (f Freshness) String() string {
-	if f == 0 {
+	if f == never {
 		return "never"
 	}
 	return Duration(f).String()

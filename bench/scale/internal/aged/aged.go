@@ -38,6 +38,7 @@ disk: 16MiB
 scrub: off
 well_known: false
 default_upstream: aged.test
+tags: [{fresh: 5m}]
 upstreams:
   aged.test: {endpoints: [%q], cleartext_login: true, credentials: [{username: %s, password_file: %q}]}
 `

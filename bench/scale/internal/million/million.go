@@ -27,6 +27,7 @@ const config = `
 scrub: off
 well_known: false
 default_upstream: many.test
+tags: [{fresh: 5m}]
 upstreams: {many.test: {endpoints: [%q]}}
 `
 

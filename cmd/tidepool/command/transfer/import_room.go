@@ -20,8 +20,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
-// checkRoom returns an error if the site cannot keep so many more bytes. Cached, deleted and replaced images give way to an import, and
-// nothing else does. It names the replaced images that may go, and returns them.
+// checkRoom returns an error if the site cannot keep so many more bytes. Cached and deleted images give way to an import, and
+// replaced ones unless they are kept. It names the replaced images that may go, and returns them.
 func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
 	ctx := cmd.Context()
 	replaced := x.replacedImages(ctx, "")
@@ -42,7 +42,7 @@ func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, 
 	}
 	var candidates []sizedImage
 	for _, i := range replaced.all {
-		if !i.InUse && !i.InBucket {
+		if !i.InUse && !i.InBucket && !i.Kept {
 			candidates = append(candidates, sizedImage{i.Image, i.Size})
 		}
 	}

@@ -17,6 +17,9 @@ type Pin = shared.Statement[PinnedImage]
 // PinsList is the name of the shared list of these records.
 const PinsList = "pins"
 
+// ManualOwner is the owner of pins made by hand.
+const ManualOwner = "operator"
+
 // PinKeeper backs up and restores the pins and rollbacks of the whole cluster.
 type PinKeeper interface {
 	// All returns the records, including those of removals, and the members that did not respond.

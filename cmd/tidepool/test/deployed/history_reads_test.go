@@ -23,8 +23,6 @@ type read struct {
 	isPushed       bool // such an image was pushed, and still has its tag
 	wasDeleted     bool // it belongs only to deleted or replaced images
 	isExpiring     bool // one of those was deleted recently
-
-	isSharedWithDeleted bool // it belongs both to an image that the repository has and to a deleted one
 }
 
 // observation is a member's response to a read.
@@ -71,6 +69,7 @@ func (h *history) reads(img *storedImage) (all []read) {
 
 func (h *history) newRead(repo, path, what string, want []byte) read {
 	r := read{request: request{Developer, http.MethodGet, repo, path}, what: what, want: want}
+	isServable := false // as a part of an image that the repository has
 	for _, img := range h.images {
 		if !slices.ContainsFunc(img.parts(), func(part []byte) bool { return bytes.Equal(part, want) }) {
 			continue
@@ -78,15 +77,16 @@ func (h *history) newRead(repo, path, what string, want []byte) read {
 		r.isPublic = r.isPublic || !img.isPushed && registryOf(img.repo) == public && registryOf(repo) == public
 		if img.repo == repo {
 			r.isInRepository = r.isInRepository || !img.isDeleted
+			isWithdrawn := h.lacksCredentials && registryOf(repo) == Private && !img.isPushed && !img.isPinned
+			isServable = isServable || !img.isDeleted && !isWithdrawn
 			r.isPushed = r.isPushed || img.isLivePush()
 			r.wasDeleted = r.wasDeleted || img.isDeleted
 			endsAtOnce := img.tag != "" && bytes.Equal(want, img.manifest)
 			r.isExpiring = r.isExpiring || img.isDeleted && !img.isCollected && !endsAtOnce
 		}
 	}
-	r.isSharedWithDeleted = r.wasDeleted && r.isInRepository
 	r.wasDeleted = r.wasDeleted && !r.isInRepository
-	r.isExpiring = r.isExpiring && !r.isInRepository
+	r.isExpiring = r.isExpiring && !isServable
 	return r
 }
 

@@ -94,6 +94,15 @@ func (h *history) configure(m *Instance) {
 	}
 }
 
+// setTagRule puts a rule before the others under tags.
+func (h *history) setTagRule(rule Settings) {
+	for _, m := range h.Members {
+		rules, _ := m.Settings["tags"].([]Settings)
+		m.Settings["tags"] = slices.Insert(rules, 0, rule)
+	}
+	h.Reload(h.Members...)
+}
+
 // chance is true once in n times.
 func (h *history) chance(n int) bool { return h.random.IntN(n) == 0 }
 

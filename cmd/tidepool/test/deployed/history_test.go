@@ -87,10 +87,6 @@ func mayDiffer(o observation, want int) bool {
 		return true
 	case o.lacksMembers && !o.hasRegistry && !o.isPushed && want == http.StatusOK:
 		return true // Cached and pinned content may be on the missing members alone.
-	case o.isSharedWithDeleted && !o.isPushed && !o.hasRegistry && want == http.StatusOK:
-		// A deletion removes the members' copies of its layers, unless they have the manifest of a cached image that needs them. This is a
-		// known limit: they fetch such a layer again when the registry is back.
-		return true
 	case o.isExpiring:
 		// The layers of a deleted image stay for push.untagged, and restarts take longer in a cluster. While offline, a cluster announces
 		// a deletion as a purge, which removes them at once.

@@ -77,6 +77,7 @@ func TestUpgradeWithdrawsProofsOfPushedContent(t *testing.T) {
 
 func TestPinnedImageKeepsNoOthersAvailableWithoutCredentials(t *testing.T) {
 	withCluster(t, 3, 1, func(h *history) {
+		h.setTagRule(Settings{"fresh": "5m"})
 		pinned := h.putIntoRegistry(Private, "base/os")
 		h.setPinned(pinned, true)
 		for i := range 4 {
@@ -172,6 +173,7 @@ func TestCachedMissSparesTheRegistryAndHidesNoPush(t *testing.T) {
 
 func TestCachedDenialSparesTheRegistryAndHidesNoPush(t *testing.T) {
 	withCluster(t, 5, 1, func(h *history) {
+		h.setTagRule(Settings{"fresh": "5m"})
 		h.origins[Hub] = h.Hub
 		var readable []string
 		for i := range 40 { // a member caches denials once it has seen the registry's pull rate limit itself

@@ -67,7 +67,7 @@ func TestManifestsByUserAgent(t *testing.T) {
 	}
 	t.Run("memory and disk", func(t *testing.T) {
 		h := newHuggingFace(t)
-		w := fill(t, plan{registries: hub(), file: h.config()})
+		w := fill(t, plan{registries: hub(), file: h.config() + "tags: [{fresh: 5m}]\n"})
 		h.check(t, w)
 		w.close()
 		w.open()

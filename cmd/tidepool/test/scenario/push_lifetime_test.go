@@ -97,13 +97,15 @@ func TestSignaturesBelongToTheirImage(t *testing.T) {
 	})
 }
 
-// TestReplacedImageStays checks how long an image can be pulled by its digest after its tag was pushed again: 30 days, and as long
+// TestReplacedImageStays checks how long an image can be pulled by its digest after its tag was pushed again: for its period, and as long
 // as somebody pulls it. After it was deleted, pulls do not keep it.
 func TestReplacedImageStays(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
-	for file, stays := range map[string]time.Duration{"": 30 * day, "push: {untagged: 2d}\n": 2 * day, "push: {untagged: 2d, replaced: 9d}\n": 9 * day} {
+	for file, stays := range map[string]time.Duration{
+		"push: {replaced: 30d}\n": 30 * day, "push: {untagged: 2d}\n": 2 * day, "push: {untagged: 2d, replaced: 9d}\n": 9 * day,
+	} {
 		bubble(t, file, func(t *testing.T) {
 			w := hosting(t, file)
 			pulled, forgotten := w.image("a", "latest", "pulled"), w.image("b", "latest", "forgotten")

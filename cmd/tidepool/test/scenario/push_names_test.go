@@ -28,13 +28,13 @@ func TestPushUnderOtherNames(t *testing.T) {
 	})
 	bubble(t, "online", func(t *testing.T) {
 		w := test(t, "upstreams: {docker.io: {push: true}}\n")
-		upstream := w.get("/v2/" + free + "/manifests/1").body
+		w.get("/v2/"+free+"/manifests/1").is(t, 200)
 		time.Sleep(time.Second)
 		image := w.image(free, "1", "layer")
 		w.has("library/app/manifests/1", image) // by the short name too
 		own := w.image(closed, "1", "layer")
 		time.Sleep(time.Hour)
-		w.has(free+"/manifests/1", upstream) // it follows the registry again
+		w.has(free+"/manifests/1", image) // although the registry has another one
 		w.has(free+"/manifests/"+content.Sum(image).String(), image)
 		w.has(closed+"/manifests/1", own) // the registry has no such image
 		if a := w.get("/v2/corp/own/tags/list"); !strings.Contains(string(a.body), `"tags":["1"]`) {

@@ -32,10 +32,11 @@ var errRecalled = errors.New("it is recalled: --decisions restores it together w
 // image is an image of a bundle, with its place in the push order.
 type image struct {
 	bundle.Image
-	name     content.Ref
-	pushed   time.Time
-	isExact  bool // see backup.WithPushTime
-	archives []bundle.Archive
+	name       content.Ref
+	pushed     time.Time
+	isExact    bool // see backup.WithPushTime
+	isByClient bool
+	archives   []bundle.Archive
 }
 
 // Restore restores the images of a backup.
@@ -57,7 +58,7 @@ func (x Images) Restore(ctx context.Context, b *Backup, report func(bundle.Resul
 		case listed[name].Replaced && x.digestOf(ctx, name) == i.Digest: // a push by digest would keep it forever
 			report(bundle.Result{Image: i})
 		default:
-			all = append(all, image{i, name, cmp.Or(listed[name].At, b.Created), true, []bundle.Archive{b.Bundle}})
+			all = append(all, image{i, name, cmp.Or(listed[name].At, b.Created), true, listed[name].ByClient, []bundle.Archive{b.Bundle}})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b image) int { return a.pushed.Compare(b.pushed) })
@@ -200,6 +201,9 @@ func (t target) moveTag(ctx context.Context, tag content.Ref, mediaType string, 
 			return content.ErrChanged
 		}
 		return t.push(ctx, tag, mediaType, body)
+	}
+	if t.image.isByClient && tag == t.image.name {
+		mediaType = backup.AsClients(mediaType)
 	}
 	err := t.push(ctx, tag, backup.WithPushTime(mediaType, t.image.pushed, t.image.isExact), body)
 	if errors.Is(err, content.ErrChanged) && t.AsNewest {

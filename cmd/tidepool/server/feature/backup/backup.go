@@ -40,7 +40,8 @@ type Manifest struct {
 	Tag        string         `json:"tag,omitempty"`
 	Digest     content.Digest `json:"digest"`
 	At         time.Time      `json:"pushed"`
-	Replaced   bool           `json:"replaced,omitempty"` // it has lost its tag, and is kept only for a time
+	Replaced   bool           `json:"replaced,omitempty"`  // its tag was pushed again
+	ByClient   bool           `json:"by_client,omitempty"` // see cache.Pin.IsByClient
 }
 
 // Ref returns the tag of m, or its digest if it has none.
@@ -105,7 +106,7 @@ func (s *service) onDisk() (all []Manifest) {
 	for _, p := range s.Store.Pins() {
 		isReplaced := p.IsUnused() && (p.Unused == cache.Replaced || p.Unused == cache.ReplacedByImport)
 		if (p.IsPushed() || isReplaced) && p.Ref.Kind == content.KindManifest && p.Ref.Registry != content.ListsRegistry {
-			all = append(all, Manifest{p.Ref.Registry, p.Ref.Repo, p.Ref.Tag, p.Manifest(), pushedAt(p).UTC(), isReplaced})
+			all = append(all, Manifest{p.Ref.Registry, p.Ref.Repo, p.Ref.Tag, p.Manifest(), pushedAt(p).UTC(), isReplaced, p.IsByClient()})
 		}
 	}
 	return all
@@ -139,7 +140,7 @@ func (s *service) inBucket(ctx context.Context, histories Histories) (all []Mani
 						histories[ref.String()] = slices.Insert(histories[ref.String()], 0, Version{all[earlier].Digest, all[earlier].At})
 					}
 					tagged[ref.Tag] = len(all)
-					all = append(all, Manifest{registry, name, ref.Tag, doc.Digest, p.At.UTC(), false})
+					all = append(all, Manifest{registry, name, ref.Tag, doc.Digest, p.At.UTC(), false, false})
 				}
 				return err
 			})

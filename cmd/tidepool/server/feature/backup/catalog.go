@@ -73,7 +73,7 @@ func (s *service) catalog(req *http.Request) (Catalog, error) {
 	pushed.Silent = shared.Union(pushed.Silent, silent, withoutPins, withoutLists)
 	pushed.Manifests = slices.DeleteFunc(pushed.Manifests, func(m Manifest) bool { return s.isByCaller(m.Registry) })
 	pushed.Manifests = append(pushed.Manifests, s.keptByLists(ctx, pushed.Manifests)...)
-	return Catalog{pushed, s.recalled(), &Decisions{lists, pins, histories}}, nil
+	return Catalog{pushed, s.recalled(), &Decisions{lists, s.withLastCopies(ctx, pins), histories}}, nil
 }
 
 func (s *service) isByCaller(registry string) bool { return s.Live().Upstream(registry).Callers > 0 }

@@ -116,4 +116,5 @@ components:
               tag: {type: string, description: Absent for a manifest that is kept under its digest.}
               digest: {type: string}
               pushed: {type: string, format: date-time, description: "When it was pushed, or when its tag was pushed again."}
-              replaced: {type: boolean, description: "It has lost its tag, and is kept only for a time."}
+              replaced: {type: boolean, description: Its tag was pushed again.}
+              by_client: {type: boolean, description: "A client has pushed it under an upstream's name, so it wins over the upstream's tag."}

@@ -15,8 +15,9 @@ import (
 // A restore pushes images like any client, so it needs only the push permission. It sends the time of the original push as a parameter of
 // the manifest's Content-Type, which members and proxies forward, and which registries ignore.
 const (
-	pushedParam = "tidepool-pushed" // the tag was pushed at this time
-	beforeParam = "tidepool-before" // it comes from a bundle of this time, which may or may not be a backup
+	pushedParam = "tidepool-pushed"    // the tag was pushed at this time
+	beforeParam = "tidepool-before"    // it comes from a bundle of this time, which may or may not be a backup
+	clientParam = "tidepool-by-client" // see cache.Pin.IsByClient
 )
 
 // AsNewest is the push time that moves a tag however new it is.
@@ -30,6 +31,9 @@ func WithPushTime(mediaType string, at time.Time, isExact bool) string {
 	}
 	return fmt.Sprintf("%s; %s=%d", mediaType, param, at.UnixNano())
 }
+
+// AsClients returns the Content-Type with which a tag is restored that a client had pushed.
+func AsClients(mediaType string) string { return mediaType + "; " + clientParam + "=1" }
 
 // restoringStore is the cache as clients push to it.
 type restoringStore struct {
@@ -52,6 +56,7 @@ func (s restoringStore) withPushTime(p cache.Push) cache.Push {
 	}
 	p.MediaType = mediaType
 	p.At = time.Unix(0, nanos)
+	p.ByClient = params[clientParam] != ""
 	if params[beforeParam] == "" {
 		return p
 	}

@@ -49,7 +49,7 @@ func Copy(ctx context.Context, cfg config.Config, dir string, log *zap.Logger, d
 	store, err := cache.New(ctx, b, cache.Options{
 		Dir: dir, Disk: math.MaxInt64 / 2, ScrubRate: -1, Log: log, Hosted: cfg.Hosted,
 		Owns:      func(content.Ref) bool { return true }, // so that a push fetches from the bucket what it needs
-		UnusedFor: cfg.Push.UnusedFor,
+		UnusedFor: cfg.Push.UnusedFor, KeepsReplaced: cfg.Push.KeepsReplaced,
 	})
 	if err != nil {
 		return fmt.Errorf("the store in %s (--to): %w", dir, err)

@@ -80,7 +80,7 @@ func (s *service) recordRejection(repo content.Ref, length int64) {
 	s.rejected.Store(r)
 }
 
-// room returns how many more bytes can be pushed. Cached, deleted and replaced images give way to a push.
+// room returns how many more bytes can be pushed. Cached and deleted images give way to a push, and replaced ones unless they are kept.
 func (s *service) room() (room, budget int64) {
 	stats := s.Store.Stats()
 	unused := s.Store.UnusedBytes()

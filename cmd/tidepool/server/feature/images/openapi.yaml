@@ -78,3 +78,4 @@ paths:
                         size_bytes: {type: integer, format: int64, description: The size of the parts that nothing else needs.}
                         manifests: {type: array, items: {type: string}}
                         in_bucket: {type: boolean, description: "It is stored in the bucket, so a full disk does not delete it."}
+                        kept: {type: boolean, description: "It stays until it is deleted, even on a full disk, because push.replaced is not set."}

@@ -168,7 +168,7 @@ func remedyFor(p cache.Pin) string {
 		return "push it again, restore a backup, or give it up with tidepool delete"
 	case cache.HeldOwner:
 		return "restore a backup, or give it up with tidepool tag --release"
-	case manualOwner:
+	case feature.ManualOwner:
 		return "restore a backup, or give it up with tidepool unpin"
 	}
 	return "restore a backup, or remove it from warm in the configuration"

@@ -80,12 +80,12 @@ func (k *keeper) serveMembers(mux *http.ServeMux) {
 }
 
 func (k *keeper) own() []cache.Pin {
-	return append(k.Store.PinsOf(manualOwner), k.Store.PinsOf(cache.HeldOwner)...)
+	return append(k.Store.PinsOf(feature.ManualOwner), k.Store.PinsOf(cache.HeldOwner)...)
 }
 
 // isRestorable reports whether a pin belongs in a backup.
 func (k *keeper) isRestorable(p cache.Pin) bool {
-	return slices.Contains([]string{manualOwner, cache.HeldOwner, warm.RulesOwner}, p.Owner) && k.Live().Upstream(p.Ref.Registry).Callers == 0
+	return slices.Contains([]string{feature.ManualOwner, cache.HeldOwner, warm.RulesOwner}, p.Owner) && k.Live().Upstream(p.Ref.Registry).Callers == 0
 }
 
 // held brings the records up to date, and returns the pins that this member has, including its copies of other members' pins.
@@ -148,7 +148,7 @@ func (k *keeper) end(x feature.Pin, at time.Time) {
 // recordUnpin records that the operator has removed a pin, of which members have some versions. It returns the time up to which pins count
 // as removed, which is later than all of these whatever the members' clocks say.
 func (k *keeper) recordUnpin(name content.Ref, pins []cluster.PinnedAt) time.Time {
-	key := feature.PinKey(manualOwner, name)
+	key := feature.PinKey(feature.ManualOwner, name)
 	x, _ := k.records.Get(key)
 	upTo := shared.Later(k.Now(), x.At)
 	for _, p := range pins {
@@ -156,7 +156,7 @@ func (k *keeper) recordUnpin(name content.Ref, pins []cluster.PinnedAt) time.Tim
 			upTo = p.At
 		}
 	}
-	if k.isRestorable(cache.Pin{Owner: manualOwner, Ref: name}) {
+	if k.isRestorable(cache.Pin{Owner: feature.ManualOwner, Ref: name}) {
 		k.end(feature.Pin{Of: key}, upTo.Add(1))
 	}
 	return upTo
@@ -199,7 +199,7 @@ func (k *keeper) PinnedAs(tag content.Ref) (d content.Digest, asOf time.Time) {
 	if !k.hasRecords.Load() || k.records.Len() == 0 {
 		return d, asOf
 	}
-	if x, _ := k.records.Get(feature.PinKey(manualOwner, tag)); !x.Undone && len(x.Value.Parts) > 0 {
+	if x, _ := k.records.Get(feature.PinKey(feature.ManualOwner, tag)); !x.Undone && len(x.Value.Parts) > 0 {
 		return x.Value.Parts[0].Digest, x.Value.Parts[0].AsOf
 	}
 	return d, asOf

@@ -64,7 +64,7 @@ func (x *recordIndex) put(p cache.Pin) {
 	}
 	old := x.byRepo[repo][key]
 	x.byRepo[repo][key] = p
-	if p.Owner != manualOwner {
+	if p.Owner != feature.ManualOwner {
 		return
 	}
 	for _, part := range old.Parts {
@@ -89,7 +89,7 @@ func (x *recordIndex) put(p cache.Pin) {
 
 func (x *recordIndex) pinsIn(repo content.Ref) (pins []cache.Pin) {
 	for key, p := range x.byRepo[repo] {
-		if key.owner == manualOwner {
+		if key.owner == feature.ManualOwner {
 			pins = append(pins, p)
 		}
 	}

@@ -169,8 +169,8 @@ func (k *keeper) unheld(ctx context.Context, records []feature.Pin) (missing []f
 func (k *keeper) restore(ctx context.Context, x feature.Pin) (err error) {
 	ctx = content.WithUrgency(ctx, content.Warming)
 	p := feature.PinOf(x)
-	if down := k.Cluster.Down(); len(down) > 0 && p.Owner == manualOwner {
-		err = k.applyAs(ctx, x, cluster.HeldFor(down[0], manualOwner), nil)
+	if down := k.Cluster.Down(); len(down) > 0 && p.Owner == feature.ManualOwner {
+		err = k.applyAs(ctx, x, cluster.HeldFor(down[0], feature.ManualOwner), nil)
 	} else {
 		err = k.Apply(ctx, x, nil)
 	}

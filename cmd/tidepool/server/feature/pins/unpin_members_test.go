@@ -7,6 +7,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 )
 
@@ -28,7 +29,7 @@ func TestUnpinsCopies(t *testing.T) {
 		return p
 	}
 	before := now()
-	mine := pin(cluster.HeldFor("m1", manualOwner))
+	mine := pin(cluster.HeldFor("m1", feature.ManualOwner))
 	rules := pin(cluster.HeldFor("m1", "rules"))
 	if n, err := unpinOlder(w.Store, ref, before); n != 0 || err != nil || unpinnedSince(w.Store)(mine) {
 		t.Errorf("as of a time before it was set: %d, %v", n, err)
@@ -55,7 +56,7 @@ func TestUnpinsCopies(t *testing.T) {
 	if left := w.Store.Pins(); len(left) != 0 || !unpinnedSince(w.Store)(rules) {
 		t.Errorf("no rule means it any more, and the copy stays: %+v", left)
 	}
-	if again := pin(manualOwner); unpinnedSince(w.Store)(again) {
+	if again := pin(feature.ManualOwner); unpinnedSince(w.Store)(again) {
 		t.Error("a pin that was set later counts as removed")
 	}
 }

@@ -73,7 +73,7 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 	}
 	gone := cluster.HeldFor("m9", "rules")
 	pin(gone)
-	pin(cluster.HeldFor("m8", manualOwner))
+	pin(cluster.HeldFor("m8", feature.ManualOwner))
 	if err := w.pinnedError([]cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: gone}, Member: "m2"}}); err == nil ||
 		!strings.Contains(err.Error(), "m9, which is gone: unpin it first") {
 		t.Error(err)

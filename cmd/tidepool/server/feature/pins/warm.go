@@ -100,7 +100,7 @@ func readOrder(o admin.WarmOrder) (order warm.Order, err error) {
 	err = errors.Join(err, r.UnmarshalText([]byte(cmp.Or(o.Referrers, "once"))))
 	order.Referrers = r.Mean()
 	if o.Pin {
-		order.Owner = manualOwner
+		order.Owner = feature.ManualOwner
 	}
 	return order, err
 }
