@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -78,11 +79,15 @@ type tunnel struct {
 	target   string // in the form of the keys of Names.Forward
 	host     string // target without a port
 	registry string
+	client   net.Addr    // the sender of CONNECT, or the client that a trusted proxy has named in it
 	header   http.Header // of CONNECT, as proxyHeader returns it
 	unread               // what the client sent before the response to CONNECT
 }
 
 func (t *tunnel) Read(p []byte) (int, error) { return t.readFrom(t.Conn, p) }
+
+// RemoteAddr is not that of a proxy in between, which can neither read the requests in the tunnel nor name their client.
+func (t *tunnel) RemoteAddr() net.Addr { return t.client }
 
 // tunnelOf returns the tunnel of a request, or nil.
 func tunnelOf(r *http.Request) *tunnel {
@@ -170,6 +175,10 @@ func (h *Handler) openTunnel(a *response) error {
 	a.headerSent, a.headerTime, a.status = true, time.Now(), http.StatusOK
 	early, _ := buffered.Reader.Peek(buffered.Reader.Buffered())
 	t.Conn, t.rest = conn, slices.Clone(early)
+	t.client = conn.RemoteAddr()
+	if client, err := netip.ParseAddrPort(a.r.RemoteAddr); err == nil {
+		t.client = net.TCPAddrFromAddrPort(client)
+	}
 	return h.Tunnels.enter(t)
 }
 

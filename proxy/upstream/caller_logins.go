@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -22,7 +23,7 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*g
 		return c.pickLogin(ctx, e, q)
 	}
 	var who credential
-	if l, caller := content.LoginOf(ctx), content.CallerOf(ctx); l != (content.Login{}) && caller != "" {
+	if l, caller := content.LoginOf(ctx), content.CallerOf(ctx); l != (content.Login{}) && caller != "" && !c.hidesCallersFrom(e) {
 		who = credential{caller: caller, username: l.Username, password: Secret(l.Password)}
 	}
 	p, err := c.grantFor(ctx, e, q, who)
@@ -30,6 +31,11 @@ func (c *registryClient) identify(ctx context.Context, e *endpoint, q query) (*g
 		err = refused(content.ErrDenied, "%s: the credential %v", e.origin, err)
 	}
 	return p, err
+}
+
+// hidesCallersFrom reports whether e is a mirror that must not see the logins that clients have for the registry.
+func (c *registryClient) hidesCallersFrom(e *endpoint) bool {
+	return !Credential{Endpoint: c.conf.CallerEndpoint}.fits(e.origin)
 }
 
 // CheckLogin asks a registry whether it accepts credentials. With Config.CallerTTL they are those in ctx (content.WithLogin), and the error
@@ -43,6 +49,7 @@ func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 		return err
 	}
 	endpoints, _ := order(one.endpoints)
+	endpoints = slices.DeleteFunc(slices.Clone(endpoints), one.hidesCallersFrom)
 	if len(endpoints) == 0 {
 		return fmt.Errorf("%s is unavailable: %w", registry, content.ErrUnavailable)
 	}

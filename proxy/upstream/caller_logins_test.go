@@ -3,6 +3,7 @@ package upstream_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -159,6 +160,33 @@ func TestGuestsLimits(t *testing.T) {
 		}
 		if a := h.Stats()[0].Endpoints[0].Accounts; len(a) > 0 {
 			t.Errorf("%+v", a)
+		}
+	})
+}
+
+func TestMirrorSeesNoCredentialsOfClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, registry, mirror := new(origintest.Net), origintest.New(), origintest.New()
+		for _, o := range []*origintest.Origin{registry, mirror} {
+			o.RequireBasic()
+			o.Account("alice", canary)
+			o.PutImage(repo, "latest", origintest.Spec{})
+		}
+		origintest.ServeIn(t, n, "reg.test:80", registry)
+		origintest.ServeIn(t, n, "mirror.test:80", mirror)
+		h := registries(t, upstream.Options{Dial: n.DialContext}, upstream.Config{
+			Endpoints: []string{"http://mirror.test", "http://reg.test"}, CallerTTL: time.Minute, CallerEndpoint: "reg.test"})
+		alice := visit(t.Context(), "alice", canary)
+		if _, _, err := slurp(alice, h, tagRef("latest"), cache.Whole); err != nil {
+			t.Errorf("the pull fails: %v", err)
+		}
+		name := h.Stats()[0].Registry
+		if err := h.CheckLogin(alice, name); err != nil {
+			t.Errorf("the login fails: %v", err)
+		}
+		wantErr(t, h.CheckLogin(visit(t.Context(), "alice", "wrong"), name), cache.ErrDenied)
+		if asked := mirror.Requests(); len(asked) == 0 || slices.ContainsFunc(asked, func(r origintest.Request) bool { return r.Authorized() }) {
+			t.Errorf("the mirror got %v, want only anonymous requests", asked)
 		}
 	})
 }

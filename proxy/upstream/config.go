@@ -32,6 +32,8 @@ type Config struct {
 	// CallerTTL makes the registry be asked with each client's own login (content.WithLogin), or without one. The value is
 	// how long a token made from such a login is used. 0: the credentials above are used.
 	CallerTTL time.Duration
+	// CallerEndpoint is the host of the only endpoint that gets clients' logins. The others are asked anonymously. "": all get them.
+	CallerEndpoint string
 
 	// Realms are token servers that the credentials may be sent to, besides those known to belong to the registry:
 	// "auth.corp", "auth.corp:8443", or "http://auth.corp:8080" without TLS.

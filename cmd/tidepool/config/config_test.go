@@ -64,6 +64,7 @@ func TestPrecedence(t *testing.T) {
 		{"forward-proxy", "access.forward_proxy", none, "true", "true", "true"},
 		{"htpasswd", "access.htpasswd", none, "/a", "/b", "/c"},
 		{"access-url", "access.url", none, "http://a.test", "http://b.test", "http://c.test"},
+		{"access-pull-private", "access.pull_private", none, "users", "anyone", "users"},
 		{"access-open", "access.open", none, "true", "true", "true"},
 		{"log-level", "log.level", "info", "debug", "warn", "error"},
 		{"log-format", "log.format", "console", "json", "console", "json"},
@@ -102,7 +103,7 @@ func TestPrecedence(t *testing.T) {
 			expect(yaml, c.given, "--"+c.flag)
 		})
 	}
-	if n := len(config.Settings); n != 35 {
+	if n := len(config.Settings); n != 36 {
 		t.Errorf("there are %d settings: add a row for a new one to this table in cmd/tidepool/config/config_test.go, or for the cluster "+
 			"in cluster_test.go, and correct the number here", n)
 	}

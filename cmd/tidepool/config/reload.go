@@ -35,7 +35,7 @@ func (c Config) Over(started Config) (now Config, waiting []string) {
 }
 
 // protections are the keys without which a server lets in or serves more than with any value of them.
-var protections = []string{"access.rules", "access.htpasswd", "access.tls_cert", "access.client_ca", "admit.rules", "push.rules"}
+var protections = []string{"access.rules", "access.htpasswd", "access.tokens", "access.tls_cert", "access.client_ca", "admit.rules", "push.rules"}
 
 // CheckAfter returns an error if c lacks a protection that a running server has. That is how a file looks that was cut off.
 func (c Config) CheckAfter(running Config) error {

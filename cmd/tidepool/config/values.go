@@ -367,7 +367,10 @@ func (e *Endpoint) UnmarshalText(b []byte) error {
 func (e Endpoint) String() string { return (*url.URL)(&e).String() }
 
 // exposed reports whether requests to e are sent unencrypted over a network.
-func (e Endpoint) exposed() bool { return e.Scheme == "http" && !loopback((*url.URL)(&e).Hostname()) }
+func (e Endpoint) exposed() bool { return e.Scheme == "http" && !loopback(e.hostname()) }
+
+// hostname returns the host of e in lower case, without its port.
+func (e Endpoint) hostname() string { return strings.ToLower((*url.URL)(&e).Hostname()) }
 
 func loopback(host string) bool {
 	ip := net.ParseIP(host)

@@ -23,7 +23,8 @@ fullnameOverride: ""
 config: {}
 
 # The networks of your nodes and pods. Only they may pull, unless config.access.rules, which come first, allow more. They are also the
-# default of service.loadBalancerSourceRanges, and make service.externalTrafficPolicy default to Local. Empty: anyone may pull.
+# default of service.loadBalancerSourceRanges, and make service.externalTrafficPolicy default to Local. With upstream credentials, set
+# this, config.access.rules or config.access.pull_private.
 clientNetworks: []
 
 # Run tidepool config check in a Job before each upgrade, with the new image, configuration and Secrets, and abort if it fails. Disable this
@@ -96,7 +97,7 @@ bucket:
   existingSecret: ""
   secretKey: secret
 
-# Exposes the admin listener to the pods in networkPolicy.admin. Without config.access.rules, it is unauthenticated. For Prometheus, use
+# Exposes the admin listener to the pods in networkPolicy.admin. Changes from there need a user or config.access.rules. For Prometheus, use
 # metrics.expose instead.
 admin:
   expose: false

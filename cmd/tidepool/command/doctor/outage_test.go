@@ -59,6 +59,7 @@ func TestLoopIsNamed(t *testing.T) {
 		"at the base": func(p *patient) { p.registry.When().Status(http.StatusLoopDetected) },
 	} {
 		p := newPatient(t)
+		p.config += "access: {pull_private: anyone}\n" // a request with Via is not local
 		loop(p)
 		found := slices.DeleteFunc(p.examine(""), func(f doctor.Finding) bool { return f.Part != "upstream corp.test" })
 		if len(found) != 1 || !strings.Contains(found[0].Problem, "loop") || !strings.Contains(found[0].Remedy, "endpoints") {

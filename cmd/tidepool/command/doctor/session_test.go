@@ -27,7 +27,7 @@ func (p *patient) announce(url, certifiedName string) {
 		cert, key := certificate(p.t, certifiedName, false)
 		files += ", tls_cert: " + p.write("tls.crt", cert) + ", tls_key: " + p.write("tls.key", key)
 	}
-	p.config += fmt.Sprintf("access: {url: %q, %s}\n", url, files)
+	p.config += fmt.Sprintf("access: {url: %q, pull_private: anyone, %s}\n", url, files)
 }
 
 func TestFailsWheneverAClientWould(t *testing.T) {

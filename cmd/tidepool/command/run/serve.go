@@ -173,29 +173,6 @@ func logStartup(cfg config.Loaded, log *zap.Logger) {
 	if cli.InContainer() && cfg.Origin("admin") == (config.Origin{}) {
 		log.Info("the web UI is reachable only inside this container: set TIDEPOOL_ADMIN=:5001, and publish it with -p 127.0.0.1:5001:5001")
 	}
-	warnOpen(cfg.Config, log)
-}
-
-// warnOpen says what others than the operator may do, unless rules decide that.
-func warnOpen(cfg config.Config, log *zap.Logger) {
-	if len(cfg.Access.Rules) > 0 {
-		return
-	}
-	if cfg.Listen.Public() {
-		who := "everyone who can reach this address may pull"
-		if cfg.HasLogins() {
-			who += " with tidepool's upstream credentials"
-		}
-		if cfg.Access.Htpasswd != "" {
-			who += ", even without authenticating, and all users may push"
-		}
-		log.Warn(who+": use access.rules to restrict that", zap.String("listen", string(cfg.Listen)))
-	}
-	if cfg.Admin.Public() {
-		log.Warn("everyone who can reach this address may purge, pin and switch to offline mode: use --metrics for monitoring instead, or restrict "+
-			"it with access.rules",
-			zap.String("admin", string(cfg.Admin)))
-	}
 }
 
 // printBanner prints the addresses and how to use them.

@@ -176,6 +176,5 @@ func (r *reloader) reload(s *server.Server) reloadResult {
 	if len(waiting) > 0 {
 		r.log.Warn("some changed keys take effect only after a restart", zap.Strings("keys", waiting))
 	}
-	warnOpen(cfg.Config, r.log)
 	return reloadResult{restart: waiting, warnings: warnings}
 }

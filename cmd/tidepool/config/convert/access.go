@@ -2,7 +2,10 @@ package convert
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
 // restrictions are what another program requires of its clients. A reader of a format collects them, and restrict turns them into rules, so
@@ -57,5 +60,14 @@ func (d *document) restrict(r restrictions, actions ...string) {
 		d.Access.Open = true
 	case d.Hosts[anyHost] != "", d.Bucket != nil && !d.Bucket.Cached: // the defaults would let local clients push and delete
 		d.Access.Rules = []rule{{Who: "anyone", May: actions}, localAdmin}
+	case d.mayHavePrivateImages():
+		d.Access.PullPrivate = string(config.PullAnyone)
+		d.note("as before, every client can pull private images: to require a login, add users and set access.pull_private: users")
 	}
+}
+
+func (d *document) mayHavePrivateImages() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(d.Upstreams)), func(u *registry) bool {
+		return len(u.Credentials) > 0 || u.Type == "hosted" && d.Access.ClientCA != ""
+	})
 }

@@ -1,6 +1,7 @@
 package convert_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -170,6 +171,31 @@ func TestRegistriesConfsRestrictionsSurvive(t *testing.T) {
 	} {
 		if got := rulesOf(t, "registries.conf", text); !strings.HasPrefix(got, "anyone deny pull "+want+";") {
 			t.Errorf("%s\ngot the rules %q, want the first to deny %s", text, got, want)
+		}
+	}
+}
+
+// A proxy that lent its credentials to everyone must still start, also after the operator has set its public address.
+func TestOpenProxyWithCredentialsStarts(t *testing.T) {
+	for text, want := range map[string]config.PullPrivate{
+		"proxy: {remoteurl: 'https://r.corp', username: a, password: b}":                                               config.PullAnyone,
+		"PATH=/bin\x00version: 0.1\nproxy: {remoteurl: 'https://r.corp', username: a, password: b}":                    config.PullAnyone,
+		`server { listen 80; location / { proxy_pass https://r.corp; proxy_set_header Authorization "Basic YTpi"; } }`: config.PullAnyone,
+		"proxy: {remoteurl: 'https://r.corp'}":                                                                         "",
+		"auth: {htpasswd: {path: users}}\nproxy: {remoteurl: 'https://r.corp', username: a, password: b}":              "",
+	} {
+		converted, err := convert.Convert("old.conf", []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := t.TempDir()
+		if err := os.WriteFile(dir+"/password-r.corp", []byte("b"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		text := strings.ReplaceAll(string(converted), "/etc/tidepool", dir)
+		l, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(text), Flags: map[string][]string{"listen": {":5000"}}})
+		if err != nil || l.Access.PullPrivate != want {
+			t.Errorf("got %v for\n%s\nwant pull_private: %q", err, converted, want)
 		}
 	}
 }

@@ -78,6 +78,8 @@ type settings struct {
 		Htpasswd string `yaml:"htpasswd,omitempty"`
 		Rules    []rule `yaml:"rules,omitempty,flow"`
 		Open     bool   `yaml:"open,omitempty"`
+
+		PullPrivate string `yaml:"pull_private,omitempty"`
 	} `yaml:"access,omitempty"`
 	Disk            string               `yaml:"disk,omitempty"`
 	DefaultUpstream string               `yaml:"default_upstream,omitempty"`

@@ -116,7 +116,11 @@ fails curl -sS localhost:5001
 docker logs tidepool
 run -e TIDEPOOL_ADMIN=:5001 -e TIDEPOOL_HOSTED=apps.corp tidepool
 fails press
+curl -fsS localhost:5001/api/v1/status >/dev/null
+docker exec tidepool tidepool offline off
 fails docker push localhost:5000/apps.corp/team/app:1
+run -e TIDEPOOL_ADMIN=:5001 -e TIDEPOOL_ACCESS_OPEN=true tidepool
+fails press
 run -e TIDEPOOL_ADMIN=:5001 -e TIDEPOOL_HOSTED=apps.corp -e TIDEPOOL_ACCESS_URL=http://tidepool.corp:5000 -e TIDEPOOL_ACCESS_OPEN=true tidepool
 press
 docker push localhost:5000/apps.corp/team/app:1
@@ -156,7 +160,8 @@ func TestContainerPage(t *testing.T) {
 	g.shows(`^docker.io/library/alpine:3 `, `username.*acme`, `^version 2$`, `"url": ?"http://tidepool.corp:8000"`, `^anonymous admin 401`,
 		`^tidepool-debug/status.json`, `read-only file system.*-o -`, `sudo chown -R 65532`, `only inside this container: set TIDEPOOL_ADMIN`,
 		`put the name in access.url \(TIDEPOOL_ACCESS_URL`, `^Successfully tagged tidepool`, `^ok .*pull alpine:3`, `is inside the data directory`,
-		`^Run this command in another container`, `^ERROR address: clients cannot use http://tidepool.corp:5000`, `the server has TLS, but`)
+		`^Run this command in another container`, `^ERROR address: clients cannot use http://tidepool.corp:5000`, `the server has TLS, but`,
+		`may not use the admin API: run the command on the server`)
 	g.fetchedOnce("library/alpine")
 }
 

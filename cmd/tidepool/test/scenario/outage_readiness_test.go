@@ -69,7 +69,8 @@ func TestImagesOfCallersAreCountedWithoutTheirNames(t *testing.T) {
 		bubble(t, "", func(t *testing.T) {
 			o := origintest.New()
 			image := o.PutImage(repo, "1", origintest.Spec{})
-			w := inBubble(t, o, plan{file: "upstreams: {docker.io: {access: caller, cleartext_login: true}}", fromLoopback: isLocal})
+			w := inBubble(t, o, plan{file: "access: {open: true}\nupstreams: {docker.io: {access: caller, cleartext_login: true}}",
+				remoteAdmin: !isLocal})
 			w.runs("1", image)
 			w.replacesList(listOf("app:2@" + content.Sum(nil).String()))
 			o.Forget()

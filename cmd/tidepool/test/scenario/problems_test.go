@@ -34,7 +34,7 @@ func TestProblemsHideWhatClientsRequested(t *testing.T) {
 		bubble(t, "", func(t *testing.T) {
 			o := origintest.New()
 			o.When().Status(http.StatusServiceUnavailable)
-			w := inBubble(t, o, plan{fromLoopback: isLocal})
+			w := inBubble(t, o, plan{remoteAdmin: !isLocal})
 			w.get("/v2/" + repo + "/manifests/1")
 			time.Sleep(time.Second)
 			if got := string(w.admin("/api/v1/status").body); !strings.Contains(got, want) || strings.Contains(got, repo) != isLocal {

@@ -87,6 +87,7 @@ func (o *office) start() {
 	o.t.Helper()
 	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader("scrub: off\n" + o.file), Flags: map[string][]string{
 		"listen": {"10.0.0.1:5000"}, "admin": {"127.0.0.1:5001"}, "data": {o.dir}, "disk": {"2GiB"}, "upstream": {"docker.io=http://hub.test"},
+		"access-pull-private": {"anyone"},
 	}})
 	if err != nil {
 		o.t.Fatal(err)

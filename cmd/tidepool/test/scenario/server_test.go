@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -63,7 +64,8 @@ type plan struct {
 
 	gossip       node.Transport // nil: UDP and TCP
 	features     []feature.New  // added before the server's own
-	fromLoopback bool           // see loopbackListener
+	fromLoopback bool           // see loopbackListener; the admin listener has one unless remoteAdmin is set
+	remoteAdmin  bool
 }
 
 // pool is a running server with a client.
@@ -152,6 +154,7 @@ func (w *pool) configuration() config.Config {
 	}
 	if p.net != nil {
 		flags["listen"], flags["admin"] = []string{"127.0.0.1:5000"}, []string{"127.0.0.1:5001"}
+		flags["access-pull-private"] = []string{"anyone"} // clients in memory have no address, or pose as other hosts
 	}
 	for name, url := range p.registries {
 		flags["upstream"] = append(flags["upstream"], name+"="+url)
@@ -170,7 +173,8 @@ func (w *pool) configuration() config.Config {
 
 func (w *pool) listener(_, addr string) (net.Listener, error) {
 	l, err := w.plan.net.Listen(addr)
-	if w.plan.fromLoopback {
+	isAdmin := addr == "127.0.0.1:5001" || slices.Contains(w.plan.flags["admin"], addr)
+	if w.plan.fromLoopback || isAdmin && !w.plan.remoteAdmin {
 		l = loopbackListener{l}
 	}
 	return l, err

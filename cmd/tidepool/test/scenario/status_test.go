@@ -57,7 +57,7 @@ func TestStatusOfRunningServer(t *testing.T) {
 
 func (w *pool) status(t *testing.T) (s health.Status) {
 	t.Helper()
-	a := w.admin("/api/v1/status")
+	a := w.admin("/api/v1/status", "X-Forwarded-For", "192.0.2.1")
 	a.is(t, 200)
 	if err := json.Unmarshal(a.body, &s); err != nil || s.Schema != 1 {
 		t.Errorf("%s, %v", a.body, err)

@@ -90,7 +90,7 @@ func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*Client
 	if err != nil {
 		return nil, err
 	}
-	isKnownOpen := r.Address == "" && cfg.File != "" && len(cfg.Access.Rules) == 0
+	isKnownOpen := r.Address == "" && cfg.File != "" && len(cfg.Access.Rules) == 0 && cfg.Access.PullPrivate != config.PullUsers
 	return &Client{Registries: src, lacksToken: takesToken && token == "" && !isKnownOpen}, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
 // Listener is the document GET /api/v1/listener. It needs no permission, because a command that only pushes has none for the admin API.
@@ -20,7 +21,7 @@ type Listener struct {
 
 func (s *service) listener(req *http.Request, l *feature.Live) Listener {
 	doc := Listener{Schema: feature.Schema, IDs: s.IDs()}
-	if !isFromThisHost(req) {
+	if !isFromThisHost(l.Guard, req) {
 		return doc
 	}
 	doc.Listen = s.Addr.String()
@@ -30,9 +31,9 @@ func (s *service) listener(req *http.Request, l *feature.Live) Listener {
 	return doc
 }
 
-func isFromThisHost(req *http.Request) bool {
-	host, _, _ := net.SplitHostPort(req.RemoteAddr)
-	peer := net.ParseIP(host)
+// isFromThisHost is false for a request that a proxy on this host has relayed.
+func isFromThisHost(g *access.Guard, req *http.Request) bool {
+	client := g.AddressOf(req)
 	own, isTCP := req.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return peer.IsLoopback() || isTCP && own.IP.Equal(peer)
+	return client.IsLoopback() || isTCP && client.IsValid() && own.IP.Equal(client.AsSlice())
 }

@@ -14,7 +14,7 @@ paths:
       summary: Where the client listener really is, for commands on the server's host
       responses:
         "200":
-          description: This needs no authentication. Requests from other hosts get only the ID.
+          description: This needs no authentication. Requests from other hosts or through a proxy get only the ID.
           content: {application/json: {schema: {$ref: "#/components/schemas/Listener"}}}
   /api/v1/setup/clients:
     get:

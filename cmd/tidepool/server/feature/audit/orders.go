@@ -91,9 +91,9 @@ func (a *auditLog) order(g *access.Guard, r *http.Request, body []byte, answer *
 	}
 }
 
-// whoOrders returns who gave an order. Without rules nobody was asked.
+// whoOrders returns who gave an order.
 func whoOrders(g *access.Guard, r *http.Request) (by, user string) {
-	if g.HasRules() {
+	if g.HasLogins() {
 		if id, err := g.Identify(r, true); err == nil {
 			return id.Name()
 		}

@@ -10,12 +10,13 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
 // CatalogPath is the route that returns a Catalog.
-const CatalogPath = "/api/v1/backup"
+const CatalogPath = guard.BackupPath
 
 const historiesPath = "/backup/histories" // nothing → Histories
 

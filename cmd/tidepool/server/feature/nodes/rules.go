@@ -37,7 +37,7 @@ func requestOf(x *proxy.Exchange) *request {
 // isAllowed reports whether the rules would allow a request now.
 func (s *service) isAllowed(r request) bool {
 	guard := s.Live().Guard
-	if !guard.HasRules() || r.Who.Kind() == "issuer" { // rules may depend on claims that only the token itself has
+	if !guard.RestrictsPulls(r.Registry) || r.Who.Kind() == "issuer" { // rules may depend on claims that only the token itself has
 		return true
 	}
 	id, err := guard.IdentityOf(cmp.Or(r.Who, access.Anyone))
@@ -69,7 +69,7 @@ func (s *service) bootRequests(f *fact) (all []request) {
 func (s *service) checkRules(v *Verdict, f *fact, showsNames bool) (names []string) {
 	var requests []request
 	isFromNode := false
-	if f.History != nil && f.History.Through != nil && s.Live().Guard.HasRules() {
+	if f.History != nil && f.History.Through != nil && s.Live().Guard.RestrictsAnyPull() {
 		requests = s.bootRequests(f)
 		isFromNode = f.History.Through.IsFromNode
 	}
