@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -332,5 +333,30 @@ func TestIndexTaggedAfterItsOwnDigestHasNoReferrers(t *testing.T) {
 	o.Tag(repo, "sha256-"+index.Hex(), index)
 	if got := referrersOf(t, registries(t, upstream.Options{}, at(origintest.Serve(t, o))), index); len(got) != 0 {
 		t.Errorf("got %+v, want none: these are its platforms", got)
+	}
+}
+
+func TestFullPageWithoutALinkIsContinued(t *testing.T) {
+	var all []string
+	for i := range 2000 {
+		all = append(all, fmt.Sprintf("v%04d", i))
+	}
+	for name, c := range map[string]struct{ has, want int }{
+		"obeys last": {1350, 1350}, "two full pages": {2000, 2000}, "ignores last": {1350, 1000}, "rejects last": {1000, 1000},
+	} {
+		h := tagServer(t, func(w http.ResponseWriter, r *http.Request) {
+			tags, last := all[:c.has], r.URL.Query().Get("last")
+			if last != "" && name == "rejects last" {
+				http.Error(w, `{"errors":[{"code":"UNSUPPORTED"}]}`, http.StatusBadRequest)
+				return
+			}
+			if name != "ignores last" {
+				tags = tags[slices.Index(tags, last)+1:]
+			}
+			_ = json.NewEncoder(w).Encode(content.TagList{Tags: tags[:min(len(tags), 1000)]}) // the client reports errors
+		})
+		if _, got := tagsOf(t, h); len(got) != c.want {
+			t.Errorf("%s: %d tags, want %d", name, len(got), c.want)
+		}
 	}
 }

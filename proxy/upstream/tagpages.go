@@ -152,6 +152,9 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	} else if err != nil {
 		return page, err
 	}
+	if size := min(key.size, largestPage); page.next == "" && page.listed == size && len(page.tags) == size {
+		page.next = pageAfterQuery(size, page.tags[len(page.tags)-1])
+	}
 	return page, nil
 }
 
