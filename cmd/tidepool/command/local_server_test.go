@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -238,4 +239,22 @@ func TestOnlyTheServersHostLearnsWhereItListens(t *testing.T) {
 			t.Errorf("%s gets %v; want the ID, and the listener's details: %v", from, doc, want)
 		}
 	}
+}
+
+func TestChangesWithAStoppedServersFileSpareTheRunningOne(t *testing.T) {
+	if !testenv.InNetwork(t) {
+		return
+	}
+	const first = "listen: 127.0.0.1:5000\n"
+	serveText(t, first)
+	second := fileWith(t, "listen: 127.0.0.1:6000\n")
+	for _, line := range [][]string{{"offline", "on"}, {"recall", "-y", "--because", "a test", "app@" + content.Sum(nil).String()}} {
+		if code, _, errs := says(t.Context(), append(line, "--config", second)...); code == 0 || !strings.Contains(errs, "127.0.0.1:6000") {
+			t.Errorf("%q: exit code %d and %q, want an error that names the stopped server", line, code, errs)
+		}
+	}
+	if _, out, _ := says(t.Context(), "offline"); strings.Contains(out, "is on") {
+		t.Errorf("the running server was changed: %s", out)
+	}
+	succeeds(t, "offline", "on", "--config", fileWith(t, first))
 }

@@ -35,7 +35,8 @@ type AdminClient struct {
 	// AsksUpstream is set if the server may wait for an upstream before it responds to a query, which then gets as long as a change.
 	AsksUpstream bool
 
-	guessed error // why URL is only a guess. It may be another server's, so nothing is changed there
+	// doubt returns why URL may be another server's, so that nothing is changed there. It is optional.
+	doubt func(context.Context) error
 }
 
 const (
@@ -81,7 +82,11 @@ func ListenerFlagsWith(cmd *cobra.Command, load func() (config.Loaded, error), l
 			return AdminAt(url), nil
 		}
 		cfg, err := load()
-		return ConfiguredAdmin(cmd, cfg.Config, err, listener)
+		t, findErr := ConfiguredAdmin(cmd, cfg.Config, err, listener)
+		if err == nil && findErr == nil && cmd.Flags().Changed("config") {
+			t.expectServerOf(cfg)
+		}
+		return t, findErr
 	}
 	return sync.OnceValues(func() (*AdminClient, error) {
 		t, err := find()
@@ -251,8 +256,10 @@ func (t *AdminClient) AskFor(ctx context.Context, method, path string, said any,
 
 // begin sends a request, with a body if said is not nil, and returns the answer's header.
 func (t *AdminClient) begin(ctx context.Context, method, path string, said any) (*http.Response, error) {
-	if t.guessed != nil && method != http.MethodGet && path != pullsPath {
-		return nil, t.guessed
+	if t.doubt != nil && method != http.MethodGet && path != pullsPath {
+		if err := t.doubt(ctx); err != nil {
+			return nil, otherServerError{err}
+		}
 	}
 	var body io.Reader
 	if said != nil {
@@ -308,7 +315,7 @@ func (t *AdminClient) Stream(ctx context.Context, path string, order any, each f
 // answerError returns the error for an answer that ended with err.
 func (t *AdminClient) answerError(ctx context.Context, began time.Time, err error) error {
 	switch {
-	case errors.Is(err, t.guessed) && err != nil:
+	case errors.As(err, new(otherServerError)):
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
 		return fmt.Errorf("interrupted before %s responded", t.URL)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -62,7 +63,7 @@ func ConfiguredAdmin(cmd *cobra.Command, cfg config.Config, err error, listener 
 		Warn(cmd, []string{"the configuration has errors, which tidepool config check lists; assuming that the server is at " + string(cfg.Admin)})
 	}
 	client := LocalAdmin(cfg)
-	client.guessed = guessed
+	client.doubt = func(context.Context) error { return guessed }
 	return client, nil
 }
 
