@@ -99,9 +99,6 @@ func (r *Server) Reload(cfg config.Config) (waiting []string, err error) {
 	r.live.Store(l)
 	r.noteCredentials()
 	r.refused.Store(nil)
-	if warning := feature.OfflineEnded(old.Live, l.Live); warning != "" {
-		r.host.Log.Warn(warning)
-	}
 	r.retired.Go(func() { r.retire(old.Registries) })
 	return waiting, nil
 }
@@ -115,10 +112,25 @@ func (r *Server) prepareNext(old *live, cfg config.Config) (l *live, waiting []s
 	if l, err = r.prepare(cfg, old.Registries.Ledger()); err != nil {
 		return nil, nil, err
 	}
+	stayOffline(old, l)
 	if err := r.route(l); err != nil {
 		return nil, nil, errors.Join(err, l.Registries.Close())
 	}
 	return l, waiting, nil
+}
+
+// stayOffline carries tidepool offline on over to the next configuration, because a reload for another reason must not use a link that the
+// operator has closed. What the old configuration has set ends with it.
+func stayOffline(old, next *live) {
+	all, upstreams := old.Registries.Offline()
+	if all && !old.Config.Offline {
+		next.Registries.SetOffline("", true)
+	}
+	for name, isOffline := range upstreams {
+		if u := old.Config.Upstreams[name]; isOffline && (u == nil || !u.Offline) {
+			next.Registries.SetOffline(name, true)
+		}
+	}
 }
 
 // Refuse records why a changed configuration is not used, as one that cannot be read. That is a remark in the server's health until a

@@ -22,8 +22,8 @@ func offlineCmd() *cobra.Command {
 		Short: "Stop or resume all requests to upstreams, or to one",
 		Long: `Switch offline mode on or off, for all upstreams or for one, on all cluster members. Without an argument, show the current state.
 
-In offline mode tidepool opens no connection to an upstream. It serves what is cached, and responds to everything else with 404. The setting
-lasts until the next restart or reload; to make it permanent, set offline: true in the configuration.
+In offline mode tidepool opens no connection to an upstream. It serves what is cached, and responds to everything else with 404. A restart ends
+the setting, and a reload ends offline off; to make it permanent, set offline in the configuration.
 
 The exit code is 3 if a member did not confirm the change.`,
 		Example:   "  tidepool offline on\n  tidepool offline off ghcr.io\n  tidepool offline",

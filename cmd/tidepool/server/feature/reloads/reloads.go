@@ -62,13 +62,9 @@ func (s *service) reload(ctx context.Context, _ struct{}) (Reloaded, error) {
 	if s.Reload == nil {
 		return Reloaded{}, errors.New("this server was not started with tidepool serve, so it has no configuration to reload")
 	}
-	before := s.Live()
 	restart, warnings, err := s.Reload(ctx)
 	if err != nil {
 		return Reloaded{}, fmt.Errorf("the previous configuration stays in effect: %w", err)
-	}
-	if warning := feature.OfflineEnded(before, s.Live()); warning != "" {
-		warnings = append(warnings, warning)
 	}
 	doc := Reloaded{Schema: feature.Schema, Members: []ReloadResult{{Member: s.Cluster.Self(), Restart: restart, Warnings: warnings}}}
 	if !s.IsAboutAll(ctx, feature.AllMembers) {
