@@ -141,11 +141,14 @@ func (r Ref) CheckPath() error {
 	return nil
 }
 
+// OldHubName is a host of Docker Hub that some images are still named after. Clients take it for another registry.
+const OldHubName = "registry.hub.docker.com"
+
 // CanonicalRegistry returns the same name for all spellings of a registry: a host without :443, and docker.io for Docker Hub's other hosts.
 func CanonicalRegistry(name string) string {
 	host, _ := strings.CutSuffix(name, ":443")
 	switch {
-	case host == "index.docker.io", host == "registry-1.docker.io":
+	case host == "index.docker.io", host == "registry-1.docker.io", host == OldHubName:
 		return "docker.io"
 	case host == "localhost", strings.Contains(host, ".") && !strings.Contains(host, ":"):
 		return host

@@ -104,3 +104,13 @@ upstreams:
 		}
 	}
 }
+
+func TestCompletionNamesTheSettingThatTurnsItOff(t *testing.T) {
+	for file, want := range map[string]string{
+		"{}": "", "uplink: {price: 0.09}": "uplink.price", "uplink: {price: 0.09}\nin_use: {complete: always}": "", "fill: asked": "fill: asked",
+	} {
+		if l, err := load(t, file, config.Inputs{}); err != nil || l.CompletionOffBy() != want {
+			t.Errorf("%q: completion is off by %q (%v), want %q", file, l.CompletionOffBy(), err, want)
+		}
+	}
+}

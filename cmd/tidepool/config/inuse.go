@@ -36,11 +36,22 @@ func (f *Fallback) UnmarshalText(b []byte) error { return choose(f, b) }
 
 // CompletesImages reports whether images in use are completed in the background. With auto they are, unless another setting shows that
 // the operator wants no traffic that clients have not asked for.
-func (c *Config) CompletesImages() bool {
-	if c.InUse.Complete != "auto" {
-		return c.InUse.Complete == "always"
+func (c *Config) CompletesImages() bool { return c.CompletionOffBy() == "" }
+
+// CompletionOffBy returns the setting that keeps images in use from being completed, or "".
+func (c *Config) CompletionOffBy() string {
+	switch {
+	case c.InUse.Complete == "always":
+	case c.InUse.Complete != "auto":
+		return "in_use.complete: never"
+	case c.Uplink.Price != 0:
+		return "uplink.price"
+	case c.Fill == "asked":
+		return "fill: asked"
+	case c.KeepVanished <= 0:
+		return "keep_vanished: 0s"
 	}
-	return c.Uplink.Price == 0 && c.Fill != "asked" && c.KeepVanished > 0
+	return ""
 }
 
 func (l *loader) checkInUse() {

@@ -93,7 +93,7 @@ func TestCandidates(t *testing.T) {
 			t.Error("a virtual upstream has a client")
 		}
 	}
-	if l, err := load(t, "listen: :1\n", config.Inputs{}); err != nil || l.Candidates() != nil {
+	if l, err := load(t, "well_known: false\ndefault_upstream: r.corp\nupstreams: {r.corp: {}}\n", config.Inputs{}); err != nil || l.Candidates() != nil {
 		t.Errorf("names that stand for themselves are looked up (%v)", err)
 	}
 }

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -102,4 +103,30 @@ func TestEverySharedListIsDeclared(t *testing.T) {
 	if got := shared.Union(membersOf(t, origintest.New(), 1, "")[0].host.Lists.Names()); !slices.Equal(got, shared.Union(declared)) {
 		t.Errorf("a member shares %v, but shared.Kinds declares %v", got, shared.Union(declared))
 	}
+}
+
+func TestStandInKeepsWhatNodesPullUnderShortNames(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		w := inBubble(t, origintest.New(), plan{registries: map[string]string{},
+			file: strings.Replace(keepsNewest, "hosts: {", "well_known: false\nhosts: {'*': apps.test, ", 1)})
+		redis := w.image("apps.test/library/redis", "7", "redis")
+		w.replacesList(listOf("redis:7", "docker.io/nginx:7"))
+		nginx := w.image("apps.test/library/nginx", "7", "pushed after the list")
+		for _, name := range []string{"apps.test/library/redis", "apps.test/library/nginx"} {
+			w.image(name, "unlisted", "old")
+			w.image(name, "8", "new")
+		}
+		time.Sleep(time.Hour)
+		w.has("library/redis/manifests/7", redis)
+		w.has("library/nginx/manifests/7", nginx)
+		w.has("library/nginx/manifests/unlisted", nil)
+
+		if why := w.admin("/api/v1/why?image=redis:7"); !strings.Contains(string(why.body), content.Sum(redis).String()) {
+			t.Errorf("why reports %s, want the image that nodes get", why.body)
+		}
+		recall := fmt.Sprintf(`{"images":["docker.io/nginx@%s"],"because":"a test"}`, content.Sum(nginx))
+		if a := w.order(http.MethodPost, "/api/v1/recall", recall); !strings.Contains(string(a.body), `"known":true`) {
+			t.Errorf("recall reports %s, want it to know the image", a.body)
+		}
+	})
 }

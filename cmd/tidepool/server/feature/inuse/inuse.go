@@ -100,15 +100,26 @@ func (s *service) Status(ctx context.Context) any {
 	if report.InUse == 0 && len(report.Silent) == 0 {
 		return nil
 	}
+	report.AtRisk = slices.Clone(report.AtRisk) // the cache reuses its report
+	s.explainCompletionOff(&report)
 	if !feature.MayShowClients(ctx) {
 		s.hidePrivateNames(&report)
 	}
 	return &report
 }
 
+// explainCompletionOff names the setting that has turned completion off, because an operator may have set it for another purpose.
+func (s *service) explainCompletionOff(report *cache.InUseReport) {
+	setting := s.Live().Config.CompletionOffBy()
+	for i, risk := range report.AtRisk {
+		if risk.Reason == cache.CompletionOff && setting != "" {
+			report.AtRisk[i].Advice = setting + " turns completion off: " + risk.Advice
+		}
+	}
+}
+
 // hidePrivateNames leaves only the registry of the images that clients pull with their own credentials.
 func (s *service) hidePrivateNames(report *cache.InUseReport) {
-	report.AtRisk = slices.Clone(report.AtRisk) // the cache reuses its report
 	for i, risk := range report.AtRisk {
 		if registry, _, _ := strings.Cut(risk.Image, "/"); s.Live().Upstream(registry).Callers > 0 {
 			report.AtRisk[i].Image = registry + "/(hidden)"
