@@ -34,7 +34,7 @@ var events = []event{
 }
 
 // run sometimes has events follow each other unobserved, because the reads leave copies at every member.
-func (h *history) run() {
+func (h *history) run(events []event) {
 	h.publish()
 	h.push()
 	for len(h.events) < historyLength {
@@ -158,7 +158,7 @@ func (h *history) joinTransfers(img *storedImage) {
 
 func (h *history) togglePin() bool {
 	img := h.pickImage(func(img *storedImage) bool {
-		return img.isPinned || !img.isPushed && h.isAvailable(registryOf(img.repo))
+		return !img.isLastCopy && (img.isPinned || !img.isPushed && h.isAvailable(registryOf(img.repo)))
 	})
 	if img == nil {
 		return false

@@ -22,6 +22,7 @@ type read struct {
 	isInRepository bool // it belongs to an image that the repository has
 	isPushed       bool // such an image was pushed, and still has its tag
 	wasDeleted     bool // it belongs only to deleted or replaced images
+	isRescued      bool // it belongs to a last copy that is pinned or kept
 	isExpiring     bool // one of those was deleted recently
 }
 
@@ -79,6 +80,7 @@ func (h *history) newRead(repo, path, what string, want []byte) read {
 			r.isInRepository = r.isInRepository || !img.isDeleted
 			isWithdrawn := h.lacksCredentials && registryOf(repo) == Private && !img.isPushed && !img.isPinned
 			isServable = isServable || !img.isDeleted && !isWithdrawn
+			r.isRescued = r.isRescued || img.isRescued
 			r.isPushed = r.isPushed || img.isLivePush()
 			r.wasDeleted = r.wasDeleted || img.isDeleted
 			endsAtOnce := img.tag != "" && bytes.Equal(want, img.manifest)

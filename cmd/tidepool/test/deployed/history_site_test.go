@@ -204,7 +204,10 @@ type storedImage struct {
 	isPushed    bool
 	isPinned    bool
 	isDeleted   bool
-	isCollected bool // its layers have expired since
+	isCollected bool   // its layers have expired since
+	isLastCopy  bool   // its registry has deleted the repository
+	isRescued   bool   // it has been pinned or kept since
+	otherRepo   string // has the same image, until it is purged
 }
 
 const ociManifest = "application/vnd.oci.image.manifest.v1+json"

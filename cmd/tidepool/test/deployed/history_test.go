@@ -18,12 +18,22 @@ import (
 // Independently of that, a stranger must get nothing secret, and a permitted client every pushed image that has a running keeper.
 func TestClusterKeepsAnsweringAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42, 334) {
+	compareHistories(t, tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42, 334), events)
+}
+
+// TestLastCopiesSurviveAsOnOneServer adds repositories that their registry deletes. Once rescued, their images must stay available.
+func TestLastCopiesSurviveAsOnOneServer(t *testing.T) {
+	testenv.Slow(t)
+	compareHistories(t, tunetest.Seeds(t, 50, 1, 2, 3, 4), slices.Concat(events, lastCopyEvents))
+}
+
+func compareHistories(t *testing.T, seeds []uint64, events []event) {
+	for i, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i < 3)
 			t.Parallel()
-			single := runHistory(t, seed, false)
-			cluster := runHistory(t, seed, true)
+			single := runHistory(t, seed, events, false)
+			cluster := runHistory(t, seed, events, true)
 			if t.Failed() {
 				return // a history was cut short
 			}
@@ -36,11 +46,11 @@ func TestClusterKeepsAnsweringAsOneServer(t *testing.T) {
 	}
 }
 
-func runHistory(t *testing.T, seed uint64, isCluster bool) (h *history) {
+func runHistory(t *testing.T, seed uint64, events []event, isCluster bool) (h *history) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		h = newHistory(t, randomShape(random), random, isCluster)
-		h.run()
+		h.run(events)
 	})
 	return h
 }
@@ -55,6 +65,8 @@ func (h *history) brokenPromises() (problems []string) {
 			problems = append(problems, fmt.Sprintf("%v, want it withheld", o))
 		case o.isPushed && o.hasKeeper && !isServed:
 			problems = append(problems, fmt.Sprintf("%v, want the pushed content", o))
+		case o.isRescued && !o.lacksMembers && !isServed:
+			problems = append(problems, fmt.Sprintf("%v, want the last copy", o))
 		}
 	}
 	return problems

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cluster"
 )
 
 // withCluster runs a test in virtual time, with a cluster that has no history yet.
@@ -37,8 +38,19 @@ func isLeak(o observation) bool { return o.isSecret && o.status == http.StatusOK
 
 func isFailedPull(o observation) bool { return o.isInRepository && o.status != http.StatusOK }
 
+// upgradeFromAnUnsweptVersion restarts each member with a data directory that does not say that it was swept.
+func (h *history) upgradeFromAnUnsweptVersion() {
+	for _, m := range h.Members {
+		m.Hook.Host.Store.LeaveHint(cluster.SweptHint, "")
+		h.Stop(m)
+		h.Start(m)
+	}
+	time.Sleep(time.Minute)
+}
+
 func TestUpgradeWithdrawsProofsOfPushedContent(t *testing.T) {
 	withCluster(t, 5, 1, func(h *history) {
+		time.Sleep(time.Minute) // The first sweep ends.
 		h.isEarlier.Store(true)
 		cached := []*storedImage{h.putIntoRegistry(public, "open/os"), h.putIntoRegistry(public, "team/ci")}
 		for _, img := range cached {
@@ -62,11 +74,7 @@ func TestUpgradeWithdrawsProofsOfPushedContent(t *testing.T) {
 		h.seen = nil
 
 		h.isEarlier.Store(false)
-		for _, m := range h.Members {
-			h.Stop(m)
-			h.Start(m)
-		}
-		time.Sleep(time.Minute)
+		h.upgradeFromAnUnsweptVersion()
 		h.order("/api/v1/purge", `{"images":["`+public+`/open/other:*"]}`) // as SECURITY.md advises
 		h.observeAll()
 		if leaks, failed := h.count(isLeak), h.count(isFailedPull); leaks+failed > 0 {

@@ -3,9 +3,11 @@ package scenario
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -49,6 +51,35 @@ func TestLeftoversOfDeletedImagesDoNotDelayAHandover(t *testing.T) {
 			m.close()
 			if took := time.Since(began); took > 10*time.Second {
 				t.Errorf("%s took %v of virtual time to stop, want a few seconds", m.plan.flags["cluster-name"], took)
+			}
+		}
+	})
+}
+
+func TestEveryMemberListsAnAcknowledgedPush(t *testing.T) {
+	inFleets(t, fleetSetup{takesPushes: true, tagRule: "fresh: 5m"}, func(t *testing.T, f *fleet) {
+		for i := range 4 { // repositories with different keepers
+			upstreamRepo, image := fmt.Sprint("team/app", i), smallImage(i)
+			name := "docker.io/" + upstreamRepo
+			referrers := "/v2/" + name + "/referrers/" + image.Top.Digest.String()
+			f.hub.Put(upstreamRepo, "theirs", image)
+			for range 2 {
+				f.hub.Forget()
+				for _, w := range f.members {
+					w.hasTags(name, "theirs")
+					w.get(referrers).is(t, 200)
+				}
+			}
+			if n := f.hub.Count(); n > 0 {
+				t.Errorf("lists without pushes took %d requests to the registry, want them cached", n)
+			}
+			f.members[0].image(name, "ours", "a layer")
+			signature := content.Sum(f.members[0].attach(name, image.Top.Content.Bytes(), "a signature"))
+			for _, w := range f.members {
+				w.hasTags(name, "ours theirs")
+				if a := w.get(referrers); !strings.Contains(string(a.body), signature.String()) {
+					t.Errorf("the referrers are %s, want the pushed signature among them", a.body)
+				}
 			}
 		}
 	})
