@@ -162,7 +162,7 @@ func newManualShell(t *testing.T, files fileTexts) *manualShell {
 		write(t, filepath.Join(w.root, name), text)
 	}
 	w.env = []string{"PATH=" + filepath.Join(w.root, "bin"), "HOME=" + w.root, "TIDEPOOL=" + program(t, "tidepool"), "CURL=" + program(t, "curl"), "JQ=" + program(t, "jq"),
-		"TIDEPOOL_CONFIG=" + filepath.Join(w.root, "config.yaml"), "TIDEPOOL_DATA=" + t.TempDir(),
+		"TIDEPOOL_CONFIG=" + filepath.Join(w.root, "config.yaml"),
 		"TIDEPOOL_LISTEN=" + s.Addr.String(), "TIDEPOOL_ADMIN=" + s.AdminAddr.String()}
 	w.install()
 	return w

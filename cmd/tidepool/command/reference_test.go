@@ -318,7 +318,7 @@ func defaultText(key string, v reflect.Value) string {
 	case isEnum && v.IsZero() && !strings.HasSuffix(key, ".if_none"): // which has a third meaning if it is unset
 		return code(words.Words()[0])
 	case key == "data":
-		return "`tidepool` in the user's cache directory"
+		return "`~/.local/share/tidepool`"
 	case v.Kind() == reflect.Bool:
 		return code(fmt.Sprint(v))
 	case v.IsZero() || !isText && v.Kind() != reflect.String && v.Kind() != reflect.Int:

@@ -27,7 +27,7 @@ func (m suite) Run() int {
 	home, err := os.MkdirTemp("", "home")
 	if err == nil {
 		defer os.RemoveAll(home)
-		err = errors.Join(os.Setenv("HOME", home), os.Unsetenv("XDG_CACHE_HOME"))
+		err = errors.Join(os.Setenv("HOME", home), os.Unsetenv("XDG_CACHE_HOME"), os.Unsetenv("XDG_DATA_HOME"))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "cannot create a home directory for the tests:", err)

@@ -48,7 +48,7 @@ func TestPrecedence(t *testing.T) {
 		{"listen", "listen", "127.0.0.1:5000", "127.0.0.1:1", "127.0.0.1:2", ":3"},
 		{"admin", "admin", "127.0.0.1:5001", "127.0.0.1:1", "off", "[::1]:3"},
 		{"metrics", "metrics", "off", "127.0.0.1:1", "off", ":3"},
-		{"data", "data", "", "/a", "/b", "/c"},
+		{"data", "data", "", "/a", "/a/", "/c"},
 		{"disk", "disk", "80%", "1MiB", "2MB", "3%"},
 		{"memory", "memory", "64MiB", "1KiB", "2001B", "3GB"},
 		{"upstream", "upstreams.docker.io.endpoints[0]", "https://registry-1.docker.io", "http://one", "http://two", "http://three"},
@@ -78,8 +78,7 @@ func TestPrecedence(t *testing.T) {
 				yaml = "upstreams: {docker.io: {endpoints: [" + c.yaml + "]}}"
 			}
 			if c.byDefault == "" {
-				t.Setenv("XDG_CACHE_HOME", "/cache")
-				c.byDefault = "/cache/tidepool"
+				c.byDefault = config.Default().Data
 			}
 			in := config.Inputs{Env: beside[c.flag]}
 			expect := func(yaml, want, origin string) {

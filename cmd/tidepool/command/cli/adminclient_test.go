@@ -11,7 +11,7 @@ import (
 )
 
 func TestOnlyAServerNeedsAHomeDirectory(t *testing.T) {
-	for _, name := range []string{"HOME", "XDG_CACHE_HOME", "LocalAppData", "TIDEPOOL_SERVER"} {
+	for _, name := range []string{"HOME", "XDG_CACHE_HOME", "XDG_DATA_HOME", "LocalAppData", "TIDEPOOL_SERVER"} {
 		t.Setenv(name, "")
 	}
 	t.Setenv("TIDEPOOL_CONFIG", "../../../../deploy/package/config.yaml")

@@ -42,7 +42,7 @@ func manCmd() *cobra.Command {
 // WithoutHome replaces the home directory in default values, because the pages are read on other machines.
 func WithoutHome(cmd *cobra.Command) {
 	if f := cmd.Flags().Lookup("data"); f != nil {
-		f.DefValue = "tidepool in the user's cache directory"
+		f.DefValue = "~/.local/share/tidepool"
 	}
 	for _, c := range cmd.Commands() {
 		WithoutHome(c)

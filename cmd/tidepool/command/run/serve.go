@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"slices"
 	"syscall"
 	"time"
 
@@ -76,7 +75,6 @@ func startError(err error, isMissing bool) error {
 // serve runs until ctx ends, and then stops in good order.
 func serve(ctx context.Context, cfg config.Config, log *zap.Logger, w server.Environment, out io.Writer, again *reloader) error {
 	w.Reload = again.request
-	w.IgnoredData = func() string { return *again.ignoredData.Load() }
 	r, err := server.Start(ctx, cfg, log, w)
 	if err != nil {
 		return startError(err, errors.Is(err, fs.ErrNotExist) || errors.Is(err, os.ErrDeadlineExceeded))
@@ -149,17 +147,9 @@ func gap(encoder zapcore.Encoder, dropped uint64) []byte {
 	return line.Bytes()
 }
 
-// serverWarnings returns what a server logs about a configuration that it has read.
-func serverWarnings(cfg config.Loaded) []string {
-	if cfg.IgnoredData == "" {
-		return cfg.Warnings
-	}
-	return append(slices.Clone(cfg.Warnings), cfg.IgnoredData)
-}
-
 // logStartup logs the version and warnings.
 func logStartup(cfg config.Loaded, log *zap.Logger) {
-	for _, w := range serverWarnings(cfg) {
+	for _, w := range cfg.Warnings {
 		log.Warn(w)
 	}
 	file := cmp.Or(cfg.File, "none")

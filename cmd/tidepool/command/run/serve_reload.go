@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,8 +26,6 @@ type reloader struct {
 	terminal bool          // the server ends with the terminal that it was started in
 	file     string        // from which the configuration in force was read; "": none
 	watch    *fileWatch    // nil: a change of the file is not looked for
-
-	ignoredData atomic.Pointer[string] // of the configuration in force
 }
 
 // fileWatch notices that a file has changed and is stable again. One that is still written may be valid, and lack its end.
@@ -57,7 +54,6 @@ func (w *fileWatch) isDue(now system.State) bool {
 func newReloader(load func() (config.Loaded, error), cfg config.Loaded, log *zap.Logger) *reloader {
 	r := &reloader{load: load, log: log, hangups: make(chan os.Signal, 1), terminal: hasTerminal() && !signal.Ignored(syscall.SIGHUP)}
 	r.file, r.requests, r.stopped = cfg.File, make(chan chan<- reloadResult), make(chan struct{})
-	r.ignoredData.Store(&cfg.IgnoredData)
 	if cfg.ReloadOnChange && cfg.File != "" {
 		r.watch = &fileWatch{read: system.Look(cfg.File)}
 	}
@@ -156,7 +152,7 @@ func (r *reloader) request(ctx context.Context) (restart, warnings []string, err
 
 func (r *reloader) reload(s *server.Server) reloadResult {
 	cfg, err := r.read()
-	warnings := serverWarnings(cfg)
+	warnings := cfg.Warnings
 	for _, w := range warnings {
 		r.log.Warn(w)
 	}
@@ -171,7 +167,6 @@ func (r *reloader) reload(s *server.Server) reloadResult {
 		return reloadResult{err: err}
 	}
 	r.file = cfg.File
-	r.ignoredData.Store(&cfg.IgnoredData)
 	r.log.Info("configuration reloaded", zap.String("config", cfg.File))
 	if len(waiting) > 0 {
 		r.log.Warn("some changed keys take effect only after a restart", zap.Strings("keys", waiting))
