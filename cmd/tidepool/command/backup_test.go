@@ -100,9 +100,13 @@ func TestRecalledImagesAreRestoredOnlyWithTheirRecalls(t *testing.T) {
 	succeeds(t, "verify", complete)
 
 	restored := startRetaining(t, clock, 1, origintest.New(), "")
+	code, output := restored.try("import", complete)
+	if code != 2 || !strings.Contains(output, "--decisions=false") || restored.pulled(app, "1") != "404" {
+		t.Errorf("exit code %d, want 2, no image, and both ways to continue: %s", code, output)
+	}
 	restored.run("import", onlyPushed)
 	restored.wantImage(app, "1", good)
-	if code, output := restored.try("import", complete); code != 3 || restored.pulled(app, bad.Top.Digest.String()) != "404" {
+	if code, output := restored.try("import", complete, "--decisions=false"); code != 3 || restored.pulled(app, bad.Top.Digest.String()) != "404" {
 		t.Errorf("exit code %d, want 3 and no recalled image: %s", code, output)
 	}
 	restored.run("import", complete, "--decisions")
@@ -110,6 +114,9 @@ func TestRecalledImagesAreRestoredOnlyWithTheirRecalls(t *testing.T) {
 	restored.run("recall", "-y", "--undo", app+"@"+bad.Top.Digest.String())
 	restored.run("import", complete, "--decisions")
 	restored.wantImage(app, "latest", bad)
+
+	restored.run("recall", "-y", "--undo", app+"@"+sbom.Top.Digest.String())
+	restored.run("import", restored.export("--backup")) // lifted recalls need no decision
 }
 
 func TestRestoreSendsWhatIsCollectedMeanwhile(t *testing.T) {

@@ -47,7 +47,7 @@ To restore, start a server with the same configuration and run:
 
   tidepool import backup.tar --decisions
 
-Without --decisions, only the pushed images are restored. Newer tags and decisions always stay. The file name - streams the backup, and
+With --decisions=false, only the pushed images are restored. Newer tags and decisions always stay. The file name - streams the backup, and
 --token-file is all the authentication that both commands need. Back up the configuration and the files of users and tokens separately.`,
 }, {
 	Name: "logs", Short: "Find the server's log and the audit log", Also: []string{"log", "events", "audit"},

@@ -18,7 +18,7 @@ import (
 )
 
 // findBackups finds the backups among the archives.
-func (x *importing) findBackups() error {
+func (x *importing) findBackups(cmd *cobra.Command) error {
 	for _, a := range x.archives {
 		b, err := restore.Open(a)
 		if err != nil {
@@ -31,6 +31,12 @@ func (x *importing) findBackups() error {
 	hasDecisions := slices.ContainsFunc(x.backups, func(b *restore.Backup) bool { return b.Catalog.Decisions != nil })
 	if x.decisions && !hasDecisions {
 		return cli.Misuse(errors.New("--decisions: only a bundle from tidepool export --backup has decisions"))
+	}
+	// Recalls are not restored implicitly, because that takes the admin permission and a trusted file.
+	hasRecalls := slices.ContainsFunc(x.backups, func(b *restore.Backup) bool { return len(b.Catalog.Recalled) > 0 })
+	if hasRecalls && x.isForTidepool() && !cmd.Flags().Changed("decisions") {
+		return cli.Misuse(errors.New("the backup has recalls: pass --decisions to restore them, or --decisions=false to leave out the recalls " +
+			"and the recalled images; nothing was imported"))
 	}
 	// The newest goes first, so that no tag points to an older image in between.
 	slices.SortStableFunc(x.backups, func(a, b *restore.Backup) int { return b.Created.Compare(a.Created) })

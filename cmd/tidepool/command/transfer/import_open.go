@@ -41,7 +41,7 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 		return err
 	}
 	x.warnStandIn(cmd)
-	if err = x.findBackups(); err != nil {
+	if err = x.findBackups(cmd); err != nil {
 		return err
 	}
 	if x.lists, err = x.readLists(cmd.Context()); err != nil {
@@ -54,8 +54,10 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 
 // asksForPush reports whether tokens must allow pushes. Quay creates a repository as soon as it issues one, even in a dry run.
 func (x *importing) asksForPush() bool {
-	return !x.dryRun || len(x.servers) > 0 || x.registry.Address == ""
+	return !x.dryRun || x.isForTidepool()
 }
+
+func (x *importing) isForTidepool() bool { return len(x.servers) > 0 || x.registry.Address == "" }
 
 // close closes what open has opened, also if that failed.
 func (x *importing) close() {
@@ -69,14 +71,14 @@ func (x *importing) close() {
 
 // openArchives opens the files. With trusted keys it reads all of them first.
 func (x *importing) openArchives(cmd *cobra.Command, files []string) error {
-	trusted, err := x.keys()
+	trusted, err := x.keys.read(cmd)
 	if err != nil {
 		return err
 	}
 	for _, name := range files {
 		a, faults, err := bundle.OpenArchive(cmd.Context(), name, x.names, trusted)
 		if err != nil {
-			return fmt.Errorf("%w; nothing was imported", err)
+			return fmt.Errorf("%w; nothing was imported", x.keys.explain(err))
 		}
 		x.archives = append(x.archives, a)
 		if _, isBundle := a.(*bundle.Bundle); isBundle && x.names.Base+x.names.Registry != "" {

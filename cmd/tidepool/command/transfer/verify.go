@@ -29,7 +29,7 @@ The command also verifies receipts from tidepool import.`,
 		Example: "  tidepool verify site.tar --verify-key site.pub",
 		Args:    cli.OneArgument("specify a bundle or a receipt, as in tidepool verify site.tar"),
 	}
-	keys := verifyKeys(cmd)
+	keys := keysFlag(cmd, "PEM `FILE` of a public ed25519 key; the bundle must be signed by one of these keys")
 	asJSON := cli.OutputFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		trusted, err := keys()
@@ -82,11 +82,7 @@ func missingFromBackup(l bundle.List) (n int) {
 	return n
 }
 
-// verifyKeys adds the flag --verify-key, and returns a function that reads the keys.
-func verifyKeys(cmd *cobra.Command) func() ([]ed25519.PublicKey, error) {
-	return keysFlag(cmd, "PEM `FILE` of a public ed25519 key; the bundle must be signed by one of these keys")
-}
-
+// keysFlag adds the flag --verify-key, and returns a function that reads the keys.
 func keysFlag(cmd *cobra.Command, usage string) func() ([]ed25519.PublicKey, error) {
 	files := cmd.Flags().StringSlice("verify-key", nil, usage)
 	return func() (keys []ed25519.PublicKey, err error) {
