@@ -32,6 +32,8 @@ type record struct {
 	Backup  string `json:"backup,omitempty"` // the name of the file's copy beside it; empty: there was no file
 	Before  string `json:"before,omitempty"` // the sum of that copy
 	Made    int    `json:"made,omitempty"`   // how many directories were made for the file
+
+	IsSelection bool `json:"selection,omitempty"` // see deploy.Server
 }
 
 func sum(text string) string {

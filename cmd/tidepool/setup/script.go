@@ -67,13 +67,17 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 	s.WriteString(scriptLocate)
 	if authority != "" {
 		to.CA = deploy.CAFile(name, to)
-		s.WriteString(putFile(to.CA, authority))
+		s.WriteString(putFile("put", to.CA, authority))
 		if name == "docker" {
 			s.WriteString(keychain)
 		}
 	}
+	put := "put"
+	if name == "podman" || name == "crio" {
+		put = "put_tables"
+	}
 	for _, f := range deploy.Files(name, to) {
-		s.WriteString(putFile(f.Path, f.Text))
+		s.WriteString(putFile(put, f.Path, f.Text))
 	}
 	return s.String() + scriptEnd, nil
 }
@@ -81,9 +85,9 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 // endOfText ends the texts in a script. No file of a client has such a line.
 const endOfText = "END-OF-TEXT"
 
-// putFile returns the lines that write a file.
-func putFile(path, text string) string {
-	return fmt.Sprintf("\nput '%s' <<'%s'\n%s%[2]s\n", path, endOfText, ended(text))
+// putFile returns the lines that write a file with one of the script's functions.
+func putFile(function, path, text string) string {
+	return fmt.Sprintf("\n%s '%s' <<'%s'\n%s%[3]s\n", function, path, endOfText, ended(text))
 }
 
 // keychain makes Docker Desktop trust the authority: it takes over what macOS trusts.

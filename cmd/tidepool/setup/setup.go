@@ -109,6 +109,9 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 	var all []Done
 	for _, t := range targets {
 		d, err := c.write(t, to.Address)
+		if err == nil {
+			err = c.recordSelection(t.path, to.IsSelection)
+		}
 		if err != nil {
 			return Done{}, err
 		}

@@ -40,8 +40,9 @@ for other registries removes the earlier ones. --undo restores each file, and ke
 and image builds. For a non-root user, the files of podman, nerdctl and rootless docker are in the home directory.
 
 --check reports whether the client pulls through tidepool, based on what --write installed or else on files that others wrote. If not, it
-explains why and exits with 1. --write also exits with 1 if the client will not use the files. With --write, --until-stopped maintains the
-files until SIGTERM and then restores them, unless another process has taken them over. This is how Kubernetes nodes are configured.
+explains why and exits with 1, for example if an upstream was added to this host's configuration since --write. --write also exits with 1
+if the client will not use the files. With --write, --until-stopped maintains the files until SIGTERM and then restores them, unless another
+process has taken them over. This is how Kubernetes nodes are configured.
 
 --boot prints a shell script for the user data of new Kubernetes nodes. It needs neither tidepool nor the network, so that even a node's first
 images come from the cache. Give it the address of a load balancer: a cluster IP works only once kube-proxy runs.`,
@@ -149,7 +150,7 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 		return err
 	case a.check:
 		cli.Warn(cmd, t.installedTableWarnings())
-		return checkClient(cmd, a.root, t.client)
+		return checkClient(cmd, t)
 	}
 	if t.address == "" {
 		t.load = withRunningServer(cmd, t.load)
@@ -206,7 +207,8 @@ func unwritable(err error) error {
 }
 
 // checkClient returns why a client does not use what is installed for it.
-func checkClient(cmd *cobra.Command, root, name string) error {
+func checkClient(cmd *cobra.Command, t setupTarget) error {
+	root, name := t.root, t.client
 	problems, err := setup.Check(root, name)
 	if errors.Is(err, setup.ErrNotInstalled) {
 		return checkOthers(cmd, root, name, err)
@@ -216,6 +218,10 @@ func checkClient(cmd *cobra.Command, root, name string) error {
 	}
 	if len(problems) > 0 {
 		return errors.New(asOnNode(root, strings.Join(problems, "\n")))
+	}
+	if registries := t.bypassed(cmd.Context()); len(registries) > 0 {
+		return fmt.Errorf("%s bypasses tidepool for %s: run tidepool setup %[1]s --write again, with --registry to leave registries out",
+			name, strings.Join(registries, ", "))
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s uses the installed configuration\n", name)
 	return err

@@ -27,6 +27,7 @@ var (
 // empty if this machine has none that can be read.
 func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cfg config.Config) (warnings []string, err error) {
 	said, hosted := t.registries, t.hosted
+	to.IsSelection = len(said) > 0
 	if len(said) == 0 {
 		to.AnyUpstream = t.anyUpstream || cfg.AnyUpstream && !t.anySaid
 		said = cfg.ClientNames()
@@ -122,6 +123,30 @@ func (t setupTarget) installedTableWarnings() []string {
 		return []string{err.Error()}
 	}
 	return warnings
+}
+
+// bypassed returns the registries that --write would configure now, but that the installed files do not send to the server.
+func (t setupTarget) bypassed(ctx context.Context) []string {
+	installed := setup.InstalledServer(t.root, t.client)
+	mirrorsOnlyHub := t.client == "docker" && !installed.NoFallback
+	isLeftOutOnPurpose := installed.IsSelection && len(t.registries) == 0
+	if installed.Address == "" || installed.AnyUpstream || mirrorsOnlyHub || isLeftOutOnPurpose {
+		return nil
+	}
+	cfg, err := t.load()
+	t.noFallback = installed.NoFallback
+	wanted := deploy.Server{Address: installed.Address}
+	if err == nil {
+		_, err = t.chooseRegistries(ctx, &wanted, cfg.Config)
+	}
+	if err != nil { // --write would configure nothing either
+		return nil
+	}
+	return slices.DeleteFunc(wanted.Registries, func(name string) bool {
+		registry, _, _ := strings.Cut(name, "/")
+		isGuess := cfg.File == "" && !wanted.IsSelection && slices.Contains(deploy.Server{}.Names(), name) // --write may have had a file
+		return isGuess || slices.Contains(installed.Registries, registry)
+	})
 }
 
 // askRunningServer asks this host's server for the registries that the configuration may lack: imported ones, and those of --hosted.

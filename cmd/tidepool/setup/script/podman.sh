@@ -3,6 +3,63 @@ locate() {
   [ "$(id -u)" = 0 ] || [ "$client" != podman ] || home=$HOME/.config
 }
 
+# blocked_in FILE prints the names in the tables that have blocked = true, and in the block list of the file's first format.
+blocked_in() {
+  awk '
+    function end_table(  n, parts, i) {
+      if (table ~ /blocked[ \t]*=[ \t]*true|\[registries\.block\]/) {
+        n = split(table, parts, /["\047]/)
+        for (i = 2; i < n; i += 2) print parts[i]
+      }
+      table = ""
+    }
+    { sub(/#.*/, "") }
+    /^[ \t]*\[(\[ *registry *\]\]|registries\.)/ { end_table() }
+    { table = table " " $0 }
+    END { end_table() }' "$1"
+}
+
+# blocker PREFIX prints a file of this host that blocks a prefix, if there is one.
+blocker() {
+  for base in "$etc" /usr/share "${XDG_CONFIG_HOME:-${HOME:-/root}/.config}"; do
+    base=$base/containers/registries
+    for other in "$base.conf" "$base".*conf.d/*.conf "$base.rootless.conf.d/$(id -u)"/*.conf; do
+      [ -r "$other" ] || continue
+      blocked_in "$other" | while read -r pattern; do
+        case $1/ in $pattern/*) echo "$other" ;; esac # the pattern may be *.corp
+      done
+    done
+  done | head -n 1
+}
+
+# tables_without PREFIXES prints $tables without those of some prefixes.
+tables_without() {
+  printf '%s\n' "$tables" | awk -v RS= -v ORS='\n\n' -F '"' -v omitted=" $1 " '!($1 ~ /prefix/ && index(omitted, " " $2 " "))'
+}
+
+# put_tables FILE is put without the registries that this host blocks, because a table of ours would lift the block.
+put_tables() {
+  tables=$(cat) file=${home:-$etc}${1#"$etc"} blocked= absent=
+  for prefix in $(printf '%s\n' "$tables" | sed -n 's/^prefix = "\(.*\)"$/\1/p'); do
+    grep -qsFx "prefix = \"$prefix\"" "$file" || absent="$absent $prefix"
+    by=$(blocker "$prefix")
+    [ "$by" ] && [ -z "$undo" ] || continue
+    warn "$prefix is left out, because $by blocks it"
+    blocked="$blocked $prefix"
+    registries=$(printf '%s\n' $registries | grep -vFx "$prefix") || :
+  done
+  # An earlier run may have found other registries blocked.
+  earlier=$(tables_without "$absent") wanted=$(tables_without "$blocked")
+  if [ "$undo" ]; then
+    wanted=$earlier
+  elif [ -e "$file" ] && [ "$wanted" != "$earlier" ] && [ "$(cat "$file")" = "$earlier" ]; then
+    rm "$file"
+  fi
+  put "$1" <<END
+$wanted
+END
+}
+
 # Podman 6 sorts the drop-ins of all directories by name. Without a podman to ask, the distribution's file is the sign.
 sorts_by_name() {
   case $([ "$client" != podman ] || podman --version 2>/dev/null) in

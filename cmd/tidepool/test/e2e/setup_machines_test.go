@@ -89,9 +89,9 @@ func TestLinesOnOtherMachines(t *testing.T) {
 		},
 		"other files of podman": func(m *clientMachine) {
 			for _, file := range []string{"home/.config/containers/registries.conf", "etc/containers/registries.conf.d/z.conf"} {
-				m.write(file, "[[registry]]\nlocation = 'docker.io'\nblocked = true\n")
+				m.write(file, "[[registry]]\nprefix = 'docker.io'\nlocation = '127.0.0.1:1'\n")
 				m.sh(line("podman"), false, filepath.Base(file))
-				m.sh(pull, false, "blocked")
+				m.sh(pull, false, "127.0.0.1:1")
 				m.sh(bin+" setup podman --write --registry docker.io --address https://"+at, false, filepath.Base(file))
 				m.sh(bin+" setup podman --undo", true, "")
 				must(m.T, os.Remove(filepath.Join(m.root, file)))
@@ -99,17 +99,40 @@ func TestLinesOnOtherMachines(t *testing.T) {
 			m.sh(line("podman"), true, "")
 			m.sh(pull, true, "schemaVersion")
 		},
-		"podman 6": func(m *clientMachine) {
+		"registries that podman blocks": func(m *clientMachine) {
+			const main, ours = "etc/containers/registries.conf", "/etc/containers/registries.conf.d/tidepool.conf"
 			const blocks = "[[registry]]\nlocation = 'docker.io'\nblocked = true\n"
+			for _, text := range []string{
+				blocks + "[[registry]]\nlocation = 'public.ecr.aws'\n# blocked = true\n",
+				`registry = [{prefix = "*.io", blocked = true}]`,
+				"[registries.search]\nregistries = ['public.ecr.aws']\n[registries.block]\nregistries = [\n  'docker.io',\n]\n",
+			} {
+				m.write(main, text)
+				m.sh(line("podman"), true, "docker.io is left out, because /"+main+" blocks it")
+				m.sh(`! grep -x 'prefix = "docker.io"' `+ours+" && cat "+ours, true, `prefix = "public.ecr.aws"`)
+			}
+			m.write(main, strings.Replace(blocks, "docker.io", "docker.io/other", 1))
+			m.sh(line("podman"), true, "tidepool.conf: written")
+			m.sh(pull, true, "schemaVersion")
+
+			m.write(main, blocks) // the installed file now lifts a block
+			m.sh(line("podman"), true, "tidepool.conf: written")
+			m.sh(pull, false, "blocked")
+			m.sh(line("podman"), true, "tidepool.conf: nothing to change")
+			m.write(main, "")
+			m.sh(line("podman")+" -s -- --undo", true, "tidepool.conf: removed")
+		},
+		"podman 6": func(m *clientMachine) {
+			const overrides = "[[registry]]\nlocation = 'docker.io'\ninsecure = true\n"
 			m.pretend("podman", "podman version 6.0.0")
-			m.write("home/.config/containers/registries.conf", blocks)
-			m.write("home/.config/containers/registries.conf.d/a.conf", blocks)
+			m.write("home/.config/containers/registries.conf", overrides)
+			m.write("home/.config/containers/registries.conf.d/a.conf", overrides)
 			m.sh(line("podman"), true, "")
 			m.sh(check("podman"), true, "points to tidepool")
 			m.sh("CONTAINERS_REGISTRIES_CONF=/dev/null "+check("podman"), false, "CONTAINERS_REGISTRIES_CONF is set")
 			for _, name := range []string{"z.conf", "tidepool.conf"} {
 				file := "etc/containers/registries.rootful.conf.d/" + name
-				m.write(file, blocks)
+				m.write(file, overrides)
 				m.sh(line("podman"), false, file)
 				m.sh(check("podman"), false, file)
 				must(m.T, os.Remove(filepath.Join(m.root, file)))
