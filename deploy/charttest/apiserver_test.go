@@ -178,6 +178,22 @@ func (s *apiServer) changes(t *testing.T) {
 		return string(one.Data["secret"])
 	}
 	before := secret()
+	versions := func() [2]string {
+		set, err := s.client.AppsV1().StatefulSets("grows").Get(ctx, "tidepool", meta.GetOptions{})
+		must(t, err)
+		config, err := s.client.CoreV1().ConfigMaps("grows").Get(ctx, "tidepool", meta.GetOptions{})
+		must(t, err)
+		return [2]string{set.ResourceVersion, config.ResourceVersion}
+	}
+	running := versions()
+	for values, says := range map[string]string{
+		"config: {door: {open: true}}":                                  "config.access",
+		"kind: DaemonSet\nconfig: {upstreams: {ghcr.io: {push: true}}}": "persistence.hostPath",
+	} {
+		if out, err := run(values, "upgrade"); err == nil || !strings.Contains(out, says) || versions() != running {
+			t.Errorf("%q: want an upgrade that names %s and changes nothing, got %v\n%s", values, says, err, out)
+		}
+	}
 	larger := "persistence: {size: 100Gi}"
 	if out, err := run(larger, "upgrade"); err == nil || !strings.Contains(out, "updates to statefulset spec") {
 		t.Errorf("volumes grew by themselves, and the guide says that they do not: %v\n%s", err, out)

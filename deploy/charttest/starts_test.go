@@ -230,6 +230,7 @@ func TestNodes(t *testing.T) {
 // that let it ask the host of that name.
 func TestHostedOnNodes(t *testing.T) {
 	all := rendered(t, `kind: DaemonSet
+persistence: {enabled: false}
 config:
   upstreams: {apps.corp: {type: hosted}, quay.io: , all.corp: {type: virtual, of: [quay.io, apps.corp]}}
   aliases: [{from: "www.corp/**", to: "apps.corp/**"}, {from: "old.corp/team/**", to: "quay.io/team/**"}]

@@ -190,3 +190,28 @@ func TestUpgradeTakesTheNewImageUnlessOneWasChosen(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradeRejectsAnOldImage(t *testing.T) {
+	digest := "sha256:" + strings.Repeat("2", 64)
+	const ofFirstChart = "\nservice: {trafficDistribution: null}"
+	for text, isRejected := range map[string]bool{
+		"image: {digest: null, tag: " + digest + "}" + ofFirstChart:           true,
+		"image: {digest: '', tag: " + digest + "}" + ofFirstChart:             true,
+		"image: {digest: " + digest + ", tag: " + digest + "}" + ofFirstChart: false,
+		"image: {digest: null, tag: ''}" + ofFirstChart:                       false,
+		"image: {tag: 1.5.0}":                   true,
+		"image: {tag: 1.6.0}":                   false,
+		"image: {tag: 1.10.0}":                  false,
+		"image: {tag: 1.5.0, repository: mine}": false,
+	} {
+		c, err := loader.Load(dir)
+		must(t, err)
+		c.Metadata.Annotations["tidepool/image-repository"] = "tidepool"
+		v, err := chartutil.ToRenderValues(c, values(t, text), chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, nil)
+		must(t, err)
+		_, err = withCluster(t)(c, v)
+		if (err != nil) != isRejected || isRejected && !strings.Contains(err.Error(), "--set image.tag= ") {
+			t.Errorf("%q: got %v, want it rejected with the flag to add: %t", text, err, isRejected)
+		}
+	}
+}

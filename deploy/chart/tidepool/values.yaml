@@ -64,7 +64,8 @@ disk: ""
 memory: 64MiB
 
 persistence:
-  # Give each StatefulSet member a volume. If false, and in a DaemonSet, the data is deleted with the pod.
+  # Give each StatefulSet member a volume. If false, and in a DaemonSet, the data is deleted with the pod. A DaemonSet that accepts pushes
+  # therefore needs hostPath, a bucket for its hosted registries, or false here.
   enabled: true
   # The volume size, by default 50Gi, or the size limit of the ephemeral directory.
   size: ""

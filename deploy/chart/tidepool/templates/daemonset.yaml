@@ -1,4 +1,10 @@
 {{- if eq .Values.kind "DaemonSet" }}
+{{- /* Offline mode alone must render, because operators enable it during outages. */}}
+{{- if and .Values.persistence.enabled (eq (include "tidepool.volatilePushes" .) "pushes") }}
+{{- $remedy := "set persistence.hostPath (or config.bucket, for a hosted registry), or accept the loss with --set persistence.enabled=false" }}
+{{- $first := "A new disk starts empty, so first save existing images with tidepool export --backup" }}
+{{- fail (printf "pushed images would be lost with the DaemonSet's pods: %s. %s" $remedy $first) }}
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
