@@ -17,6 +17,8 @@ rpm: {buildhost: localhost} # or the package would depend on the name of the hos
 contents:
   - {src: WORK/tidepool, dst: /usr/bin/tidepool, file_info: {mode: 0755}}
   - {src: deploy/tidepool.service, dst: /usr/lib/systemd/system/tidepool.service, file_info: {mode: 0644}}
+  - {src: deploy/package/check-service.sh, dst: /usr/lib/tidepool/check-service.sh, file_info: {mode: 0644}}
+  - {src: deploy/package/needrestart.conf, dst: /etc/needrestart/conf.d/tidepool.conf, type: config, packager: deb, file_info: {mode: 0644}}
   - {src: deploy/config.yaml, dst: /usr/share/doc/tidepool/config.yaml, file_info: {mode: 0644}}
   - {src: README.md, dst: /usr/share/doc/tidepool/README.md, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/tidepool/CHANGELOG.md, file_info: {mode: 0644}}

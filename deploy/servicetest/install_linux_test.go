@@ -1,6 +1,8 @@
 package servicetest
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,8 +39,9 @@ func TestNewInstallation(t *testing.T) {
 
 		if m.installer == deb {
 			m.run("dpkg --remove tidepool && ls " + volume + "/store /etc/tidepool/users")
-			m.run("dpkg --purge tidepool")
-			m.lacks(volume+"/store", "/etc/tidepool", "/usr/bin/tidepool")
+			m.prints("dpkg --purge tidepool", stateDir+" has pushed or pinned images, so it stays")
+			m.lacks("/etc/tidepool", "/usr/bin/tidepool")
+			m.prints("stat -c %U "+volume+"/store", "tidepool")
 		}
 	})
 }
@@ -57,6 +60,10 @@ func shortInstallers() []installer {
 		return allInstallers
 	}
 	return []installer{deb, site}
+}
+
+func packages() []installer {
+	return slices.DeleteFunc(slices.Clone(shortInstallers()), func(i installer) bool { return i == site })
 }
 
 // hasFile returns a command that looks for an installed file. dpkg in a container may be configured not to unpack documentation.
@@ -90,23 +97,43 @@ func TestPurgeLeavesNothing(t *testing.T) {
 }
 
 func TestPurgeLeavesNothingOfTheOldLayout(t *testing.T) {
-	fromOldInstallation(t, []installer{deb}, func(m *machine) {
+	long(t)
+	withEach(t, []installer{deb}, func(m *machine) {
+		m.installOld()
 		m.installNew()
 		m.purgesEverything()
 	})
+}
+
+func TestPurgeKeepsPushedImages(t *testing.T) {
+	for _, dir := range []string{privateDir, "/srv/tidepool"} {
+		t.Run(dir, func(t *testing.T) {
+			fromOldInstallation(t, []installer{deb}, func(m *machine) {
+				m.installNew()
+				if dir != privateDir {
+					m.follow("Use another path")
+					m.run("find " + stateDir + "/ -mindepth 1 -delete")
+				}
+				m.prints("apt-get purge -y tidepool", dir+" has pushed or pinned images, so it stays")
+				m.run("id tidepool")
+				m.installNew()
+				m.acceptPushes()
+				m.servesFrom(dir)
+			})
+		})
+	}
 }
 
 func TestPurgeEmptiesAVolume(t *testing.T) {
 	long(t)
 	withEach(t, []installer{deb}, func(m *machine) {
 		m.installOld()
-		m.push()
-		m.moveToVolume()
+		m.run("systemctl stop tidepool && cp -a " + stateDir + "/. " + volume)
+		m.mountVolume(stateDir)
 		m.installNew()
-		m.run("apt-get purge -y tidepool")
+		m.run("ls " + volume + "/store && apt-get purge -y tidepool")
 		m.lacks(volume + "/*")
 
-		m.pushed = nil
 		m.installNew()
 		m.push()
 		m.reboot()
@@ -178,5 +205,75 @@ func TestSiteWithItsOwnConfiguration(t *testing.T) {
 		m.trustCA("/etc/tidepool/tls/ca.crt")
 		m.run("crane pull 10.9.0.2:443/alpine:3 alpine.tar")
 		m.prints("stat -c %G /etc/tidepool", "tidepool")
+	})
+}
+
+func TestInstallationBesideAnotherRegistry(t *testing.T) {
+	withEach(t, packages(), func(m *machine) {
+		other := m.listen("127.0.0.1:5000")
+		output := m.run(m.installer.installNew)
+		const enable = "systemctl enable --now tidepool"
+		if !strings.Contains(output, "127.0.0.1:5000") || !strings.Contains(output, enable) {
+			m.Errorf("want the output to name the port and what to do:\n%s", output)
+		}
+		m.hasState("disabled", "inactive") // a service that retries is "activating"
+
+		m.must(other.Close())
+		m.run("systemctl start tidepool")
+		const doctor = "tidepool doctor --offline >found || true; "
+		m.prints(doctor+"cat found", "running but not enabled")
+		m.run(enable + "; " + doctor + "! grep 'not enabled' found")
+		m.hasState("enabled", "active")
+	})
+}
+
+func TestPackageObeysPolicy(t *testing.T) {
+	withEach(t, []installer{deb}, func(m *machine) {
+		m.run(`install <(printf '#!/bin/sh\nexit 101\n') /usr/sbin/policy-rc.d`)
+		m.installNew()
+		m.hasState("enabled", "inactive")
+		m.run("systemctl start tidepool")
+		m.keepsRunning(m.installNew)
+	})
+}
+
+func TestPackageLeavesAMaskedUnit(t *testing.T) {
+	withEach(t, packages(), func(m *machine) {
+		m.run("systemctl mask tidepool")
+		for _, command := range []string{m.installer.installNew, m.installer.installNew, m.installer.remove} {
+			m.run(command)
+			m.hasState("masked", "inactive")
+		}
+	})
+}
+
+// An image is built in a chroot or a container, where systemd is not running and may not even be installed yet.
+func TestPackageIsEnabledWithoutSystemd(t *testing.T) {
+	const inImage = "unshare --mount sh -ec 'mount -t tmpfs tmpfs /run; %s'"
+	withEach(t, packages(), func(m *machine) {
+		m.run(fmt.Sprintf(inImage, m.installer.installNew))
+		m.reboot()
+		m.hasState("enabled", "active")
+
+		m.run("systemctl stop tidepool && mv /usr/bin/systemctl .")
+		m.run(fmt.Sprintf(inImage, m.installer.remove))
+		m.lacks("/etc/systemd/system/*/tidepool.service")
+		m.run(fmt.Sprintf(inImage, m.installer.installNew) + " && mv systemctl /usr/bin")
+		m.reboot()
+		m.hasState("enabled", "active")
+	})
+}
+
+func TestSiteRequiresItsKey(t *testing.T) {
+	withEach(t, []installer{site}, func(m *machine) {
+		m.installNew()
+		m.run(`openssl genpkey -algorithm ed25519 -out sign.key && openssl pkey -in sign.key -pubout -out /etc/tidepool/sign.pub
+			tidepool export -o signed.tar --sign-key sign.key alpine:3
+			tidepool import signed.tar
+			tidepool verify /mnt/site.tar
+			tidepool import /mnt/site.tar --unsigned`)
+		for _, command := range []string{"tidepool import /mnt/site.tar", "tidepool import - </mnt/site.tar", site.installNew} {
+			m.fails(command, "requires a signature by /etc/tidepool/sign.pub: pass --unsigned")
+		}
 	})
 }

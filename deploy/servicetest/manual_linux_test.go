@@ -248,7 +248,6 @@ func TestManualAnotherPath(t *testing.T) {
 		m.run("find " + stateDir + "/ -mindepth 1 -delete")
 		m.reboot()
 		m.servesFrom("/srv/tidepool")
-		m.fails("tidepool status | grep ignored", "")
 	})
 }
 
@@ -258,14 +257,16 @@ func TestManualRestoreOfACopy(t *testing.T) {
 		m.fails(restore, "No such file")
 		m.servesFrom(stateDir)
 
-		for _, copyAsRoot := range []string{ // only the images, and a whole cache as air-gap.md has it
-			"mkdir -p /backup/tidepool/store && cp -r /var/lib/tidepool/store/{pins,blobs} /backup/tidepool/store",
+		m.run("tidepool recall --yes --because 'a test' docker.io/library/bad@sha256:" + strings.Repeat("1", 64))
+		for _, copyAsRoot := range []string{ // only images and decisions, and a whole cache as air-gap.md has it
+			"mkdir -p /backup/tidepool && cd /var/lib/tidepool && shopt -s nullglob && cp -r --parents store/{pins,blobs,*.jsonl} *.jsonl /backup/tidepool",
 			"mkdir /backup && cp -r /var/lib/tidepool/. /backup/tidepool && rm -f /backup/tidepool/{id,store/CLEAN}",
 		} {
 			m.run("systemctl stop tidepool && rm -rf /backup && " + copyAsRoot)
 			m.loseData()
 			m.run(restore)
 			m.servesFrom(stateDir)
+			m.prints("tidepool recall", "a test")
 			m.push()
 		}
 	})
@@ -296,7 +297,7 @@ func TestManualSiteFromThePackage(t *testing.T) {
 		m.installNew()
 		m.push()
 		m.run("mkdir -p /media/usb && echo apps.corp/team/app:1 >images.txt\n" + signed[0] + "\n" + signed[1])
-		m.run("dpkg --purge tidepool")
+		m.run("dpkg --purge tidepool && rm -r " + stateDir)
 
 		m.installNew()
 		m.run(strings.Replace(blocks[0], "tidepool serve &", steps.command("systemctl"), 1))

@@ -78,6 +78,16 @@ func (m *machine) replaceWith(install, dir string) {
 	m.push()
 }
 
+// keepsRunning checks that a step does not restart the service.
+func (m *machine) keepsRunning(step func()) {
+	m.Helper()
+	before := m.run("echo " + mainPID)
+	step()
+	if after := m.run("echo " + mainPID); after != before {
+		m.Fatalf("want the process %s to keep running, got %s", before, after)
+	}
+}
+
 // moveToVolume does what an operator of 1.5.0 had to do for a disk of its own: mount it after the first start. A stale copy stays beneath.
 func (m *machine) moveToVolume() {
 	m.Helper()

@@ -51,17 +51,62 @@ func TestDataStaysOnAVolumeForAllPrivateDirectories(t *testing.T) {
 	})
 }
 
-func TestIgnoredDataKeyStaysIgnored(t *testing.T) {
-	fromOldInstallation(t, allInstallers, func(m *machine) {
-		m.run("systemctl stop tidepool && cp -a " + stateDir + "/. /srv/tidepool")
-		m.configure("data: /srv/tidepool")
-		m.run("systemctl start tidepool")
-		m.push()
-		m.survivesUpgrades(privateDir)
+// rejectsUpgrade checks that an installer prints an error of the configuration, and leaves the server running.
+func (m *machine) rejectsUpgrade(says, dir string) {
+	m.Helper()
+	m.keepsRunning(func() {
+		if m.installer == site {
+			m.fails(site.installNew, says)
+			m.run("test /proc/" + mainPID + "/exe -ef /usr/bin/tidepool")
+		} else {
+			m.prints(m.installer.installNew+" 2>&1 | tee output", says)
+			m.prints("cat output", "THE NEXT START WILL FAIL")
+		}
+	})
+	m.servesFrom(dir)
+	m.prints("systemctl show --property ExecReload tidepool", "kill -HUP")
+}
 
-		const warning = "data: /srv/tidepool is ignored, because TIDEPOOL_DATA is /var/lib/tidepool"
-		m.await("journalctl -u tidepool | grep -F '" + warning + "'")
-		m.prints("tidepool doctor || true", warning) // the machine reaches no registry
+// Earlier versions ignored this key, so its directory has at most a stale copy.
+func TestRejectedUpgradeLeavesTheServerRunning(t *testing.T) {
+	withEach(t, shortInstallers(), func(m *machine) {
+		m.installOld()
+		m.push()
+		m.run("cp -a " + stateDir + "/. /srv/tidepool")
+		m.configure("data: /srv/tidepool")
+		m.rejectsUpgrade("data: /srv/tidepool contradicts TIDEPOOL_DATA=/var/lib/tidepool, where the images are stored: remove this key", privateDir)
+		m.push()
+		m.run("tidepool status")
+
+		m.run("sed -i /^data:/d " + configFile)
+		m.replaceWith(m.installer.installNew, privateDir)
+	})
+}
+
+func TestUpgradeIsCheckedAsTheServiceWouldStart(t *testing.T) {
+	withEach(t, shortInstallers(), func(m *machine) {
+		m.installNew()
+		m.push()
+		// Only the service sees this file, its credential and its variable. The usual file is invalid.
+		m.run(`install -m 600 <(echo secret) /root/password && cp -p ` + configFile + ` /etc/tidepool/own.yaml
+			echo 'bogus: 1' >` + configFile + `
+			echo TIDEPOOL_PASSWORD_QUAY_IO_FILE=/run/credentials/tidepool.service/password >/etc/tidepool/environment`)
+		const dropIn = `[Service]
+LoadCredential=password:/root/password
+Environment=TIDEPOOL_USERNAME_QUAY_IO=ann
+EnvironmentFile=/etc/tidepool/environment
+ExecStart=
+ExecStart=/usr/bin/tidepool serve \
+  --config "/etc/tidepool/own.yaml"
+`
+		m.edit(dropIn)
+		m.run("systemctl restart tidepool")
+		const upgrade = "export TIDEPOOL_CONFIG=/etc/tidepool/own.yaml; "
+		m.replaceWith(upgrade+m.installer.installNew, stateDir)
+
+		m.edit(dropIn + "Environment=TIDEPOOL_MEMORY=plenty") // since the last start
+		m.rejectsUpgrade("$TIDEPOOL_MEMORY", stateDir)
+		m.run("tidepool reload --config /etc/tidepool/own.yaml") // the server still has its credential
 	})
 }
 
@@ -126,8 +171,8 @@ func TestPackageIsReinstalledEvenIfItsServiceCannotStart(t *testing.T) {
 		m.installNew()
 		m.run(deb.remove)
 		m.configure("bogus: 1")
-		m.installNew()
-		m.hasState("enabled", "failed")
+		m.prints(deb.installNew, "bogus")
+		m.hasState("disabled", "inactive")
 	})
 }
 

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -22,8 +25,8 @@ import (
 const leastFree = 1 << 30
 
 // machine looks at this machine's disk and files.
-func (e Examination) machine(context.Context) []Finding {
-	found := []Finding{e.disk()}
+func (e Examination) machine(ctx context.Context) []Finding {
+	found := append([]Finding{e.disk()}, e.service(ctx)...)
 	if err := guard.CheckLogins(e.Config); err != nil {
 		found = append(found, problem("users and tokens", "correct the file; a running server reloads it automatically", "%v", err))
 	}
@@ -31,6 +34,21 @@ func (e Examination) machine(context.Context) []Finding {
 		found = append(found, e.certificate(files.Cert, files.Key))
 	}
 	return append(found, e.proxies()...)
+}
+
+// service reports a systemd service that runs but is not enabled, as after a failed first start, which makes the package disable it.
+func (e Examination) service(ctx context.Context) []Finding {
+	if e.Root != "/" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property=ActiveState,UnitFileState", "tidepool").Output() // empty without systemd
+	states := strings.Fields(string(out))
+	if !slices.Contains(states, "ActiveState=active") || !slices.Contains(states, "UnitFileState=disabled") {
+		return nil
+	}
+	return []Finding{mild(problem("service", "run systemctl enable tidepool", "it is running but not enabled, so it will not start after a reboot"))}
 }
 
 func (e Examination) disk() Finding {

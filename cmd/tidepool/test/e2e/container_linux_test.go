@@ -126,6 +126,15 @@ press
 docker push localhost:5000/apps.corp/team/app:1
 `
 
+// rejectedUpgrade checks that the old container keeps running if the new image rejects the configuration.
+const rejectedUpgrade = `old=$(docker ps --quiet)
+echo 'data: /srv/tidepool' >>config/config.yaml
+fails upgrade
+test "$(docker ps --quiet)" = "$old"
+ready
+sed -i '$d' config/config.yaml
+`
+
 // TestContainerPage runs the page's commands in order. The legacy builder makes the first image, and BuildKit the one for the upgrade.
 func TestContainerPage(t *testing.T) {
 	testenv.NeedsLong(t)
@@ -153,6 +162,7 @@ func TestContainerPage(t *testing.T) {
 			script += "docker exec tidepool tidepool config show\ndocker compose down --volumes\n"
 		case strings.Contains(block[1], "compose run"):
 			script += "(cd checkout; DOCKER_BUILDKIT=1 " + build + " --build-arg VERSION=2)\n"
+			script += "upgrade() {\n" + block[1] + "}\n" + rejectedUpgrade
 		}
 		script += block[1] + "ready\n"
 	}

@@ -116,6 +116,7 @@ mkdir -p run/systemd/system
 mount --bind "$SHARED/home" root && mount --bind "$SHARED/usb" media/usb
 install -m 644 "$SHARED/hosts" etc/hosts && cp "$SHARED/ca.pem" etc/ssl/certs/ca-certificates.crt
 install "$SHARED/systemctl" usr/bin/systemctl
+rm -f usr/sbin/policy-rc.d
 printf '#!/bin/sh\nexec "$@"\n' >usr/local/bin/sudo && chmod +x usr/local/bin/sudo
 pivot_root . mnt && cd / && umount -l /mnt
 hostname "$NAME" && ip link set lo up
