@@ -88,7 +88,7 @@ func (g *guide) serveHub() {
 }
 
 // packageScript builds the package of the program under test as deploy/package/build does, but without compression.
-const packageScript = `cd ../../../../..
+const packageScript = `cd ../../../..
 mkdir -p "$WORK/home" "$WORK/usb"
 cp "$PROGRAM" "$WORK/tidepool"
 "$PROGRAM" man --dir "$WORK/man" && gzip "$WORK"/man/*
