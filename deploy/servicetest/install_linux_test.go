@@ -28,7 +28,7 @@ func TestNewInstallation(t *testing.T) {
 		// has a secret that only root can read.
 		m.run(`tidepool passwd --htpasswd /etc/tidepool/users ann
 			umask 077 && mkdir -p /etc/credstore && openssl rand -hex 32 >/etc/credstore/tidepool.cluster`)
-		m.configure(`{listen: ":443", access: {htpasswd: /etc/tidepool/users},
+		m.configure(`{listen: ":443", access: {htpasswd: /etc/tidepool/users, pull_private: anyone},
 			cluster: {bind: "0.0.0.0:7946", secret_file: /run/credentials/tidepool.service/tidepool.cluster}}`)
 		m.run("systemctl restart tidepool")
 		m.registry = "127.0.0.1:443"
