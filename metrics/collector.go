@@ -48,6 +48,10 @@ func collectorsOf(s Sources) []prometheus.Collector {
 		collector(func(to sink) {
 			to.gauge("bucket_down", "1 while the bucket is unavailable.", boolToFloat(valueOrZero(s.BucketDown)))
 		}),
+		collector(func(to sink) {
+			to.gauge("differing_settings", "Parts of the settings that have differed between cluster members for 15 minutes.",
+				float64(valueOrZero(s.DifferingSettings)))
+		}),
 	}
 }
 

@@ -43,6 +43,8 @@ type Sources struct {
 	HeldBack func() int
 	// BucketDown reports whether there is a bucket that cannot be used. Optional.
 	BucketDown func() bool
+	// DifferingSettings returns the number of settings on which the members of a cluster disagree. Optional.
+	DifferingSettings func() int
 	// BucketCached returns how many objects of upstream registries were found, missing, uploaded and dropped. Optional.
 	BucketCached func() map[string]uint64
 	Refusals     []Refused // that clients may get because of upstreams' limits; optional

@@ -39,6 +39,8 @@ var runElsewhere = map[string]string{
 	"docs/rate-limits.md: Tutorial: Avoid Docker Hub rate limits": "e2e.TestGuideCompany",
 	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
 	"docs/cluster.md: Tutorial: Three members":                    "e2e.TestGuideDataCentre",
+	"docs/cluster.md: Grow one server to three":                   "e2e.TestGuideGrowAndChange",
+	"docs/cluster.md: Change users, passwords and upstreams":      "e2e.TestGuideGrowAndChange",
 	"docs/moving.md: A registry with your own images":             "interop.TestClientsNoticeNoSwitch",
 	"docs/monitoring.md: Alerts":                                  "the tests of the three tutorials",
 	"docs/clients.md: Other clients":                              "scenario.TestOtherClients",

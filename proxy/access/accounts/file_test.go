@@ -61,7 +61,7 @@ func TestChangesAtTheSameTime(t *testing.T) {
 		})
 	}
 	commands.Wait()
-	if b, err := os.ReadFile(path); err != nil || len(b) > 0 {
+	if b, err := os.ReadFile(path); err != nil || strings.Contains(string(b), "user") || len(accounts.Revocations(b)) != 20 {
 		t.Errorf("%v; the file is\n%s", err, b)
 	}
 }

@@ -26,6 +26,9 @@ type Feature interface {
 	Health() []admin.Check
 }
 
+// LocalStatus marks a feature whose Status asks no other member, and may show critical problems that only this member knows.
+type LocalStatus interface{ StatusIsLocal() }
+
 // New makes a feature, and adds to w what it wants to be told and asked. Host has no Store, Cluster and Lists yet.
 type New func(h *Host, w *Wiring) (Feature, error)
 

@@ -113,6 +113,9 @@ func TestOneProblemForEachCause(t *testing.T) {
 		"rejected reloads": {`{"cluster": {"self": "a", "members": [{"name": "a", "state": "ready"}, {"name": "b", "state": "ready"}]},
 			"rejections": {"a": "x", "b": "y"}, "checks": [{"name": "configuration", "isMild": true}]}`,
 			[]string{"config-rejected"}, "seen by a and b"},
+		"problems of other members": {`{"cluster": {"self": "a"}, "upstreams": [{"name": "r", "endpoints": [{"state": "down"}]}],
+			"reports": {"b": [{"kind": "upstream-down", "subject": "r"}], "c": [{"kind": "of-a-later-version"}]}}`,
+			[]string{"upstream-down", "check-failed"}, "r is down, as seen by a and b"},
 		"other members": {`{"cluster": {"self": "a", "members": [{"name": "b", "state": "ready", "offline": "all", "clock_ahead_seconds": -20}]}}`,
 			[]string{"cluster-degraded", "member-state"}, "-20 s"},
 		"an offline cluster": {`{"upstreams": [{"offline": true, "endpoints": [{"state": "offline"}]}], "cluster": {"self": "a", "members": [

@@ -1,6 +1,9 @@
 package e2e
 
 import (
+	"fmt"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,4 +62,63 @@ systemctl start containerd`)
 	g.follow()
 	g.shows(`^hall-a `, `^hall-b +.* [12] +0 +0.00 +[\d.]+ KiB +0 B$`, `alertname="TidepoolDown", alertstate="firing", instance="tp1.corp:5002"`)
 	g.fetchedOnce("library/alpine")
+}
+
+// singleServer has users, a token and a recall.
+const singleServer = `apt install -y ./tidepool_*.deb
+cat > /etc/tidepool/config.yaml <<'END'
+listen: :5000
+data: /var/lib/tidepool
+access: {htpasswd: /etc/tidepool/users, tokens: /etc/tidepool/tokens, pull_private: users}
+END
+echo old | tidepool passwd ann
+echo his | tidepool passwd bob
+tidepool token create ci > ci.token
+echo new > password.txt
+echo dckr_pat_YOUR_TOKEN > hub-token.txt
+systemctl restart tidepool
+curl -fsS http://tp1.corp:5000/v2/library/nginx/manifests/1-alpine >/dev/null
+tidepool recall nginx:1-alpine --because CVE-1 --yes`
+
+func TestGuideGrowAndChange(t *testing.T) {
+	testenv.NeedsLong(t)
+	g := newGuide(t, "cluster.md", "10.1.0.11 tp1.corp\n10.1.0.12 tp2.corp\n10.1.0.13 tp3.corp\n")
+	if g == nil {
+		return
+	}
+	g.hub.Account("acme", "dckr_pat_YOUR_TOKEN")
+	g.machine("10.1.0.11", "the first server")
+	g.machine("10.1.0.12", "the other servers")
+	g.machine("10.1.0.13", "the other servers")
+	first := g.machines["the first server"][0]
+	allRespond := func(status int, path, credentials string) {
+		t.Helper()
+		g.on(first, fmt.Sprintf(`for host in tp1 tp2 tp3; do
+  until [ "$(curl -s -o /dev/null -w '%%{http_code}' %s http://$host.corp:5000/v2/%s)" = %d ]; do [ $SECONDS -lt 20 ]; sleep 0.2; done
+done`, credentials, path, status))
+	}
+	const alpine, token = "library/alpine/manifests/3", `-u "ci:$(cat ci.token)"`
+	g.on(first, singleServer)
+
+	g.followSteps(manualSection(t, "cluster.md", "Grow one server to three"))
+	allRespond(http.StatusOK, alpine, "")
+	allRespond(http.StatusForbidden, "library/nginx/manifests/1-alpine", "")
+	allRespond(http.StatusOK, "", "-u bob:his")
+	allRespond(http.StatusOK, "", token)
+
+	steps := strings.Split(manualSection(t, "cluster.md", "Change users, passwords and upstreams"), "\n### ")
+	if len(steps) != 4 {
+		t.Fatalf("the section has %d steps, want a check here for each", len(steps)-1)
+	}
+	g.followSteps(steps[1])
+	allRespond(http.StatusOK, "", "-u ann:new")
+	allRespond(http.StatusUnauthorized, "", "-u ann:old")
+	g.on(first, "before=$(cat /etc/tidepool/users)\ntidepool passwd ann < password.txt\n[ \"$before\" = \"$(cat /etc/tidepool/users)\" ]")
+	g.followSteps(steps[2])
+	allRespond(http.StatusUnauthorized, "", "-u bob:his")
+	allRespond(http.StatusUnauthorized, "", token)
+	g.followSteps(steps[3])
+	allRespond(http.StatusUnauthorized, alpine, "")
+	allRespond(http.StatusOK, alpine, "-u ann:new")
+	g.shows(`copy the file to the others`, `the others reject the same entry`)
 }

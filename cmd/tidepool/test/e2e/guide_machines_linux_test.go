@@ -100,7 +100,6 @@ func (g *guide) buildPackage() {
 	bin, err := program()
 	must(g.t, err)
 	run(g.t, []string{"WORK=" + g.shared, "PROGRAM=" + bin, "ARCH=" + own().Architecture, "PATH=" + os.Getenv("PATH")}, "bash", "-ec", packageScript)
-	g.page = strings.ReplaceAll(g.page, "_amd64.deb", "_"+own().Architecture+".deb")
 }
 
 // machineScript makes a copy of this system without tidepool its root, and lives until its input ends. All machines have the same /root, in
@@ -181,16 +180,22 @@ var (
 	setupLine  = regexp.MustCompile(`curl -sSfk .*`)
 )
 
-// follow runs each block of the page on the machines that its first line names. The line that sets up a client is the one that was printed.
+// follow runs the page's tutorial.
 func (g *guide) follow() {
 	g.t.Helper()
-	for _, block := range guideBlock.FindAllStringSubmatch(g.page, -1) {
+	g.followSteps(g.page)
+}
+
+// followSteps runs each block of a text on the machines that its first line names. The line that sets up a client is the one that was printed.
+func (g *guide) followSteps(text string) {
+	g.t.Helper()
+	for _, block := range guideBlock.FindAllStringSubmatch(text, -1) {
 		first, _, _ := strings.Cut(block[1], "\n")
 		machines := g.machines[strings.TrimPrefix(first, "# on ")]
 		if len(machines) == 0 {
 			g.t.Fatalf("no machine runs this:\n%s", block[0])
 		}
-		script := block[1]
+		script := strings.ReplaceAll(block[1], "_amd64.deb", "_"+own().Architecture+".deb")
 		if key := regexp.MustCompile(`sha256//[^']+`).FindString(setupLine.FindString(g.said)); key != "" {
 			script = strings.ReplaceAll(script, "sha256//…", key)
 		}

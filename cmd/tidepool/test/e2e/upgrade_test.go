@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cluster/test/sim"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
@@ -250,5 +252,39 @@ func TestUpgradeKeepsDryRunsDry(t *testing.T) {
 	current.Kill()
 	if _, out := earlier.tells(t, "recall"); !strings.Contains(out, "GHSA-real") || strings.Contains(out, "GHSA-dry") {
 		t.Errorf("want only the real recall at the member of the last release, got:\n%s", out)
+	}
+}
+
+func TestUpgradeLeavesEarlierMembersOutOfRevocations(t *testing.T) {
+	release := lastRelease(t)
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	must(t, err)
+	c := gather(t, 0, nowhere)
+	var files []string
+	for i, binary := range []string{release, "", ""} {
+		files = append(files, filepath.Join(t.TempDir(), "users"))
+		mustWrite(t, files[i], "ann:"+string(hash)+"\n")
+		c.binary, c.args = binary, []string{"--htpasswd", files[i]}
+		c.start(nowhere)
+	}
+	c.settle(3)
+	earlier, edited, other := c.members[0], c.members[1], c.members[2]
+	accepts := func(m *tidepool) bool {
+		res, err := http.Get("http://ann:secret@" + m.addr + "/v2/")
+		must(t, err)
+		must(t, res.Body.Close())
+		return res.StatusCode == http.StatusOK
+	}
+	run(t, nil, edited.Path, "passwd", "--htpasswd", files[1], "--delete", "ann")
+	eventually(t, "the other upgraded member rejects the user", func() bool { return !accepts(other) })
+	if !accepts(earlier) {
+		t.Error("the member of the last release rejects a user in its file")
+	}
+	mustWrite(t, files[0], read(t, files[1]))
+	eventually(t, "the member of the last release follows the copied file", func() bool { return !accepts(earlier) })
+	for _, m := range []*tidepool{earlier, edited} {
+		if _, out := m.tells(t, "status", "--json"); !strings.Contains(strings.Join(strings.Fields(out), ""), `"problems":[]`) {
+			t.Errorf("want no problems, got %s", out)
+		}
 	}
 }

@@ -47,6 +47,7 @@ type fleet struct {
 	gossip     *clustertest.Net // nil: a single server
 	storage    *objects
 	secretFile string
+	join       []string
 	members    []*pool
 }
 
@@ -63,7 +64,9 @@ func startFleet(t *testing.T, hub *origintest.Origin, members int, setup fleetSe
 		secretFile: filepath.Join(t.TempDir(), "secret")}
 	origintest.ServeIn(t, f.network, "hub.test:80", hub)
 	f.writeSecrets(firstSecret)
+	f.join = []string{"127.0.1.1:7946", "127.0.1.2:7946", "127.0.1.3:7946"}
 	if members > 1 {
+		f.join = f.join[:min(members, len(f.join))] // a new cluster takes no pushes until each address has responded
 		f.gossip = clustertest.New(1)
 	}
 	for range members {
@@ -119,7 +122,7 @@ func (f *fleet) addOn(dir string) *pool {
 		p.flags["cluster-name"] = []string{fmt.Sprint("m", n)}
 		p.flags["cluster-secret-file"] = []string{f.secretFile}
 		p.flags["replicas"] = []string{fmt.Sprint(cmp.Or(f.replicas, 1))}
-		p.flags["join"] = []string{"127.0.1.1:7946", "127.0.1.2:7946", "127.0.1.3:7946"}
+		p.flags["join"] = f.join
 		f.connect(&p)
 	}
 	f.members = append(f.members, fill(f.t, p))

@@ -174,6 +174,10 @@ func remedyFor(p cache.Pin) string {
 	return "restore a backup, or remove it from warm in the configuration"
 }
 
+var _ feature.LocalStatus = (*service)(nil)
+
+func (*service) StatusIsLocal() {}
+
 // Status returns the lost images.
 func (s *service) Status(context.Context) any { return s.keeper.lost() }
 
