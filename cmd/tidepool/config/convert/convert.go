@@ -87,7 +87,10 @@ type settings struct {
 	Hosts           map[string]string    `yaml:"hosts,omitempty"`
 	Upstreams       map[string]*registry `yaml:"upstreams,omitempty"`
 	Bucket          *bucket              `yaml:"bucket,omitempty"`
-	Log             struct {
+	Push            struct {
+		Gaps bool `yaml:"gaps,omitempty"`
+	} `yaml:"push,omitempty"`
+	Log struct {
 		Level  string `yaml:"level,omitempty"`
 		Format string `yaml:"format,omitempty"`
 	} `yaml:"log,omitempty"`

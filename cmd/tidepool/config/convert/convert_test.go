@@ -154,6 +154,12 @@ func TestConvert(t *testing.T) {
 			"REGISTRY_HTTP_TLS={key: /k, certificate: /c}\x00REGISTRY_STORAGE_FILESYSTEM_MAXTHREADS=50\x00" + stock,
 			map[string]string{"hosts.*": "registry.local", "access.url": "", "access.tls_key": "/k"},
 			[]string{"access.url to https://Registry.corp:8443", "it is the way back", "no setting for: storage.filesystem.maxthreads"}},
+		{"variables of libraries", "HTTPS_PROXY=http://acme:hunter2@proxy\x00no_proxy=corp\x00SSL_CERT_FILE=/hunter2\x00" +
+			"HTTP_PROXY=\x00HOME=/root\x00AWS_SECRET_ACCESS_KEY=hunter2\x00REGISTRY_PROXY_REMOTEURL=https://r.corp\x00" + stock, nil,
+			[]string{"describes: AWS_SECRET_ACCESS_KEY, HTTPS_PROXY, SSL_CERT_FILE, no_proxy\n"}},
+		{"no validation", "REGISTRY_VALIDATION_DISABLED=true\x00" + stock, map[string]string{"push.gaps": "true"}, nil},
+		{"some platforms", "REGISTRY_VALIDATION_MANIFESTS_INDEXES_PLATFORMS=list\x00" + stock, map[string]string{"push.gaps": "true"}, nil},
+		{"all platforms", "REGISTRY_VALIDATION_MANIFESTS_INDEXES_PLATFORMS=all\x00" + stock, map[string]string{"push.gaps": ""}, nil},
 		{"read-only", "REGISTRY_STORAGE_MAINTENANCE_READONLY={enabled: true}\x00" + stock, nil, []string{"for the import, put"}},
 		{"tokens", "REGISTRY_AUTH_TOKEN_REALM=https://auth.corp\x00" + stock, nil, []string{"for the import, put"}},
 		{"a mirror by variables", "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io\x00REGISTRY_PROXY_USERNAME=acme\x00" +

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -64,6 +65,7 @@ func (d *document) distribution(text []byte, env environment) error {
 			d.takeOverDirectory(s)
 		}
 		actions = d.hostedActions(s)
+		d.acceptGaps(s)
 	}
 	d.restrict(d.distributionRestrictions(s), actions...)
 	if inDirectory {
@@ -71,6 +73,7 @@ func (d *document) distribution(text []byte, env environment) error {
 	}
 	if env != nil {
 		d.listenBeside()
+		d.noteVariables(env)
 	}
 	if v := s.take("log.level"); slices.Contains([]string{"debug", "info", "warn", "error"}, v) {
 		d.Log.Level = v
@@ -120,20 +123,27 @@ func (d *document) distributionRestrictions(s values) (r restrictions) {
 
 // hostedActions returns what the clients of a registry without an upstream may do.
 func (d *document) hostedActions(s values) []string {
-	isOn := func(key string) bool {
-		return slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(s[key])) // distribution reads YAML 1.1
-	}
 	switch {
-	case isOn("storage.maintenance.readonly.enabled"):
+	case s.isOn("storage.maintenance.readonly.enabled"):
 		d.note("pushes are denied, as with storage.maintenance.readonly: allow them in access.rules to copy the images")
 		return []string{"pull"}
 	case len(s.below("policy")) > 0:
 		d.note("pushes are denied, because policy cannot be converted: allow them in access.rules")
 		return []string{"pull"}
-	case isOn("storage.delete.enabled"):
+	case s.isOn("storage.delete.enabled"):
 		return []string{"pull", "push", "delete"}
 	}
 	return []string{"pull", "push"}
+}
+
+// acceptGaps allows the indexes without all of their platforms that distribution 3 accepts with these settings.
+func (d *document) acceptGaps(s values) {
+	isDisabled := s.isOn("validation.disabled") && !s.isOn("validation.enabled")
+	if platforms := s["validation.manifests.indexes.platforms"]; isDisabled || platforms == "none" || platforms == "list" {
+		d.Push.Gaps = true
+		d.note("validation: push.gaps accepts partial indexes, and also images that lack layers; remove it if nobody pushes such indexes")
+		maps.DeleteFunc(s, func(key, _ string) bool { return strings.HasPrefix(key, "validation.") })
+	}
 }
 
 // reasons says what to do about settings of distribution, by how they begin. "" is nothing: tidepool needs no such setting.
@@ -222,6 +232,11 @@ const aliasKey = "a YAML alias"
 // below returns the sorted paths that are inside a path.
 func (s values) below(path string) []string {
 	return slices.DeleteFunc(s.keys(), func(key string) bool { return !strings.HasPrefix(key, path+".") })
+}
+
+// isOn reports whether a value is true in YAML 1.1, which distribution reads.
+func (s values) isOn(path string) bool {
+	return slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(s[path]))
 }
 
 // take returns a value and removes it.

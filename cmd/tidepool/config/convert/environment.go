@@ -30,6 +30,9 @@ var (
 	// settingVariable matches the names that distribution reads. It ignores others, such as Kubernetes' REGISTRY_PORT.
 	settingVariable = regexp.MustCompile(`^REGISTRY_((AUTH|CATALOG|COMPATIBILITY|HEALTH|HTTP|LOG|MIDDLEWARE|NOTIFICATIONS|POLICY|PROXY|` +
 		`REDIS|REPORTING|STORAGE|TAGS|VALIDATION)(_.+)?)$`)
+
+	// libraryVariable matches the names that the HTTP, TLS and AWS libraries of both programs read.
+	libraryVariable = regexp.MustCompile(`^((?i:HTTPS?_PROXY|NO_PROXY)|SSL_CERT_(FILE|DIR)|AWS_\w+)$`)
 )
 
 // cutEnvironment separates a leading /proc/PID/environ from the file that follows it, and decodes the file. Without one, env is nil.
@@ -72,4 +75,13 @@ func (env environment) override(s values) error {
 		}
 	}
 	return nil
+}
+
+// noteVariables names the variables that tidepool needs in its own environment.
+func (d *document) noteVariables(env environment) {
+	isUnneeded := func(name string) bool { return env[name] == "" || !libraryVariable.MatchString(name) }
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(env)), isUnneeded)
+	if len(names) > 0 {
+		d.note("copy these variables to tidepool's environment, with this host's paths, as docs/service.md describes: %s", strings.Join(names, ", "))
+	}
 }
