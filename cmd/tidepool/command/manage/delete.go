@@ -15,7 +15,8 @@ func deleteCmd() *cobra.Command {
 		Use:   "delete IMAGE[:TAG|@DIGEST|:PATTERN]… | -f FILE",
 		Short: "Delete pushed images, with their signatures and SBOMs",
 		Long: `Delete images that were pushed or imported, with their signatures, attestations and SBOMs. If an image has tags other than those you
-specify, only the specified tags are deleted. An image specified by digest is deleted with all its tags.
+specify, only the specified tags are deleted. An image specified by digest is deleted with all its tags. REPOSITORY:* also deletes
+untagged and overwritten images, which it finds through the admin listener.
 
 The command shows what it will delete and asks for confirmation, unless you pass --yes. It authenticates with docker's credentials, and needs
 the delete permission.
@@ -41,7 +42,7 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		if err != nil {
 			return err
 		}
-		src, refs, err := registry.Find(cmd.Context(), cfg, images, 0, true)
+		src, refs, err := findDeletable(cmd, registry, cfg, images)
 		if err != nil {
 			return err
 		}

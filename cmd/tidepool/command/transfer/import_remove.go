@@ -15,7 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
@@ -69,13 +68,7 @@ func (x *importing) siteAdmin() (*cli.AdminClient, error) {
 	if len(x.servers) == 0 {
 		return nil, errors.New("the registry is not a tidepool instance")
 	}
-	t, err := x.registry.Admin()
-	if err != nil || x.registry.Address != "" || x.cfg.Admin == config.Off {
-		return t, err
-	}
-	local := cli.LocalAdmin(x.cfg.Config) // the registry is that of the configuration, whatever $TIDEPOOL_SERVER names
-	local.Token = t.Token
-	return local, nil
+	return x.registry.AdminOf(x.cfg)
 }
 
 func (r replacedImages) registries() (names []string) {

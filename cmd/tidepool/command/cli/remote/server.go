@@ -44,6 +44,17 @@ func (r *Flags) Admin() (*cli.AdminClient, error) {
 	return r.findAdmin()
 }
 
+// AdminOf is Admin for the registry of a configuration that Locate has returned, whatever $TIDEPOOL_SERVER names.
+func (r *Flags) AdminOf(cfg config.Loaded) (*cli.AdminClient, error) {
+	t, err := r.Admin()
+	if err != nil || r.Address != "" || cfg.Admin == config.Off {
+		return t, err
+	}
+	local := cli.LocalAdmin(cfg.Config)
+	local.Token = t.Token
+	return local, nil
+}
+
 // Locate loads the configuration and, unless the user has named a registry, chooses one: that of --server, or else this host's server.
 // $TIDEPOOL_SERVER counts as --server only with needsAdmin, for commands that combine both listeners. It is often set for monitoring a
 // central server, which must not redirect a site's imports and deletions.

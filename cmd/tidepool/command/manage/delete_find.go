@@ -1,0 +1,75 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
+)
+
+// findDeletable returns the images that texts stand for. REPOSITORY:* includes those that the list of tags does not lead to.
+func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded, texts []string) (*remote.Client, []content.Ref, error) {
+	src, choices, err := registry.FindEach(cmd.Context(), cfg, texts, 0, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	pushed := sync.OnceValue(func() []backup.Manifest {
+		all, err := listPushed(cmd.Context(), registry, cfg)
+		if err != nil {
+			cli.Warn(cmd, []string{cli.Printable(fmt.Sprintf("untagged and overwritten images may stay, because they cannot be listed: %v", err))})
+		}
+		return all
+	})
+	var refs []content.Ref
+	for _, c := range choices {
+		if strings.HasSuffix(warm.Clean(c.Text), ":*") && c.Repo.Repo != "" {
+			for _, m := range pushed() {
+				if m.Registry == c.Repo.Registry && m.Repository == c.Repo.Repo {
+					c.Refs, c.Err = append(c.Refs, m.Ref()), nil // it has every pushed tag too
+				}
+			}
+		}
+		if c.Err != nil {
+			_ = src.Close()
+			return nil, nil, c.Err
+		}
+		refs = append(refs, c.Refs...)
+	}
+	seen := map[content.Ref]bool{}
+	return src, slices.DeleteFunc(refs, func(ref content.Ref) bool {
+		isRepeated := seen[ref]
+		seen[ref] = true
+		return isRepeated
+	}), nil
+}
+
+// listPushed returns all pushed manifests of a tidepool, and nothing for another registry.
+func listPushed(ctx context.Context, registry *remote.Flags, cfg config.Loaded) ([]backup.Manifest, error) {
+	if len(registry.About(ctx, cfg, "").IDs) == 0 {
+		return nil, nil
+	}
+	admin, err := registry.AdminOf(cfg)
+	if err != nil {
+		return nil, err
+	}
+	var doc backup.Pushed
+	status, body, err := admin.AskFor(ctx, http.MethodGet, backup.Path, nil, cli.MaxInventory)
+	if err == nil {
+		_, err = admin.Read(backup.Path, status, body, &doc)
+	}
+	if err == nil && len(doc.Silent) > 0 {
+		err = fmt.Errorf("%s did not respond", strings.Join(doc.Silent, ", "))
+	}
+	return doc.Manifests, err
+}
