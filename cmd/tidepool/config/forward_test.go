@@ -57,3 +57,11 @@ func TestOnlyAHostedRegistryStandsInForOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyImportsIntoTheStandInMayLackPlatforms(t *testing.T) {
+	c := config.Config{Hosts: map[string]string{"*": "old.corp"},
+		Upstreams: map[string]*config.Upstream{"old.corp": {Type: config.Hosted}, "apps.corp": {Type: config.Hosted}}}
+	if !c.AllowsImportedGaps("old.corp") || c.AllowsGaps("old.corp") || c.AllowsImportedGaps("apps.corp") {
+		t.Error("want gaps for imports into old.corp, and neither for its clients nor for apps.corp")
+	}
+}

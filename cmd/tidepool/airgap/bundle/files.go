@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path"
 	"slices"
 	"strings"
+	"time"
 )
 
 // files are the regular files of an archive or a directory, by their paths. They are read where they lie.
@@ -18,7 +18,26 @@ type files struct {
 	all   map[string]*io.SectionReader
 	close func() error
 
-	tooLarge error // about the first file that read has skipped for its size
+	tooLarge       error                // about the first file that read has skipped for its size
+	unreadable     map[string]error     // directories, and the links of a registry that cannot be followed
+	tagTimes       map[string]time.Time // when the files that hold a registry's tags were written
+	isFromOCMirror bool
+}
+
+// ocMirrorDir is the directory that oc-mirror adds to the files of a registry.
+const ocMirrorDir = "working-dir"
+
+var errUnfollowedLink = errors.New("it is a link that cannot be followed: bind-mount its target in its place, or import a copy made with cp -aL")
+
+func newFiles(close func() error) *files {
+	return &files{all: map[string]*io.SectionReader{}, close: close, unreadable: map[string]error{}, tagTimes: map[string]time.Time{}}
+}
+
+func (f *files) add(name string, r *io.SectionReader, modified time.Time) {
+	f.all[name] = r
+	if strings.HasSuffix(name, "/current/link") {
+		f.tagTimes[name] = modified
+	}
 }
 
 // maxFiles is the number of files that an archive may have. A registry's storage has some for each layer.
@@ -45,7 +64,7 @@ func openFiles(name string) (*files, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &files{all: all, close: f.Close}, nil
+	return all, nil
 }
 
 // get returns a file; nil if there is none.
@@ -76,8 +95,8 @@ func (f *files) read(name string) []byte {
 }
 
 // scanTar finds the files of an archive. Links lead only to other files of it.
-func scanTar(f *os.File, limit int) (map[string]*io.SectionReader, error) {
-	all, links := map[string]*io.SectionReader{}, map[string]string{}
+func scanTar(f *os.File, limit int) (*files, error) {
+	found, links := newFiles(f.Close), map[string]string{}
 	fi, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -109,7 +128,7 @@ func scanTar(f *os.File, limit int) (map[string]*io.SectionReader, error) {
 		name := path.Clean("/" + h.Name)[1:]
 		switch h.Typeflag {
 		case tar.TypeReg:
-			all[name] = io.NewSectionReader(f, off+n, h.Size)
+			found.add(name, io.NewSectionReader(f, off+n, h.Size), h.ModTime)
 			n += h.Size + padding(h.Size)
 		case tar.TypeSymlink:
 			links[name] = path.Clean("/" + path.Join(path.Dir(name), h.Linkname))[1:]
@@ -119,53 +138,13 @@ func scanTar(f *os.File, limit int) (map[string]*io.SectionReader, error) {
 		off += n
 	}
 	for name, to := range links {
-		if r := all[to]; r != nil {
-			all[name] = r
+		if r := found.all[to]; r != nil {
+			found.add(name, r, found.tagTimes[to])
+		} else if registryPath.MatchString(name) {
+			found.unreadable[name] = errUnfollowedLink
 		}
 	}
-	return all, nil
-}
-
-// openDir finds the files of a directory. Links that lead out of it fail when they are read.
-func openDir(name string) (*files, error) {
-	root, err := os.OpenRoot(name)
-	if err != nil {
-		return nil, err
-	}
-	all := map[string]*io.SectionReader{}
-	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		fi, err := root.Stat(name)
-		if err != nil || !fi.Mode().IsRegular() {
-			return nil // a link to nowhere, or a device
-		}
-		if len(all) > maxFiles {
-			return fmt.Errorf("it has more than %d files", maxFiles)
-		}
-		all[name] = io.NewSectionReader(&closedFile{root, name}, 0, fi.Size())
-		return nil
-	})
-	if err != nil {
-		return nil, errors.Join(err, root.Close())
-	}
-	return &files{all: all, close: root.Close}, nil
-}
-
-// closedFile is a file that is open only while it is read: a directory may have more files than a process may open.
-type closedFile struct {
-	root *os.Root
-	name string
-}
-
-func (c *closedFile) ReadAt(b []byte, off int64) (int, error) {
-	f, err := c.root.Open(c.name)
-	if err != nil {
-		return 0, err
-	}
-	n, err := f.ReadAt(b, off)
-	return n, errors.Join(err, f.Close())
+	return found, nil
 }
 
 // enterSoleArchive makes a directory the top if only it has an image layout or the files of docker save, as after tar cf app.tar app.

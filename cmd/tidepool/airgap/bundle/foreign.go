@@ -38,6 +38,7 @@ var _ Archive = (*Foreign)(nil)
 
 var (
 	errNoArchive = errors.New("it is neither a tidepool bundle nor a known image archive format")
+	errNoImage   = errors.New("it has no image")
 	errTruncated = errors.New("it is truncated")
 )
 
@@ -121,44 +122,66 @@ func OpenForeign(ctx context.Context, name string, names Names) (*Foreign, error
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	a := &Foreign{store: newStore(), files: f, found: f.manifests(), rebuilt: map[content.Digest]bool{}}
-	n := &naming{Names: names}
-	err = a.read(f, n)
-	if err == nil && names.Base != "" && !n.used {
-		err = a.rename(n)
-	}
-	if err == nil && (len(a.tags) == 0 || len(n.local) > 0) { // otherwise images without a name are left out
-		err = n.err()
-	}
-	if err == nil {
-		err = a.list(ctx)
-	}
-	if err != nil {
+	a := &Foreign{store: newStore(), files: f, rebuilt: map[content.Digest]bool{}}
+	if err := a.read(ctx, f, &naming{Names: names}); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.close())
 	}
 	return a, nil
 }
 
-// read takes the objects and the names of the archive.
-func (a *Foreign) read(f *files, n *naming) error {
-	if err := a.readFormat(f, n); err != nil || f.tooLarge != nil {
-		return cmp.Or(f.tooLarge, err)
+// read takes the objects of the archive, and lists its images.
+func (a *Foreign) read(ctx context.Context, f *files, n *naming) (err error) {
+	isRegistry := false
+	if f.get("index.json") == nil && !isList(f.read("manifest.json")) { // oc-mirror also has layouts, but only as working copies
+		if isRegistry, err = f.enterRegistry(); err != nil {
+			return err
+		}
 	}
+	if !isRegistry {
+		if err := a.readFormat(f); err != nil || f.tooLarge != nil {
+			return cmp.Or(f.tooLarge, err)
+		}
+		return a.listClaimed(ctx, n)
+	}
+	repos, err := a.readRepositories(f, n)
+	if err != nil {
+		return err
+	}
+	if n.isTakeover() {
+		return a.takeOver(ctx, repos)
+	}
+	a.found = f.manifests()
+	a.claimStored(repos)
+	return a.listClaimed(ctx, n)
+}
+
+// listClaimed names the images that the archive's format has claimed, and lists them.
+func (a *Foreign) listClaimed(ctx context.Context, n *naming) error {
 	if err := a.assignNames(n); err != nil {
 		return err
 	}
 	for _, signature := range a.haulerSignatures {
 		a.name(a.haulerTag(n.complete(layoutName(signature)), signature), signature)
 	}
-	return nil
+	if n.Base != "" && !n.used {
+		if err := a.rename(n); err != nil {
+			return err
+		}
+	}
+	if err := n.err(); err != nil && (len(a.tags) == 0 || len(n.local) > 0) { // otherwise images without a name are left out
+		return err
+	}
+	return a.list(ctx)
 }
 
-// readFormat finds out which tool wrote the archive, and reads it accordingly.
-func (a *Foreign) readFormat(f *files, n *naming) error {
-	hasList := f.get("index.json") != nil || isList(f.read("manifest.json"))
-	if !hasList && slices.ContainsFunc(f.lookUp("link"), registryLink.MatchString) { // oc-mirror also has layouts, but only as working copies
-		return a.readRegistry(f, n)
+// readFormat finds out which tool wrote an archive that is not a registry's storage, and reads it accordingly.
+func (a *Foreign) readFormat(f *files) error {
+	for _, name := range slices.Sorted(maps.Keys(f.unreadable)) {
+		if err := f.unreadable[name]; !errors.Is(err, errUnfollowedLink) { // An image that needs such a link reports it.
+			return err
+		}
 	}
+	a.found = f.manifests()
 	f.enterSoleArchive()
 	if layouts := f.lookUp("oci-layout"); len(layouts) > 1 && f.get("index.json") == nil {
 		return fmt.Errorf("it has %d image layouts in directories: unpack it, and specify each of them", len(layouts))
@@ -177,8 +200,6 @@ func (a *Foreign) readFormat(f *files, n *naming) error {
 		return a.readSaved(f, images)
 	case len(f.lookUp("version")) > 0 && len(f.lookUp("manifest.json")) > 0:
 		return a.readSkopeo(f)
-	case slices.ContainsFunc(f.lookUp("data"), registryBlob.MatchString):
-		return errors.New("it has a registry's blobs, but no image names; " + joinOCMirror)
 	}
 	return errNoArchive
 }
@@ -204,21 +225,16 @@ func (a *Foreign) list(ctx context.Context) error {
 		}
 	}
 	if len(r.Images)+len(a.LeftOut)+len(signatures) == 0 {
-		return errors.New("it has no image")
+		return errNoImage
 	}
-	p, err := NewPlan(ctx, r)
+	p, err := a.plan(ctx, r)
 	if err != nil {
 		return err
 	}
 	for n := range p.images {
 		p.images[n].foreign = true
 	}
-	for d, body := range p.bodies {
-		if a.objects[d] == nil { // only its manifest has this blob
-			a.objects[d] = io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body)))
-		}
-	}
-	if len(p.LeftOut) > 0 && a.isFromOCMirror() {
+	if len(p.LeftOut) > 0 && a.files.isFromOCMirror {
 		for n := range p.LeftOut {
 			p.LeftOut[n].Error += "; " + joinOCMirror
 		}
@@ -228,13 +244,18 @@ func (a *Foreign) list(ctx context.Context) error {
 	return nil
 }
 
-func (a *Foreign) isFromOCMirror() bool {
-	for name := range a.files.all {
-		if strings.HasPrefix(name, "working-dir/") {
-			return true
+// plan is NewPlan, and adds the blobs that only their manifests have to the objects.
+func (a *Foreign) plan(ctx context.Context, r Request) (*Plan, error) {
+	p, err := NewPlan(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	for d, body := range p.bodies {
+		if a.objects[d] == nil {
+			a.objects[d] = io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body)))
 		}
 	}
-	return false
+	return p, nil
 }
 
 // Held implements Archive.

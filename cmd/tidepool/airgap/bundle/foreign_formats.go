@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -40,7 +38,11 @@ func (a *Foreign) readLayout(f *files) error {
 			a.name("", a.describe(d))
 		}
 	}
-	parts := a.partsOf(index.Manifests)
+	var listed []content.Digest
+	for _, d := range index.Manifests {
+		listed = append(listed, d.Digest)
+	}
+	parts := a.partsOf(slices.Values(listed)) // oras lists them too
 	for _, d := range index.Manifests {
 		switch {
 		case d.Digest.IsZero():
@@ -73,17 +75,6 @@ func (a *Foreign) onlySaved(f *files, index content.Manifest) (images []dockerIm
 		config := f.read(path.Clean(i.Config))
 		return config == nil || configs[content.Sum(config)]
 	})
-}
-
-// partsOf returns the manifests that others name, as those of an image's platforms. oras lists them too.
-func (a *Foreign) partsOf(manifests []content.Descriptor) map[content.Digest]bool {
-	parts := map[content.Digest]bool{}
-	for _, d := range manifests {
-		for _, part := range a.fields(d.Digest).Manifests {
-			parts[part.Digest] = true
-		}
-	}
-	return parts
 }
 
 // layoutName returns the name of an entry of index.json, as it is written there.
@@ -277,84 +268,4 @@ func (a *Foreign) imgpkgNames(d content.Descriptor, refs []string, tag string) {
 		}
 		a.claim(ref, d)
 	}
-}
-
-// Where registries keep their files, also within the archives of oc-mirror.
-var (
-	registryBlob = regexp.MustCompile(`(?:^|/)docker/registry/v2/blobs/(\w+)/\w+/(\w+)/data$`)
-	registryLink = regexp.MustCompile(`(?:^|/)docker/registry/v2/repositories/(.+)/_manifests/(?:tags/([^/]+)/(current|index/.+)|revisions/.+)/link$`)
-)
-
-// readRegistry reads the storage of the distribution registry, which oc-mirror's archives have too. A takeover keeps whatever the
-// registry still serves by digest, because deployments may have pinned it.
-func (a *Foreign) readRegistry(f *files, n *naming) error {
-	n.used = true // for the registry alone
-	isTakeover := n.isTakeover()
-	n.isExact = isTakeover
-	a.take(f, func(name string) string {
-		if m := registryBlob.FindStringSubmatch(name); m != nil {
-			return m[1] + ":" + m[2]
-		}
-		return ""
-	})
-	tags := map[string]content.Digest{}
-	revisions, covered := map[string]content.Digest{}, map[string]bool{} // by REPOSITORY@DIGEST; covered: it has or had a tag, or is in an index
-	for name := range f.all {
-		m := registryLink.FindStringSubmatch(name)
-		if m == nil {
-			continue
-		}
-		if m[3] != "" && m[3] != "current" && isTakeover { // a tag's history
-			continue
-		}
-		repo, tag := n.storedRepository(m[1]), m[2]
-		d, _ := content.ParseDigest(strings.TrimSpace(string(f.read(name))))
-		if m[3] == "current" {
-			tags[repo+":"+tag] = d
-		}
-		if tag != "" {
-			covered[repo+"@"+d.String()] = true
-			continue
-		}
-		revisions[repo+"@"+d.String()] = d
-		for _, part := range a.fields(d).Manifests {
-			covered[repo+"@"+part.Digest.String()] = true
-		}
-	}
-	for name, d := range tags {
-		_, isRevision := revisions[name[:strings.LastIndexByte(name, ':')]+"@"+d.String()]
-		if isRevision || a.objects[d] != nil { // otherwise it was deleted
-			a.claim(name, a.describe(d))
-		}
-	}
-	var orphans map[content.Digest]bool
-	if !isTakeover {
-		orphans = a.partsOfDeleted(revisions)
-	}
-	for name, d := range revisions {
-		repo, _, _ := strings.Cut(name, "@")
-		subject := a.fields(d).Subject
-		_, hasSubject := revisions[repo+"@"+subject.Digest.String()]
-		switch {
-		case !subject.IsZero() && (hasSubject || !isTakeover): // it is imported with its subject
-			a.name("", a.describe(d))
-		case !covered[name] && !orphans[d] && a.objects[d] != nil: // it was pushed by its digest, or its tag was deleted
-			a.claim(name, a.describe(d))
-		}
-	}
-	return nil
-}
-
-// partsOfDeleted returns the platforms of indexes that are in no repository any more. Deleting an index leaves them behind.
-func (a *Foreign) partsOfDeleted(revisions map[string]content.Digest) map[content.Digest]bool {
-	deleted, parts := maps.Clone(a.found), map[content.Digest]bool{}
-	for _, d := range revisions {
-		delete(deleted, d)
-	}
-	for d := range deleted {
-		for _, part := range a.fields(d).Manifests {
-			parts[part.Digest] = true
-		}
-	}
-	return parts
 }

@@ -76,6 +76,9 @@ func storageOf(images []archived) tree {
 		for _, m := range i.Manifests {
 			f[links+"revisions/sha256/"+m.Digest.Hex()+"/link"] = []byte(m.Digest.String())
 		}
+		for _, b := range i.Blobs {
+			f[root+"repositories/"+archivedRepo+"/_layers/sha256/"+b.Digest.Hex()+"/link"] = []byte(b.Digest.String())
+		}
 		if i.tag != "" {
 			f[links+"tags/"+i.tag+"/current/link"] = []byte(i.Top.Digest.String())
 		} else if i.role == stray && n%2 == 0 { // deleted through the API, which leaves the platforms of an index
@@ -288,5 +291,37 @@ func TestPartsOfSplitArchivesSayHowToJoinThem(t *testing.T) {
 	}
 	if a := openTree(t, whole, bundle.Names{}); len(a.Held()) != 1 || len(a.LeftOut) > 0 {
 		t.Errorf("joined, they hold %+v and leave out %+v, want the image", a.Held(), a.LeftOut)
+	}
+}
+
+func TestOnlyOneRegistryOfAnArchiveOrDirectoryIsRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		roots []string
+		want  string // the tag, which is the index of its root, or an error
+	}{
+		"the top":             {[]string{".snapshot/daily/", "", "backup/"}, "app:1"},
+		"the only deeper one": {[]string{"var/lib/registry/"}, "app:0"},
+		"several deeper ones": {[]string{".snapshot/daily/", "registry/"}, "it has 2 registries"},
+	} {
+		f, dir := tree{}, t.TempDir()
+		for n, root := range c.roots {
+			for file, body := range storageOf([]archived{{origintest.Build(origintest.Spec{Seed: uint64(n)}), tagged, fmt.Sprint(n)}}) {
+				f[root+file] = body
+				writeFile(t, filepath.Join(dir, root+file), body)
+			}
+		}
+		for _, source := range []string{dir, writeFile(t, filepath.Join(t.TempDir(), "registry.tar"), pack(t, f.items()))} {
+			a, err := bundle.OpenForeign(t.Context(), source, bundle.Names{})
+			if err != nil {
+				if !strings.Contains(err.Error(), c.want) {
+					t.Errorf("%s: got %v, want %s", name, err, c.want)
+				}
+				continue
+			}
+			if held := a.Held(); len(held) != 1 || !strings.HasSuffix(held[0].Name, c.want) || len(a.LeftOut) > 0 {
+				t.Errorf("%s: got %+v without %v, want only %s", name, held, a.LeftOut, c.want)
+			}
+			must(t, a.Close())
+		}
 	}
 }

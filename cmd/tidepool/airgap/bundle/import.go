@@ -87,12 +87,13 @@ func (im *Importer) each(ctx context.Context, do func(Image)) {
 	}
 }
 
-// oldestFirst orders images by repository, and within one by version. Registries that delete old tags keep those that were
-// pushed last.
+// oldestFirst orders images by repository, and within one by their original pushes or else by version. Registries that delete old
+// tags keep those that were pushed last.
 func oldestFirst(a, b Image) int {
 	x, _ := a.Ref() // a wrong name is reported when the image is imported
 	y, _ := b.Ref()
-	return cmp.Or(strings.Compare(x.Registry, y.Registry), strings.Compare(x.Repo, y.Repo), warm.CompareTags(x.Tag, y.Tag))
+	return cmp.Or(strings.Compare(x.Registry, y.Registry), strings.Compare(x.Repo, y.Repo), a.pushed.Compare(b.pushed),
+		warm.CompareTags(x.Tag, y.Tag))
 }
 
 // Need returns the size of the blobs that the registry does not have, as far as the archives have them.

@@ -54,7 +54,8 @@ type Image struct {
 	Blobs     []Object       `json:"blobs"`
 	Tags      []Tag          `json:"tags,omitempty"` // of signatures and the like, whose tags are made from a digest
 
-	foreign bool // another tool wrote its archive
+	foreign bool      // another tool wrote its archive
+	pushed  time.Time // orders the tags of a registry that is taken over; zero: unknown
 }
 
 // Object is a manifest or a blob.

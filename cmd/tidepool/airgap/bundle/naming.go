@@ -26,7 +26,6 @@ type Names struct {
 type naming struct {
 	Names
 	used    bool // an image has its name from Base
-	isExact bool // the names are complete, and docker's rules do not apply to them
 	unnamed []string
 	local   []string // images whose registry is this machine
 }
@@ -47,9 +46,6 @@ func (n *naming) err() error {
 
 // complete returns the complete name for what an archive says: a name as docker writes it, only a tag, or nothing.
 func (n *naming) complete(text string) string {
-	if n.isExact {
-		return text
-	}
 	if strings.ContainsAny(text, "/:@") {
 		return n.place(dockerName(text))
 	}

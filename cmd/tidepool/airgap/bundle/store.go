@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -82,6 +83,17 @@ func (s *store) fields(d content.Digest) content.Manifest {
 	body, _ := s.manifest(d)
 	m, _ := content.ReadManifest(body)
 	return m
+}
+
+// partsOf returns the manifests that others list, such as those of an image's platforms.
+func (s *store) partsOf(manifests iter.Seq[content.Digest]) map[content.Digest]bool {
+	parts := map[content.Digest]bool{}
+	for d := range manifests {
+		for _, part := range s.fields(d).Manifests {
+			parts[part.Digest] = true
+		}
+	}
+	return parts
 }
 
 // Resolve implements content.Source.

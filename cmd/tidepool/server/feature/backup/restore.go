@@ -126,7 +126,7 @@ func (s *service) pushRecalled(ctx context.Context, l *feature.Live, m RecalledM
 		}
 	}
 	p := cache.Push{Ref: ref, MediaType: m.Type, Data: m.Data, Import: true, Sparse: l.Config.Push.Gaps,
-		Gaps: l.Config.Push.Gaps || !l.Config.Hosted(ref.Registry)}
+		Gaps: l.Config.AllowsImportedGaps(ref.Registry)}
 	_, err := s.Store.PushRecalled(ctx, restoringStore{s.Store, l}.withPushTime(p))
 	if errors.Is(err, content.ErrChanged) {
 		return Restored{Newer: true}, nil
