@@ -32,7 +32,8 @@ func (f *finder) reportsOfOthers() {
 			if x.Kind.rank() < 0 { // only a later version knows it
 				x.Kind, x.Subject = CheckFailed, string(x.Kind)
 			}
-			f.symptoms = append(f.symptoms, symptom{kind: x.Kind, subject: x.Subject, detail: x.Detail, since: x.Since, remedy: x.Remedy, seenBy: member})
+			f.symptoms = append(f.symptoms,
+				symptom{kind: x.Kind, subject: x.Subject, detail: x.Detail, since: x.Since, remedy: x.Remedy, seenBy: member})
 		}
 	}
 }
