@@ -135,7 +135,7 @@ func newManualShell(t *testing.T, files fileTexts) *manualShell {
 	o.PutImage("library/nginx", "1-alpine", origintest.Spec{})
 	o.PutImage("org/app", "1.4.2", origintest.Spec{})
 	registry := origintest.Serve(t, o).URL
-	conf := fmt.Sprintf("well_known: false\n"+
+	conf := fmt.Sprintf("well_known: false\naccess: {pull_private: anyone}\n"+
 		"upstreams: {docker.io: {endpoints: [%q], push: true}, ghcr.io: {endpoints: [%[1]q], push: true}, apps.corp: {type: hosted}}\n"+
 		"admit: {rules: [{on: docker.io/org/**}, {on: docker.io/library/nginx, age: 1h}]}\n", registry)
 	s := running(t, registry, conf)

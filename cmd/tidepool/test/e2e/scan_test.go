@@ -198,7 +198,7 @@ func TestScanBeforeUse(t *testing.T) {
 		return out
 	}
 	const verdict = "is rejected but still served: Trivy found CVE-2026-1"
-	if out := mentionsRecall("python3 ../../../../../deploy/scan/scan.py " + name + " || :"); !strings.Contains(out, verdict) {
+	if out := mentionsRecall("python3 ../../../../deploy/scan/scan.py " + name + " || :"); !strings.Contains(out, verdict) {
 		t.Errorf("want the script to say %q, got:\n%s", verdict, out)
 	}
 	for _, command := range []string{"status", "ls", "why app:1", "history app:1", "admit app:1 --dry-run"} {
