@@ -27,6 +27,7 @@ func (c client) unread() string {
 		return err.Error()
 	}
 	config, _ := c.locate(containerdConfig)
+	source, _ := c.locate(c.sourceOfConfigPath(r))
 	dir, registry, local := deploy.CertsDir(c.name), at(images, []string{"registry"}), pullsLocally(images, r)
 	said, _ := registry["config_path"].(string)
 	dirs := filepath.SplitList(said)
@@ -42,18 +43,18 @@ func (c client) unread() string {
 		return "" // by default it reads this directory and docker's
 	case len(dirs) == 0:
 		return fmt.Sprintf("containerd does not read this: set config_path = %q in %s under %s, and restart containerd",
-			dir, config, c.placeOfPath(main))
+			dir, source, c.placeOfPath(main))
 	case len(dirs) > 1 && !local:
 		return fmt.Sprintf("containerd 2.1 and later do not read this, because config_path has several directories: set it to %q in %s, and restart "+
 			"containerd",
-			dir, config)
+			dir, source)
 	}
 	for _, other := range dirs {
 		if c.same(other, dir) {
 			return ""
 		}
 	}
-	return fmt.Sprintf("containerd does not read this, but %s: set config_path to %q in %s, and restart containerd", said, dir, config)
+	return fmt.Sprintf("containerd does not read this, but %s: set config_path to %q in %s, and restart containerd", said, dir, source)
 }
 
 // sociConfig is the file of the snapshotter SOCI. It is not among those that a pod of the chart sees.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -101,6 +102,40 @@ func (c client) readContainerdFile(name string) (f containerdFile, err error) {
 
 // imageSettings are what a release of containerd takes from the file of that name, and from those that it imports, for pulls.
 func (c client) imageSettings(main string, r release) (map[string]any, error) {
+	return c.mergedImageSettings(c.withImports(main, r), r)
+}
+
+// withImports returns a file and those that it imports, in the order in which a release reads them.
+func (c client) withImports(main string, r release) []string {
+	names := []string{main}
+	for i := 0; i < len(names); i++ {
+		f, _ := c.readContainerdFile(names[i]) // mergedImageSettings reports the error
+		for _, name := range c.imported(names[i], f.Imports, r) {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+// sourceOfConfigPath returns the last imported file that changes config_path, or else the main one. Before containerd 2, a file resets
+// it just by setting any other key of the same plugin.
+func (c client) sourceOfConfigPath(r release) string {
+	names := c.withImports(containerdConfig, r)
+	configPath := func(files int) string {
+		images, _ := c.mergedImageSettings(names[:files], r) // the caller has read them all
+		dirs, _ := at(images, []string{"registry"})["config_path"].(string)
+		return dirs
+	}
+	last := len(names) - 1
+	for last > 0 && configPath(last) == configPath(last+1) {
+		last--
+	}
+	return names[last]
+}
+
+func (c client) mergedImageSettings(names []string, r release) (map[string]any, error) {
 	all := containerdFile{Version: 1, Plugins: map[string]any{}}
 	switch {
 	case r >= containerd23:
@@ -109,19 +144,11 @@ func (c client) imageSettings(main string, r release) (map[string]any, error) {
 		all.Version = 3
 	}
 	newest := all.Version
-	seen := map[string]bool{}
-	for pending := []string{main}; len(pending) > 0; {
-		name := pending[0]
-		pending = pending[1:]
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
+	for _, name := range names {
 		f, err := c.readContainerdFile(name)
 		if err != nil {
 			return nil, err
 		}
-		pending = append(pending, c.imported(name, f.Imports, r)...)
 		all.add(f, r)
 	}
 	if r < containerd20 {

@@ -110,6 +110,30 @@ func TestHintForContainerd(t *testing.T) {
 	}
 }
 
+// The advice names the file in which the setting takes effect.
+func TestAdviceNamesTheDropIn(t *testing.T) {
+	const sandbox = "version = 2\nOLD[]{sandbox_image = 'a.corp/pause:1'}"
+	for _, c := range []struct {
+		release              release
+		main, imported, want string
+	}{
+		{106, "version = 2\nIMPORT\nOLD{config_path = ONE}", sandbox, "conf.d/a.toml"},
+		{containerd24, "version = 3\nIMPORT\nNEW{config_path = ONE}", "version = 3\nNEW{config_path = '/opt/certs.d'}", "conf.d/a.toml"},
+		{containerd24, "version = 3\nIMPORT\nNEW{config_path = ONE}", "version = 3\nNEW{config_path = TWO}", "conf.d/a.toml"},
+		{containerd24, "version = 2\nIMPORT\nOLD{config_path = '/opt/certs.d'}", sandbox, "config.toml"},
+		{106, "version = 2\nIMPORT", "version = 2", "config.toml"},
+	} {
+		root := t.TempDir()
+		put(t, root, "etc/containerd/config.toml", containerdText(c.main))
+		put(t, root, "etc/containerd/conf.d/a.toml", containerdText(c.imported))
+		put(t, root, "etc/containerd/conf.d/b.toml", "version = 2\n")
+		why := client{name: "containerd", root: root, containerd: c.release}.unread()
+		if !strings.Contains(why, filepath.Join(root, "etc/containerd", c.want)) {
+			t.Errorf("containerd %d, %q importing %q: got %q, want it to name %s", c.release, c.main, c.imported, why, c.want)
+		}
+	}
+}
+
 // With fallback, referrers are asked for at tidepool too if containerd surely knows the word: others would pass over the file.
 func TestReferrers(t *testing.T) {
 	open := deploy.Server{Address: address, Fallback: true}
