@@ -20,6 +20,9 @@ func TestLocalAddress(t *testing.T) {
 		{[]string{"*.corp"}, ":5000", "127.0.0.1:5000"},
 		{[]string{"cache.corp", "127.0.0.1"}, ":5000", "127.0.0.1:5000"},
 		{[]string{"cache.corp"}, "127.0.0.1:5000", "127.0.0.1:5000"},
+		{[]string{"localhost", "cache.corp", "10.0.0.7"}, "10.1.0.1:5000", "cache.corp:5000"},
+		{[]string{"cache.corp", "10.1.0.1"}, "10.1.0.1:5000", "10.1.0.1:5000"},
+		{nil, "10.1.0.1:5000", "10.1.0.1:5000"},
 	} {
 		var cfg config.Config
 		if c.certificate != nil {

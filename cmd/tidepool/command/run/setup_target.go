@@ -52,6 +52,7 @@ func (t setupTarget) server(ctx context.Context) (to deploy.Server, warnings []s
 	if !complete {
 		scheme, address = "", scheme
 	}
+	address = withDefaultPort(scheme, address)
 	if !complete && t.ca != "" {
 		scheme, complete = "https", address != ""
 	}
@@ -93,6 +94,9 @@ func (t setupTarget) otherAddress(to deploy.Server) (string, error) {
 	said, address, ok := strings.Cut(t.second, "://")
 	if !ok {
 		said, address = scheme, t.second
+	}
+	if ok {
+		address = withDefaultPort(said, address)
 	}
 	second, err := clientAddress(said, address)
 	if err != nil || said != scheme {
