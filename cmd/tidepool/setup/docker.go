@@ -76,7 +76,7 @@ func withDaemonSettings(hosts, daemon string) string {
 	return hosts
 }
 
-// removeInstallersHosts removes Docker Hub's hosts.toml if it is exactly what the installer writes. That has no record, and would outlive
+// removeInstallersHosts removes Docker Hub's hosts.toml if it has no record and is exactly what the installer writes. It would outlive
 // its CA certificate, without which Docker fails every pull from Docker Hub.
 func (c client) removeInstallersHosts() ([]Done, error) {
 	f, err := c.open(dockerHubHosts)

@@ -48,7 +48,7 @@ func Check(root, name string) (problems []string, err error) {
 		}
 	}
 	if to.Address == "" && len(problems) == 0 {
-		if why := c.whyUnread(); why != "" { // the server's script leaves no record
+		if why := c.whyUnread(); why != "" { // a file that was pasted has no record
 			return []string{why}, nil
 		}
 		return nil, fmt.Errorf("%w for %s", ErrNotInstalled, name)

@@ -22,9 +22,9 @@ var scriptParts embed.FS
 // scriptStart begins each script. All is in a function, so that nothing runs if only a part of the script arrives.
 const scriptStart = `#!/bin/sh
 # Makes %[1]s on this machine pull through %[3]s.
-# It writes files of its own, and changes none that is there. To undo it, put "-s -- --undo" behind "sh".
+# It changes only files that tidepool has written. To undo it, put "-s -- --undo" behind "sh".
 main() {
-client=%[1]s registries='%[2]s' host='%[4]s' port=%[5]s
+client=%[1]s registries='%[2]s' address='%[7]s' host='%[4]s' port=%[5]s
 next='%[6]s'
 `
 
@@ -59,7 +59,7 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 	}
 	host, port, _ := net.SplitHostPort(strings.ToLower(to.HostPort()))
 	var s strings.Builder
-	fmt.Fprintf(&s, scriptStart, name, strings.Join(to.Names(), " "), to.URL(), host, port, next[name])
+	fmt.Fprintf(&s, scriptStart, name, strings.Join(to.Names(), " "), to.URL(), host, port, next[name], to.Address)
 	for _, part := range []string{"head", strings.Replace(name, "crio", "podman", 1)} {
 		text, _ := scriptParts.ReadFile("script/" + part + ".sh") // not each client has one
 		s.Write(text)
@@ -79,6 +79,7 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 	for _, f := range deploy.Files(name, to) {
 		s.WriteString(putFile(put, f.Path, f.Text))
 	}
+	fmt.Fprintf(&s, "\nremove_outdated '%s'", deploy.CertsDir(name))
 	return s.String() + scriptEnd, nil
 }
 

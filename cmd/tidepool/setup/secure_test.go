@@ -54,3 +54,19 @@ func TestSecureServer(t *testing.T) {
 		}
 	}
 }
+
+// Podman takes the first of two tables with one prefix, so those for an earlier address must go even if they have no record.
+func TestNewAddressReplacesPastedTables(t *testing.T) {
+	const theirs = "[[registry]]\nprefix = \"old.corp\"\nlocation = \"mirror.corp/old.corp\"\n\n"
+	for _, earlier := range []deploy.Server{{Address: "https://old.corp:5000"}, {Address: "old.corp:5000", Fallback: true}} {
+		root := t.TempDir()
+		file := put(t, root, fileOf("podman"), theirs+deploy.Files("podman", earlier)[0].Text)
+		to := deploy.Server{Address: "https://new.corp:5000", Registries: []string{"docker.io"}}
+		for _, change := range []Change{Added, Unchanged} {
+			does(t, change)(Write(root, "podman", to))
+		}
+		if got, err := os.ReadFile(file); err != nil || string(got) != theirs+mark+deploy.Files("podman", to)[0].Text {
+			t.Errorf("after %s: %v\n%s", earlier.URL(), err, got)
+		}
+	}
+}

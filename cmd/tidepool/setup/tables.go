@@ -5,6 +5,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/tidepool-oci/tidepool/deploy"
 )
 
 // tables is a TOML file in which tidepool's tables stand behind those of others. A table is taken out as a whole, with
@@ -19,6 +23,11 @@ type tables struct {
 const mark = "# Written by `tidepool setup --write`; `--undo` takes it out again.\n"
 
 func (t tables) merge(text string) (string, error) {
+	for _, earlier := range serversIn(text) {
+		if earlier != strings.TrimPrefix(t.address, "https://") {
+			text, _ = t.remove(text, earlier) // it cannot fail
+		}
+	}
 	if rest := strings.Replace(text, t.text, "", 1); rest != text && !leadsTo(rest, t.address) {
 		return text, nil
 	}
@@ -31,6 +40,22 @@ func (t tables) merge(text string) (string, error) {
 			"output of `tidepool setup buildkit --address %s`", t.address)
 	}
 	return ended(text) + mark + t.text, nil
+}
+
+// serversIn returns the servers for which a registries.conf has tables of the form that setup prints, whoever has put them there. Of two
+// tables with one prefix, Podman takes the first.
+func serversIn(text string) (addresses []string) {
+	var conf struct{ Registry []registryTable }
+	_, _ = toml.Decode(text, &conf) // a file of another kind has none
+	for _, t := range conf.Registry {
+		for _, location := range append(t.locations(), t.Location) {
+			address, ok := strings.CutSuffix(location, "/"+deploy.PathName(t.Prefix))
+			if ok && slices.ContainsFunc(conf.Registry, func(o registryTable) bool { return o.Prefix == "" && o.Location == address }) {
+				addresses = append(addresses, address)
+			}
+		}
+	}
+	return slices.Compact(addresses)
 }
 
 // clash reports whether text has one of our tables, in whatever form.

@@ -43,6 +43,9 @@ can_create() {
   fi
 }
 
+# Docker Hub's hosts.toml repeats the mirrors of daemon.json, so it stays if that does.
+can_replace() { [ "$left" = 0 ]; }
+
 # number prints an IPv4 address as a number; nothing for another text.
 number() { echo "$1" | awk -F. '/^[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+$/ { printf "%.0f", (($1 * 256 + $2) * 256 + $3) * 256 + $4 }'; }
 

@@ -69,7 +69,7 @@ func TestLinesOnOtherMachines(t *testing.T) {
 		"each client, in a shell with a proxy": func(m *clientMachine) {
 			for _, client := range []string{"containerd", "docker", "podman", "crio", "k3s", "buildkit"} {
 				m.sh("export https_proxy=http://127.0.0.1:1; "+line(client), true, " read")
-				m.sh(check(client), true, "points to tidepool at https://"+at)
+				m.sh(check(client), true, client+" uses the installed configuration")
 			}
 		},
 		"containerd does not read the files": func(m *clientMachine) {
@@ -128,7 +128,7 @@ func TestLinesOnOtherMachines(t *testing.T) {
 			m.write("home/.config/containers/registries.conf", overrides)
 			m.write("home/.config/containers/registries.conf.d/a.conf", overrides)
 			m.sh(line("podman"), true, "")
-			m.sh(check("podman"), true, "points to tidepool")
+			m.sh(check("podman"), true, "podman uses the installed configuration")
 			m.sh("CONTAINERS_REGISTRIES_CONF=/dev/null "+check("podman"), false, "CONTAINERS_REGISTRIES_CONF is set")
 			for _, name := range []string{"z.conf", "tidepool.conf"} {
 				file := "etc/containers/registries.rootful.conf.d/" + name
