@@ -144,6 +144,8 @@ func TestConvert(t *testing.T) {
 		}, nil},
 		{"open.yml", "storage: {s3: {bucket: images, region: us-east-1}, delete: {enabled: true}}",
 			map[string]string{"default_upstream": "both.registry.local", "access.open": "true"}, []string{"add hosts:"}},
+		{"users.yml", "storage: {s3: {bucket: images, region: us-east-1}}\nauth: {htpasswd: {path: /etc/registry/users}}",
+			map[string]string{"access.url": ""}, []string{"set access.url to the address that clients use"}},
 		{"debug.yml", "proxy: {remoteurl: https://r.corp}\nhttp: {debug: {addr: ':5001'}}",
 			map[string]string{"metrics": ":5001", "admin": "127.0.0.1:5003"}, []string{"the web UI are at 127.0.0.1:5003"}},
 		{"a directory", stock, map[string]string{

@@ -68,6 +68,9 @@ func (d *document) distribution(text []byte, env environment) error {
 		d.acceptGaps(s)
 	}
 	d.restrict(d.distributionRestrictions(s), actions...)
+	if u := d.Upstreams[d.DefaultUpstream]; u != nil && u.Type == "virtual" && d.Access.Htpasswd != "" && d.Access.URL == "" {
+		d.note("behind a reverse proxy, set access.url to the address that clients use, or their logins may fail")
+	}
 	if inDirectory {
 		d.noteImportRule()
 	}

@@ -51,6 +51,31 @@ func TestLoginBehindProxy(t *testing.T) {
 	}
 }
 
+// TestLoginBehindUnchangedProxy keeps a proxy that was set up for distribution with htpasswd, and so says nothing about the public address.
+func TestLoginBehindUnchangedProxy(t *testing.T) {
+	testenv.NeedsLong(t)
+	if !inLoginNetwork(t, "dockerd", "docker", "containerd", "ctr", "podman", "skopeo", "nginx") {
+		return
+	}
+	s := newLoginServer(t)
+	s.proxied, s.closed = true, true
+	s.start("", "")
+	for name, start := range s.loginClients() {
+		t.Run(name, func(t *testing.T) {
+			v := loginSession{t, s, start(t)}
+			v.refused("a pull without a login", v.pull("team/app"), "log in to", "no basic auth credentials")
+			v.allowed("a login", v.c.login(s.at, ann, annPassword))
+			v.allowed("what the user may pull", v.pull("team/app"))
+			v.refused("what the user may not pull", v.pull("secret/app"), "may not pull docker.io/secret/app")
+			v.allowed("a login with a token", v.c.login(s.at, "anything", s.createToken("ci-"+name)))
+			v.allowed("what the token may pull", v.pull("ci/app"))
+		})
+	}
+	d := startContainerd(t, "127.0.0.1:1").(containerd)
+	run(t, nil, "ctr", "-a", d.socket, "content", "fetch", "--hosts-dir", filepath.Join(s.root, certsDir), "--user", ann+":"+annPassword,
+		"docker.io/team/app:1")
+}
+
 // TestLoginOfJobs has clients log in with the token that an issuer gives to each job, as their password.
 func TestLoginOfJobs(t *testing.T) {
 	testenv.NeedsLong(t)

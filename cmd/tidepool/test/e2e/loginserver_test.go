@@ -34,6 +34,7 @@ type loginServer struct {
 
 	plain   bool // without TLS
 	proxied bool // behind a proxy that has the certificate
+	closed  bool // docker.io/library is for users too
 }
 
 // inLoginNetwork reports whether t runs in a network of its own, as testenv.InNetwork does, where tidepool can have the
@@ -79,6 +80,9 @@ func (s *loginServer) start(access, besides string) {
 		"    - {who: 'user:%s', may: [pull], on: \"docker.io/team/*\"}\n"+
 		"    - {who: \"token:ci-*\", may: [pull], on: \"docker.io/ci/*\"}\n%s",
 		origintest.Serve(s.t, s.registry).URL, besides, s.users(), s.tokens(), ann, access)
+	if s.closed {
+		conf = strings.Replace(conf, "who: anyone", "who: 'user:*'", 1)
+	}
 	args := []string{"--listen", strings.Replace(s.at, elsewhere, "0.0.0.0", 1), "--config", mustWrite(s.t, filepath.Join(s.dir, "config.yaml"), conf)}
 	switch {
 	case s.proxied:
