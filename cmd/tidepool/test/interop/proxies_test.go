@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -84,6 +85,37 @@ func TestBehindHAProxy(t *testing.T) {
 		return
 	}
 	c := newCertificate(t)
+	checkProxy(t, c, haproxy(t, c, ""), "")
+}
+
+// A member that has begun to stop gets no more requests, although it still answers them.
+func TestHAProxyDrainsAMember(t *testing.T) {
+	if !inNetwork(t, "haproxy") {
+		return
+	}
+	c := newCertificate(t)
+	stopping := startTidepool(t, strings.Replace(recipe(t, "tls.md", "shutdown_delay"), "5s", "10m", 1))
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Server", "other") }))
+	t.Cleanup(other.Close)
+	p := start(t, haproxy(t, c, "    server other "+other.Listener.Addr().String()+" backup\n"), "tcp", "127.0.0.1:443")
+	isDrained := func() bool {
+		res, _ := request(t, c.transport, http.MethodGet, "https://registry.corp/v2/", "", "")
+		if res.StatusCode != http.StatusOK {
+			t.Fatalf("got %s, want 200", res.Status)
+		}
+		return res.Header.Get("Server") == "other"
+	}
+	if isDrained() {
+		t.Fatal("HAProxy avoids a member that is ready")
+	}
+	must(t, stopping.Process.Process.Signal(syscall.SIGTERM))
+	must(t, p.Await(t.Context(), "HAProxy avoids the stopping member", isDrained))
+	if !stopping.Running() {
+		t.Error("HAProxy noticed only after the member had stopped")
+	}
+}
+
+func haproxy(t *testing.T, c certificate, moreServers string) *exec.Cmd {
 	conf := fmt.Sprintf(`global
     maxconn 2000
 defaults
@@ -94,7 +126,7 @@ frontend registry
     bind :443 ssl crt %s
     default_backend tidepool
 %s`, write(t, "both.pem", read(t, c.cert)+read(t, c.key)), recipe(t, "tls.md", "backend tidepool"))
-	checkProxy(t, c, command(t, "haproxy", "-db", "-f", write(t, "haproxy.cfg", conf)), "")
+	return command(t, "haproxy", "-db", "-f", write(t, "haproxy.cfg", conf+moreServers))
 }
 
 // checkProxy logs in, pushes, pulls, and downloads at the scale of a cluster through a proxy at https://registry.corp.
@@ -104,9 +136,10 @@ func checkProxy(t *testing.T, c certificate, proxy *exec.Cmd, moreAccess string)
 	t.Cleanup(upstream.Close)
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	must(t, err)
-	moreAccess += "htpasswd: " + write(t, "users", "ann:"+string(hash)+"\n") + ", rules: [{who: 'user:ann', may: [pull, push]}], "
+	moreAccess += "htpasswd: " + write(t, "users", "ann:"+string(hash)+"\n") + ", rules: [{who: 'user:ann', may: [pull, push]}, " +
+		"{who: anyone, may: pull, on: 'docker.io/public/**'}], " // anonymous clients need the token endpoint
 	startTidepool(t, strings.Replace(recipe(t, "tls.md", "trusted_proxies: 127"), "{", "{"+moreAccess, 1)+
-		"\nupstreams: {apps.corp: {type: hosted}, docker.io: {endpoints: '"+upstream.URL+"'}}\n")
+		"\nupstreams: {apps.corp: {type: hosted}, docker.io: {endpoints: '"+upstream.URL+"'}}\n"+recipe(t, "tls.md", "shutdown_delay"))
 	p := start(t, proxy, "tcp", "127.0.0.1:443")
 	client := &http.Client{Transport: c.transport, Timeout: programtest.Patience}
 	var challenge string
