@@ -169,8 +169,14 @@ func TestVirtualUpstream(t *testing.T) {
 				c.get("/v2/org/app/tags/list").is(t, http.StatusOK)
 				c.get("/v2/org/none/manifests/1").refuses(t, http.StatusNotFound, "MANIFEST_UNKNOWN")
 			} else {
-				c.get("/v2/org/app/manifests/1").refuses(t, http.StatusForbidden, "DENIED")
-				c.get("/v2/org/app/tags/list").refuses(t, http.StatusForbidden, "DENIED")
+				for _, path := range []string{"/v2/org/app/manifests/1", "/v2/org/app/tags/list"} {
+					a := c.get(path)
+					a.refuses(t, http.StatusForbidden, "DENIED")
+					wantTexts(t, string(a.body), "docker.io/org/app was not tried", "if quay.io denies", "denied_is_missing")
+				}
+				if a := c.get("/v2/quay.io/org/app/manifests/1"); strings.Contains(string(a.body), "denied_is_missing") {
+					t.Errorf("want no hint without a later member, got %s", a.body)
+				}
 			}
 			c.close()
 		}
