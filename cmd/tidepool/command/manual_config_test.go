@@ -143,7 +143,8 @@ func exampleFiles(t *testing.T) fileTexts {
 		"release.pub": key, "distroless.pub": key, "list-token": "0123456789abcdef",
 		".crt": certificate, ".pem": certificate, "sa.pub": certificate, "tls.key": read(t, tls.Server.Key), "config.json": login, "pull-secret": login,
 		"trusted_root.json": trustedRoot(certificate), "registry/config.yml": "proxy: {remoteurl: 'https://registry-1.docker.io'}\n",
-		"users": fmt.Sprintf("ann:%s\neve:%[1]s\n", hash), "groups": "ops: ann\ndev: ann\n", "tokens": read(t, tokens),
+		"users":  fmt.Sprintf("ann:%s\neve:%[1]s\nadmin:%[1]s\nci:%[1]s\nrobot$nodes:%[1]s\nrobot$platform+ci:%[1]s\n", hash),
+		"groups": "ops: ann\ndev: ann\n", "tokens": read(t, tokens),
 	}
 }
 

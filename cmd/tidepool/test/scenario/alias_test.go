@@ -2,8 +2,6 @@ package scenario
 
 import (
 	"net/http"
-	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -173,13 +171,16 @@ func TestAliasOfARegistry(t *testing.T) {
 	})
 }
 
-// TestNameOfAProxyProject checks that clients can keep the names that they had at a proxy project of Harbor, as docs/moving.md says.
+// TestNameOfAProxyProject checks that virtual upstreams can stand for Harbor's proxy projects beside the registries' own names, as the manual
+// of 1.6.0 recommended.
 func TestNameOfAProxyProject(t *testing.T) {
-	manual, err := os.ReadFile("../../../../docs/moving.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	recipe := regexp.MustCompile("upstreams:\n  hub:[^`]*").FindString(string(manual))
+	const recipe = `upstreams:
+  hub: {type: virtual, of: [docker.io]}
+  quay: {type: virtual, of: [quay.io]}
+aliases:
+  - {from: "docker.io/hub/*/*", to: "docker.io/*/*"}
+  - {from: "quay.io/quay/*/*", to: "quay.io/*/*"}
+`
 	bubble(t, "hub", func(t *testing.T) {
 		registry := origintest.New()
 		img := registry.PutImage("library/nginx", "1", origintest.Spec{})
