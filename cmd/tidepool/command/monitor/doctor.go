@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -160,26 +159,11 @@ func examine(cfg config.Loaded, find cli.AdminFinder, args []string) doctor.Exam
 			return cfg.Origin("upstreams."+upstream) != config.Origin{} || upstream == cfg.DefaultUpstream
 		},
 	}
-	e.Config.Data = dataDirectory(cfg, serviceData)
+	e.Config.Data, _ = cli.DataDirectory(cfg)
 	if t, err := find(); err == nil { // a token that is needed but missing becomes a finding
 		e.Token = t.Token
 	}
 	return e
-}
-
-// The packaged service reads serviceConfig, but gets serviceData from its unit's environment, which commands do not have.
-const (
-	serviceConfig = "/etc/tidepool/config.yaml"
-	serviceData   = "/var/lib/tidepool"
-)
-
-// dataDirectory returns the data directory of the server that a configuration belongs to.
-func dataDirectory(cfg config.Loaded, ofService string) string {
-	mayBeService := cfg.File == serviceConfig && cfg.Origin("data") == config.Origin{}
-	if _, err := os.Lstat(ofService); err == nil && mayBeService {
-		return ofService
-	}
-	return cfg.Data
 }
 
 // runningServerFound examines the server without an invalid configuration, as one on another host is examined.

@@ -1,4 +1,4 @@
-package monitor
+package cli
 
 import (
 	"path/filepath"
@@ -8,7 +8,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
-func TestDoctorChecksThePackagedServicesDirectory(t *testing.T) {
+func TestCommandsFindThePackagedServicesDirectory(t *testing.T) {
 	const packaged = "listen: 127.0.0.1:5000"
 	service := t.TempDir()
 	own := config.Default().Data
@@ -23,8 +23,8 @@ func TestDoctorChecksThePackagedServicesDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg.File = c.file
-		if got := dataDirectory(cfg, c.service); got != c.want {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		if got, isGuess := dataDirectory(cfg, c.service); got != c.want || isGuess != (c.want == own) {
+			t.Errorf("%s: got %s (a guess: %t), want %s", name, got, isGuess, c.want)
 		}
 	}
 }

@@ -1,0 +1,27 @@
+package cli
+
+import (
+	"os"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+)
+
+// The packaged service reads serviceConfig, but gets serviceData from its unit's environment, which commands do not have.
+const (
+	serviceConfig = "/etc/tidepool/config.yaml"
+	serviceData   = "/var/lib/tidepool"
+)
+
+// DataDirectory returns the data directory of the server that a configuration belongs to. This user's default is only a guess, because
+// the server may have been given another by a flag.
+func DataDirectory(cfg config.Loaded) (dir string, isGuess bool) {
+	return dataDirectory(cfg, serviceData)
+}
+
+func dataDirectory(cfg config.Loaded, ofService string) (dir string, isGuess bool) {
+	isDefault := cfg.Origin("data") == config.Origin{}
+	if _, err := os.Lstat(ofService); err == nil && isDefault && cfg.File == serviceConfig {
+		return ofService, false
+	}
+	return cfg.Data, isDefault
+}
