@@ -27,7 +27,8 @@ type Request struct {
 	// UnpackedDeltas says that the receiver also reads the deltas of zstd and uncompressed layers.
 	UnpackedDeltas bool
 
-	Backup *Backup // nil: the bundle is none
+	Backup *Backup  // nil: the bundle is none
+	Gaps   []string // registries whose indexes may lack platforms, so that a missing one is no damage
 
 	whole map[content.Digest]bool // layers whose deltas could not be read
 }
@@ -172,6 +173,10 @@ func (p *Plan) add(r Request, w Wanted, f *found) {
 		p.Warnings = append(p.Warnings, name.String()+" "+f.unsuited)
 	}
 	i := Image{Name: name.String(), Digest: f.Image.Digest, Missing: f.Missing}
+	if len(i.Missing) > 0 && slices.Contains(r.Gaps, name.Registry) {
+		p.Warnings = append(p.Warnings, i.Name+" is exported as it is stored, without "+strings.Join(i.Missing, ", "))
+		i.Missing = nil
+	}
 	for _, b := range f.Blobs {
 		if f.lacks[b.Digest] && !b.Foreign { // clients download a foreign one elsewhere
 			i.Missing = append(i.Missing, b.Digest.String())

@@ -122,6 +122,7 @@ func requestCatalog(ctx context.Context, t *cli.AdminClient, path string) (r bun
 	for _, m := range doc.Manifests {
 		r.Images = append(r.Images, bundle.Wanted{Name: m.Ref(), Digest: m.Digest})
 	}
+	r.Gaps = doc.Gaps
 	r.Backup = &bundle.Backup{Catalog: body, Complete: doc.Decisions != nil, Pinned: doc.Pinned()}
 	return r, nil
 }

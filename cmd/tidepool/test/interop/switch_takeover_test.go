@@ -2,7 +2,6 @@ package interop
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -40,11 +39,11 @@ func TestTakeoverOfAnUntidyRegistry(t *testing.T) {
 			pool.compare()
 
 			backup := filepath.Join(t.TempDir(), "backup.tar")
-			if out, err := pool.command("export", "--backup", "-o", backup).CombinedOutput(); !isDoneOrPartial(err) {
+			if out, err := pool.command("export", "--backup", "-o", backup).CombinedOutput(); err != nil {
 				t.Fatalf("export: %v\n%s", err, out)
 			}
 			restored := newSuccessor(t, old)
-			if out, err := restored.command("import", backup).CombinedOutput(); !isDoneOrPartial(err) {
+			if out, err := restored.command("import", backup).CombinedOutput(); err != nil {
 				t.Fatalf("restore: %v\n%s", err, out)
 			}
 			restored.compare()
@@ -52,12 +51,6 @@ func TestTakeoverOfAnUntidyRegistry(t *testing.T) {
 			pool.deleteEverything()
 		})
 	}
-}
-
-// isDoneOrPartial accepts the exit code with which a backup reports an index that lacks a platform.
-func isDoneOrPartial(err error) bool {
-	exit, _ := errors.AsType[*exec.ExitError](err)
-	return err == nil || exit != nil && exit.ExitCode() == 3
 }
 
 // successor is a tidepool with the converted configuration of a registry.

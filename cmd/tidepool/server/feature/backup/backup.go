@@ -31,6 +31,7 @@ type Pushed struct {
 	Schema    int        `json:"schema"`
 	Manifests []Manifest `json:"manifests"`
 	Silent    []string   `json:"silent,omitempty"` // members that did not respond
+	Gaps      []string   `json:"gaps,omitempty"`   // hosted registries whose indexes may lack platforms
 }
 
 // Manifest is a pushed tag, or a manifest that is kept under its digest.
@@ -98,7 +99,9 @@ func (s *service) pushed(ctx context.Context, histories Histories) (Pushed, erro
 		return cmp.Or(cmp.Compare(a.Registry, b.Registry), cmp.Compare(a.Repository, b.Repository), cmp.Compare(a.Tag, b.Tag),
 			cmp.Compare(a.Digest.Hex(), b.Digest.Hex()))
 	})
-	return Pushed{Schema: feature.Schema, Manifests: all, Silent: silent}, nil
+	cfg := s.Live().Config
+	gaps := slices.DeleteFunc(cfg.HostedNames(), func(registry string) bool { return !cfg.AllowsImportedGaps(registry) })
+	return Pushed{Schema: feature.Schema, Manifests: all, Silent: silent, Gaps: gaps}, nil
 }
 
 // onDisk includes images whose tags were pushed again, because deployments may still pull them by digest.
