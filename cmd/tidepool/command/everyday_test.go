@@ -35,8 +35,8 @@ func TestEverydayCommandsSayWhatHappened(t *testing.T) {
 		{"ls", `app:1 .*app:2 `},
 		{"ls --sort size", `app:2 .*app:1 `},
 		{"ls --sort size --json", `app:2".*app:1"`},
-		{"help recall", `fall back to the registry`},
-		{"recall app:2 --because test --yes", `fall back to the registry`},
+		{"help recall", `if they fall back to it`},
+		{"recall app:2 --because test --yes", `if they fall back to it`},
 		{"purge app:1 --dry-run", `would remove [\d.]+ \w+; nothing has been removed`},
 		{"purge app:1 --yes", `\nremoved [\d.]+ \w+`},
 	} {

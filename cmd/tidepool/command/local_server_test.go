@@ -133,8 +133,11 @@ func TestCommandsFindTheServerBesideAnotherRegistry(t *testing.T) {
 				}
 			}
 			want := "https://" + server.Reachable(c.server["listen"].(string))
-			if c.file != nil {
+			switch {
+			case c.file != nil:
 				want = "https://" + deployed.Name + ":443" // clients do use access.url
+			case strings.Contains(want, "172.17.0.1"):
+				want = "https://" + deployed.Name + ":5000" // the certificate is not valid for that address
 			}
 			if c.flag == "" {
 				if out := succeeds(t, "setup", "docker"); !strings.Contains(out, want) {
@@ -257,4 +260,7 @@ func TestChangesWithAStoppedServersFileSpareTheRunningOne(t *testing.T) {
 		t.Errorf("the running server was changed: %s", out)
 	}
 	succeeds(t, "offline", "on", "--config", fileWith(t, first))
+	if _, _, errs := says(t.Context(), "reload", "--config", second); strings.Contains(errs, "127.0.0.1:6000") {
+		t.Errorf("a reload after a change of listen was not sent: %s", errs)
+	}
 }

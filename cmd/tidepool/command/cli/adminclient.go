@@ -83,7 +83,8 @@ func ListenerFlagsWith(cmd *cobra.Command, load func() (config.Loaded, error), l
 		}
 		cfg, err := load()
 		t, findErr := ConfiguredAdmin(cmd, cfg.Config, err, listener)
-		if err == nil && findErr == nil && cmd.Flags().Changed("config") {
+		// A reload only has a server read its own file, in which listen may just have been changed.
+		if err == nil && findErr == nil && cmd.Flags().Changed("config") && cmd.Name() != "reload" {
 			t.expectServerOf(cfg)
 		}
 		return t, findErr
