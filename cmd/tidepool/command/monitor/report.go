@@ -55,7 +55,8 @@ did not try again.`,
 				return errors.Join(showMissing(out, doc), cli.ReportSilent(cmd.ErrOrStderr(), doc.Silent))
 			})
 		}
-		return cli.Show(cmd, find, cli.PathFor("/api/v1/report?days="+strconv.Itoa(days), *here), nil, *asJSON, func(out io.Writer, r reports.Report) error {
+		path := cli.PathFor("/api/v1/report?days="+strconv.Itoa(days), *here)
+		return cli.Show(cmd, find, path, nil, *asJSON, func(out io.Writer, r reports.Report) error {
 			if !cmd.Flags().Changed("price") {
 				*price = r.Price
 			}

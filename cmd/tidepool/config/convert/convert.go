@@ -129,7 +129,8 @@ func (d *document) write(file string) ([]byte, error) {
 			cmp.Or(strings.Join(d.Upstreams[name].Endpoints, ", "), "https://"+name))
 	}
 	if !isTakeover {
-		out.WriteString("\n# Tags of public registries are cached for 5 minutes. To revalidate them on every pull, add: tags: [{match: \"**\", fresh: never}]\n")
+		out.WriteString("\n# Tags of public registries are cached for 5 minutes. To revalidate them on every pull, add: " +
+			"tags: [{match: \"**\", fresh: never}]\n")
 	}
 	if len(d.notes) > 0 {
 		out.WriteString("\n# Manual steps, and settings without an equivalent:\n")
