@@ -20,8 +20,8 @@ has_checksum() { [ "$2" ] && [ "$(checksum "$1")" = "$2" ]; }
 write_record() {
   kept=$(grep -Es '"(backup|before|made)":' "$(record_of "$1")" | sed 's/,*$/,/')
   case $1 in */certs.d/*) kept=${kept:-'  "made": 1,'} ;; esac
-  printf '{\n  "schema": 1,\n  "address": "%s",\n  "wrote": "%s",\n%s\n  "selection": true\n}\n' "$address" "$(checksum "$1")" "$kept" \
-    >"$(record_of "$1")"
+  printf '{\n  "schema": 1,\n  "address": "%s",\n  "wrote": "%s",\n%s\n  "installer": true,\n  "selection": true\n}\n' \
+    "$address" "$(checksum "$1")" "$kept" >"$(record_of "$1")"
 }
 
 # is_untouched FILE succeeds if the file, and the backup of what it replaced, are as tidepool left them.
@@ -35,6 +35,9 @@ is_shared() {
   case $1 in */certs.d/*) return 1 ;; esac
   [ "$(recorded "$1" backup)" ]
 }
+
+# may_cover_more FILE succeeds if `tidepool setup --write` may have put a registry there that this script omits, such as a private one.
+may_cover_more() { [ "${omits_registries:-}" ] && [ -z "$undo" ] && ! grep -qs '"installer"' "$(record_of "$1")"; }
 
 write_text() {
   mkdir -p "${1%/*}"
@@ -81,7 +84,7 @@ put() {
     printf %s "${text%.}" | sed 's/^/    /'
   elif [ "$undo" ]; then
     take_out "$file"
-  elif is_shared "$file" || ! can_replace; then
+  elif is_shared "$file" || may_cover_more "$file" || ! can_replace; then
     left=1
     echo "$file may have other settings too, and stays as it is: update it with tidepool setup $client --write --address $address"
   else
@@ -91,12 +94,15 @@ put() {
 
 # remove_outdated DIR removes the files for earlier addresses and registries from a client's certs.d.
 remove_outdated() {
+  spared=
   for name in hosts.toml ca.crt; do
     for record in "${home:-$etc}${1#"$etc"}"/*/".$name.tidepool-setup"; do
       file=${record%/*}/$name
       case $needed in *"|$file|"*) continue ;; esac
       if [ ! -e "$file" ]; then
         continue
+      elif may_cover_more "$file"; then
+        spared=1
       elif ! is_untouched "$file"; then
         left=1
         echo "$file is outdated, but was edited, and stays: remove it"
@@ -104,7 +110,7 @@ remove_outdated() {
         take_out "$file"
       fi
     done
-    [ "$left" = 0 ] || return 0 # a file that stays may still need its CA certificate
+    [ "$left$spared" = 0 ] || return 0 # a file that stays may still need its CA certificate
   done
 }
 

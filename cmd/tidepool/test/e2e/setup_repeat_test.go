@@ -58,7 +58,8 @@ var writtenBy = regexp.MustCompile("# Written by `tidepool setup.*\n")
 // because it hides _default.
 func clientFiles(t *testing.T, root string) map[string]string {
 	files := map[string]string{}
-	for _, dir := range []string{"etc/docker", "etc/containerd/certs.d", "etc/containers/certs.d", "etc/containers/registries.conf.d", "etc/rancher", "etc/buildkit"} {
+	for _, dir := range []string{"etc/docker", "etc/containerd/certs.d", "etc/containers/certs.d",
+		"etc/containers/registries.conf.d", "etc/rancher", "etc/buildkit"} {
 		_ = fs.WalkDir(os.DirFS(root), dir, func(name string, entry fs.DirEntry, err error) error { // most do not exist
 			switch {
 			case err != nil || entry.IsDir() && filepath.Base(filepath.Dir(name)) != "certs.d":
@@ -164,5 +165,31 @@ func TestInstallerKeepsOthersSettings(t *testing.T) {
 			h.sh(h.installer(second)+" --undo", false, "take these lines out")
 			keeps(edited, c.file, deploy.CAFile(client, first)[1:])
 		})
+	}
+}
+
+// TestInstallerKeepsRegistriesThatItOmits runs the installer of a server with a private registry after --write. Without its files,
+// clients would ask whatever host has that registry's name.
+func TestInstallerKeepsRegistriesThatItOmits(t *testing.T) {
+	testenv.Extended(t)
+	needsRoot(t)
+	for client, file := range map[string]string{"containerd": certsDir + "/apps.corp/hosts.toml", "podman": conf} {
+		h := newInstallerHost(t, client)
+		h.env += "export omits_registries=1; "
+		all := deploy.Server{Address: "https://a.corp:5000", Registries: []string{"apps.corp", "docker.io"}, CA: h.caFile}
+		public := deploy.Server{Address: all.Address, Registries: []string{"docker.io"}, CA: h.caFile}
+		h.setupWrite(h.root, all)
+		want := clientFiles(t, h.root)
+		h.sh(h.installer(public), client == "containerd", "")
+		if got := clientFiles(t, h.root); !maps.Equal(got, want) || got[file] == "" {
+			t.Errorf("%s: got %q, want %q", client, got, want)
+		}
+
+		h.sh(h.installer(public)+" --undo", true, file+": removed")
+		h.sh(h.installer(all), true, "")
+		h.sh(h.installer(public), true, "") // its own files still follow the server
+		if got := clientFiles(t, h.root)[file]; got == want[file] {
+			t.Errorf("%s: the installer's own file was not updated: %q", client, got)
+		}
 	}
 }
