@@ -42,7 +42,11 @@ func ContentsOf(ctx context.Context, src content.Source, name content.Ref, platf
 	bodies := map[content.Digest][]byte{}
 	f := finder{name: name, platforms: platforms, most: allReferrers, seen: map[content.Ref]bool{},
 		needsList: func(content.Ref) bool { return true }}
+	var top document
 	f.open = func(ctx context.Context, ref content.Ref) (document, error) {
+		if ref == name.At(top.Digest) && top.body != nil { // its tag has just been read
+			return top, nil
+		}
 		d, err := readDocument(ctx, src, ref)
 		if err == nil && ref.Kind == content.KindManifest {
 			bodies[d.Digest] = d.body

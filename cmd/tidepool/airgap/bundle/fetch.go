@@ -36,7 +36,7 @@ func (d *download) copyTo(ctx context.Context, to io.Writer) error {
 	if d.off == d.size {
 		return nil
 	}
-	b := make([]byte, copyBuffer)
+	b := make([]byte, max(0, min(d.size-d.off, copyBuffer)))
 	return fetching.Do(ctx, func() (int64, error) {
 		before := d.off
 		err := d.try(to, b)

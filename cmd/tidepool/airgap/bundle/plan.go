@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,7 +31,8 @@ type Request struct {
 	Backup *Backup  // nil: the bundle is none
 	Gaps   []string // registries whose indexes may lack platforms, so that a missing one is no damage
 
-	whole map[content.Digest]bool // layers whose deltas could not be read
+	whole      map[content.Digest]bool // layers whose deltas could not be read
+	prefetched *atomic.Int64           // bytes of small blobs
 }
 
 // Wanted is an image to export.
@@ -66,7 +68,7 @@ type Plan struct {
 	absent    []string // names of images that are left out
 	contents  []Object
 	origin    map[content.Digest]content.Ref // where to read a blob
-	bodies    map[content.Digest][]byte      // of manifests, and of the blobs that these embed
+	bodies    map[content.Digest][]byte      // of manifests, and of blobs that are small or embedded in them
 	referrers []Object
 	listed    map[content.Digest]bool // what contents has
 
@@ -88,6 +90,7 @@ func NewPlan(ctx context.Context, r Request) (*Plan, error) {
 }
 
 func newPlan(ctx context.Context, r Request, lost map[content.Digest]error) (*Plan, error) {
+	r.prefetched = new(atomic.Int64)
 	found := make([]*found, len(r.Images))
 	var g errgroup.Group
 	g.SetLimit(planImages)
@@ -124,7 +127,7 @@ type found struct {
 	warm.Contents
 	platforms  []warm.Platform
 	lacks      map[content.Digest]bool   // blobs that the source does not have
-	embedded   map[content.Digest][]byte // blobs that only their manifests have
+	embedded   map[content.Digest][]byte // blobs that have been read, or that only their manifests have
 	unsuited   string                    // a warning if the only platform is not the requested one
 	unattached error                     // why signatures or other attachments may be missing
 	err        error

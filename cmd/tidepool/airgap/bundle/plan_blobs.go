@@ -12,6 +12,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/warm"
 )
 
+// A small blob, such as a config or a signature, is read while planning, which saves a request. A little memory is set aside for that.
+const smallBlob, maxPrefetched = 16 << 10, 4 << 20
+
 // findBlobs asks the source for the blobs of an image that the receiver lacks. A blob's real size counts, not that in its manifest:
 // docker and podman pull an image with a wrong one.
 func (r Request) findBlobs(ctx context.Context, name content.Ref, f *found, lost map[content.Digest]error) error {
@@ -23,7 +26,18 @@ func (r Request) findBlobs(ctx context.Context, name content.Ref, f *found, lost
 			if _, ok := r.has(b.Digest); ok {
 				return nil
 			}
+			keep := func(data []byte) {
+				mu.Lock()
+				defer mu.Unlock()
+				f.embedded[b.Digest], f.Blobs[n].Size = data, int64(len(data))
+			}
 			a, err := content.Answer{}, lost[b.Digest]
+			if err == nil && b.Size > 0 && b.Size <= smallBlob && r.prefetched.Add(b.Size) <= maxPrefetched {
+				if _, data, err := content.ReadAll(ctx, r.Source, name.Blob(b.Digest), b.Size); err == nil {
+					keep(data)
+					return nil
+				}
+			}
 			if err == nil {
 				a, err = r.Source.Resolve(ctx, name.Blob(b.Digest), content.Whole)
 			}
@@ -33,14 +47,13 @@ func (r Request) findBlobs(ctx context.Context, name content.Ref, f *found, lost
 			if !errors.Is(err, content.ErrNotFound) && !(b.Foreign && content.IsAbsent(err)) {
 				return err
 			}
-			data, isEmbedded := embeddedBlob(f.Manifests, b.Digest)
+			if data, isEmbedded := embeddedBlob(f.Manifests, b.Digest); isEmbedded {
+				keep(data)
+				return nil
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			if isEmbedded {
-				f.embedded[b.Digest], f.Blobs[n].Size = data, int64(len(data))
-			} else {
-				f.lacks[b.Digest] = true
-			}
+			f.lacks[b.Digest] = true
 			return nil
 		})
 	}

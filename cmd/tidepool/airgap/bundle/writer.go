@@ -133,7 +133,7 @@ func (w *volumeWriter) advance(b []byte, room int64) error {
 
 // keep takes the next n bytes from what an earlier run left, and copies them to a hash.
 func (w *volumeWriter) keep(n int64, to hash.Hash) error {
-	b := make([]byte, copyBuffer)
+	b := make([]byte, min(n, copyBuffer))
 	for n > 0 {
 		inside, room, err := w.next()
 		if err != nil {
