@@ -36,6 +36,8 @@ const (
 	referenceType, referenceDigest = "vnd.docker.reference.type", "vnd.docker.reference.digest"
 	// What an attestation says, as BuildKit and the versions of cosign write it.
 	predicateBuildKit, predicateCosign, predicateBundle = "in-toto.io/predicate-type", "predicateType", "dev.sigstore.bundle.predicateType"
+	// Part of the media type of a Sigstore bundle, which may be a signature or any attestation.
+	sigstoreBundle = "sigstore.bundle"
 )
 
 // kindOf returns the kind of something by its type.
@@ -49,7 +51,7 @@ func kindOf(text string) string {
 		return SBOM
 	case has("simplesigning", "signature", "/sign/", ".sig."):
 		return Signature
-	case has("in-toto", "slsa", "provenance", "dsse", "sigstore.bundle", "attestation", "vuln", "vex"):
+	case has("in-toto", "slsa", "provenance", "dsse", sigstoreBundle, "attestation", "vuln", "vex"):
 		return Attestation
 	}
 	return Other
@@ -129,12 +131,13 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 		if said := x.Annotations[predicateBundle]; said != "" {
 			what = said
 		}
-		if kindOf(what) == Other { // some clients write the list without the type, or with a wrong one
+		// Some clients write the list without the type, with a wrong one, or without the annotation that says what a bundle is.
+		if kindOf(what) == Other || strings.Contains(what, sigstoreBundle) {
 			m, err := r.manifest(ctx, x.DigestText)
 			if err != nil && !errors.Is(err, content.ErrNotFound) && !errors.Is(err, content.ErrNotHeld) {
 				return nil, err
 			}
-			types := append([]string{m.ArtifactType, m.Config.MediaType}, mediaTypes(m.Layers)...)
+			types := append([]string{m.Annotations[predicateBundle], m.ArtifactType, m.Config.MediaType}, mediaTypes(m.Layers)...)
 			if i := slices.IndexFunc(types, func(text string) bool { return kindOf(text) != Other }); i >= 0 {
 				what = types[i]
 			}
