@@ -74,7 +74,7 @@ type watchedSite struct {
 	bySource  map[string]float64 // from the Cache-Status header
 	bytes     float64
 	downloads map[string]bool // the manifests and blobs that were downloaded
-	repeats   struct{ manifests, bytes float64 }
+	repeats   float64         // of manifests
 }
 
 func (s *watchedSite) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -109,11 +109,8 @@ func (s *watchedSite) count(req *http.Request, res *http.Response, size float64)
 	}
 	_, source, _ := strings.Cut(res.Header.Get("Cache-Status"), "detail=")
 	s.bySource[source]++
-	if s.downloads[digest] {
-		s.repeats.bytes += size
-		if strings.Contains(req.URL.Path, "/manifests/") {
-			s.repeats.manifests++
-		}
+	if s.downloads[digest] && strings.Contains(req.URL.Path, "/manifests/") {
+		s.repeats++
 	}
 	s.downloads[digest] = true
 }
@@ -137,6 +134,11 @@ func (s *watchedSite) pullNewImages(t *testing.T) {
 		for i := range 3 {
 			must(t, pull(s.servers[(s.images+i)%len(s.servers)], repo+":1"))
 		}
+	}
+	prefetched := fmt.Sprint("team/unused", s.images) // it costs what a report counts as background downloads
+	s.hub.PutImage(prefetched, "1", origintest.Spec{Seed: uint64(1000 + s.images), Layers: []origintest.Layer{{Size: 400_000, Form: origintest.Raw}}})
+	if code, out := s.servers[0].tells(t, "warm", prefetched+":1"); code != 0 {
+		t.Fatal(out)
 	}
 	broken := fmt.Sprint("team/broken", s.images)
 	s.hub.When(origintest.Repo(broken)).HTML()
@@ -162,9 +164,10 @@ func (s *watchedSite) counted() map[string]map[string]float64 {
 		responses += n
 	}
 	return map[string]map[string]float64{
+		"Servers that respond":                {"servers": float64(len(s.servers))},
 		"Served without the upstream":         {"": 1 - float64(len(s.downloads))/responses},
-		"Pulls saved":                         {"": s.repeats.manifests},
-		"Bytes saved":                         {"": s.repeats.bytes},
+		"Pulls saved":                         {"": s.repeats},
+		"Bytes saved":                         {"": s.bytes - float64(s.hub.Bytes())},
 		"Failed requests":                     {"": failures / requests},
 		"Responses by source":                 maps.Clone(s.bySource),
 		"Bytes to clients and from upstreams": {"to clients": s.bytes, "from upstreams": float64(s.hub.Bytes())},
