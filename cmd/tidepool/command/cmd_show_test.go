@@ -48,3 +48,27 @@ func TestShowCommand(t *testing.T) {
 		t.Errorf("%d %s", code, errs)
 	}
 }
+
+func TestShowListsWhoPulledEarlierImagesOfATag(t *testing.T) {
+	for name, hasAuditLog := range map[string]bool{"audit log": true, "recent pulls": false} {
+		t.Run(name, func(t *testing.T) {
+			o, file := origintest.New(), ""
+			if hasAuditLog {
+				file = "access: {audit: " + t.TempDir() + "/audit.jsonl}"
+			}
+			earlier := o.PutImage(repo, "1", origintest.Spec{})
+			s := running(t, origintest.Serve(t, o).URL, file)
+			pull(t, s, "1", earlier)
+			o.PutImage(repo, "1", origintest.Spec{Seed: 1})
+			succeeds(t, "refresh", "app:1")
+			var out string
+			if !soon(func() bool {
+				out = succeeds(t, "show", "app:1")
+				_, pulls, _ := strings.Cut(out, "Pulled by")
+				return strings.Contains(pulls, "app@"+earlier.Top.Digest.String())
+			}) {
+				t.Errorf("want the pull of the earlier image, got:\n%s", out)
+			}
+		})
+	}
+}

@@ -6,11 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"runtime"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +15,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
 
@@ -28,8 +23,8 @@ func showCmd() *cobra.Command {
 		Use:     "show IMAGE",
 		Aliases: []string{"inspect"},
 		Short:   "Show an image's platforms, size, signatures and who pulled it",
-		Long: `Show the platforms, sizes and layers of an image, its signatures, SBOMs and attestations, and who has pulled it. Inspecting an image
-is not recorded as a pull.
+		Long: `Show the platforms, sizes and layers of an image, its signatures, SBOMs and attestations, and who has pulled it or an earlier image
+of its tag. Inspecting an image is not recorded as a pull.
 
 tidepool fetches manifests that it has not cached, but no layers. At a registry with a pull rate limit, such as Docker Hub, each manifest would
 cost a pull. For those registries the command shows only the cached manifests, unless you pass --fetch or --sbom. If the image is not cached at
@@ -62,7 +57,6 @@ access to the admin API.`,
 		var unknown error
 		if !*sbom { // before the requests of this command are in the log too
 			pulls, unknown = pullsOf(cmd.Context(), registry.Admin, refs[0])
-			pulls = orRecentPulls(cmd.Context(), registry.Admin, refs[0], pulls)
 		}
 		image, err := readImage(content.WithAsking(cmd.Context()), src, refs[0], *fetch || *sbom)
 		if err != nil {
@@ -120,59 +114,6 @@ type ShownImage struct {
 	inspect.Image
 	Pulls   []recalls.MemberPulls `json:"pulls,omitempty"`
 	Unknown string                `json:"pulls_unknown,omitempty"` // why it is not known who has pulled it
-}
-
-// pullsOf asks the admin listener who has pulled an image.
-func pullsOf(ctx context.Context, find cli.AdminFinder, image content.Ref) (doc recalls.Pulls, err error) {
-	t, err := find()
-	if err != nil {
-		return doc, err
-	}
-	if !image.Digest.IsZero() {
-		return cli.AskPulls(ctx, find, []string{image.Digest.String()})
-	}
-	var past images.History
-	if _, err := t.Call(ctx, http.MethodGet, "/api/v1/history?image="+url.QueryEscape(image.String()), nil, &past); err != nil {
-		return doc, err
-	}
-	var digests []string
-	for _, place := range past.Places {
-		if len(place.Was) > 0 {
-			digests = append(digests, place.Was[0].Digest)
-		}
-	}
-	if len(digests) == 0 {
-		return doc, cmp.Or(cli.UnrecordedHistory(past.Places), errNoHistory)
-	}
-	return cli.AskPulls(ctx, find, digests)
-}
-
-// orRecentPulls returns the clients that the web UI shows, if no member has an audit log to read.
-func orRecentPulls(ctx context.Context, find cli.AdminFinder, image content.Ref, logged recalls.Pulls) recalls.Pulls {
-	hasLog := func(m recalls.MemberPulls) bool { return m.Unknown == "" }
-	t, err := find()
-	if err != nil || len(logged.Members) == 0 || slices.ContainsFunc(logged.Members, hasLog) {
-		return logged
-	}
-	var doc struct {
-		Digest  string
-		Pullers []struct {
-			Client, User string
-			Requests     int
-			Last         time.Time `json:"last_pull"`
-		}
-	}
-	if _, err := t.Call(ctx, http.MethodGet, "/api/v1/image?image="+url.QueryEscape(image.String()), nil, &doc); err != nil || len(doc.Pullers) == 0 {
-		return logged
-	}
-	recent := recalls.MemberPulls{Missing: []string{"earlier pulls, because " + logged.Members[0].Unknown}}
-	for _, p := range doc.Pullers { // the latest first
-		recent.Since = p.Last
-		recent.Pulls = append(recent.Pulls, recalls.Pull{Image: image.Registry + "/" + image.Repo, Digest: doc.Digest, Client: p.Client, User: p.User,
-			Requests: p.Requests, Last: p.Last})
-	}
-	logged.Members = []recalls.MemberPulls{recent}
-	return logged
 }
 
 func showImage(out io.Writer, i inspect.Image) error {
