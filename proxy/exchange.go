@@ -16,6 +16,7 @@ type Exchange struct {
 	Began     time.Time
 	Took      time.Duration
 	First     time.Duration // until the first byte of the response; 0: no response
+	Writing   time.Duration // the part of the rest that waited for the client rather than for a download
 	Method    string
 	Ref       content.Ref // the reference that was served or tried last; zero if the request named none
 	Asked     string      // registry and repository as the client named them; "": as in Ref

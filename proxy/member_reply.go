@@ -48,7 +48,7 @@ func (w *memberReply) WriteHeader(status int) {
 	resp.size, _ = strconv.ParseInt(w.header.Get("Content-Length"), 10, 64)
 	resp.digest = w.header.Get("Docker-Content-Digest")
 	if isRead(resp.r) && w.header.Get("Etag") != "" {
-		resp.tier = cache.FromPeer.String()
+		resp.tier, resp.isStreaming = cache.FromPeer.String(), true
 		resp.mediaType = w.header.Get("Content-Type")
 		resp.describeAlias()
 	}

@@ -82,7 +82,7 @@ func (h *Handler) relayTags(ctx context.Context, a *response, n int) error {
 	case part < len(refs):
 		a.set("Link", a.parsed.next(n, "", "&part="+strconv.Itoa(part)))
 	}
-	return a.sendTags(found, page.Tags)
+	return a.sendTags(found, content.TagList{Tags: page.Tags})
 }
 
 // pageAt returns one candidate's page after a tag.

@@ -4,14 +4,20 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -94,7 +100,7 @@ push: {rules: [{on: apps.test/fixed, immutable: true}]}
 			t.Errorf("%v: %+v", line, doc)
 		}
 	}
-	if _, errs := run(failed, "--yes", "apps.test/fixed:1"); !strings.Contains(errs, "cannot be changed") || !has(t, s, "apps.test/fixed", "1") {
+	if _, errs := run(failed, "--yes", "apps.test/fixed:1"); !strings.Contains(errs, "cannot be deleted") || !has(t, s, "apps.test/fixed", "1") {
 		t.Error(errs)
 	}
 }
@@ -158,5 +164,32 @@ func TestDeleteNeedsAllTags(t *testing.T) {
 	code, out, errs := says(t.Context(), "delete", "--from", origintest.Serve(t, o).URL, "--yes", repo+":1")
 	if n := o.Count(origintest.Method(http.MethodDelete)); code != failed || n > 0 {
 		t.Errorf("%d %s %s, %d requests to delete", code, out, errs, n)
+	}
+}
+
+func TestDeleteOfOneTagTakesFewRequests(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	s := newOperatedSite(t, 3)
+	for n := range 12 {
+		s.push(fmt.Sprint("apps.corp/app:", n), uint64(n/2)) // two tags for each image
+	}
+	for n := range 2 * len(s.Members) {
+		m := s.nextMember()
+		var requests atomic.Int32
+		forward := &httputil.ReverseProxy{Transport: s.Transport("127.0.0.1", m), Rewrite: func(r *httputil.ProxyRequest) {
+			requests.Add(1)
+			r.SetURL(&url.URL{Scheme: "https", Host: deployed.Name})
+			r.Out.SetBasicAuth(deployed.Developer, s.Secrets[deployed.Developer])
+		}}
+		counter := httptest.NewServer(forward)
+		code, out, said := typed(t, "delete", "--from", counter.URL, "--yes", fmt.Sprint("apps.corp/app:", n))
+		counter.Close()
+		if keepsOther := strings.Contains(out, fmt.Sprint("keeps the tags ", n+1)); code != 0 || keepsOther != (n%2 == 0) || requests.Load() > 4 {
+			t.Errorf("tag %d: exit code %d after %d requests:\n%s%s", n, code, requests.Load(), out, said)
+		}
+		if s.pull(m, fmt.Sprint("apps.corp/app:", n)) != "" || s.pull(m, fmt.Sprint("apps.corp/app:", n+1)) == "" {
+			t.Errorf("want tag %d deleted, and the next one kept", n)
+		}
 	}
 }
