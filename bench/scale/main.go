@@ -4,6 +4,7 @@
 //	go run ./bench/scale million       # with a million cached blobs
 //	go run ./bench/scale hosted        # with 100,000 pushed tags
 //	go run ./bench/scale webui         # the web UI's requests with 100,000 tags
+//	go run ./bench/scale rivals        # export, push and delete beside crane, distribution and skopeo
 package main
 
 import (
@@ -11,9 +12,10 @@ import (
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/aged"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/hosted"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/million"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/rivals"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/webui"
 )
 
 func main() {
-	rig.Subcommands{"aged": aged.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main}.Main()
+	rig.Subcommands{"aged": aged.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main, "rivals": rivals.Main}.Main()
 }
