@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/retry"
@@ -153,6 +154,7 @@ func sumOf(requests []activity.TimedRequest) (sum PullTiming) {
 		sum.Requests, sum.Bytes = sum.Requests+1, sum.Bytes+r.Bytes
 		sum.Authentication, sum.Limit, sum.FirstByte = sum.Authentication+r.Authentication, sum.Limit+r.Limit, sum.FirstByte+r.FirstByte
 		sum.Member, sum.Transfer, sum.Local = sum.Member+r.Member, sum.Transfer+r.Transfer, sum.Local+r.Local
+		sum.Client += r.Client
 		if r.Time.After(sum.Last) {
 			sum.Last = r.Time
 		}
@@ -173,8 +175,10 @@ func (p PullTiming) rows() []phaseRow {
 		{"waiting for a limit", p.Limit, "A rate limit (requests) or the limit on concurrent downloads (fetches) delays requests. " +
 			"tidepool status shows the limits."},
 		{"first byte", p.FirstByte, "The upstream is slow to respond, or far away. tidepool warm fetches images before clients need them."},
-		{"transfer", p.Transfer, "Bandwidth is the bottleneck: to the upstream (see uplink in the configuration), or to the client. " +
-			"tidepool warm fetches images before clients need them."},
+		{"transfer from upstream", p.Transfer - p.Client, "The download is the bottleneck: the upstream, or the link to it (see uplink in the " +
+			"configuration). tidepool warm fetches images before clients need them."},
+		{"transfer to client", p.Client, "The client's side is the bottleneck: its network, or the speed at which it stores layers. The server " +
+			"had the data ready."},
 		{"another member", p.Member, "The member that owns this content is slow, or was waiting for the upstream. tidepool ring shows the members."},
 		{"inside tidepool", p.Local, "The time went to authenticating the client, signature checks or disk access on the server."},
 	}
@@ -216,8 +220,8 @@ func (p PullTiming) show(out io.Writer) error {
 	table, rows := cli.NewTable(out, "  PHASE", "TIME", "SHARE"), p.rows()
 	for _, row := range rows {
 		share := percent(row.seconds, p.Total())
-		if row.name == "transfer" && row.seconds >= 0.01 {
-			share += fmt.Sprintf("  (%s at %s/s per request)", cli.Size(p.Bytes), cli.Size(int64(float64(p.Bytes)/row.seconds)))
+		if strings.HasPrefix(row.name, "transfer") && row.seconds >= max(0.01, p.Transfer/2) {
+			share += fmt.Sprintf("  (%s at %s/s per request)", cli.Size(p.Bytes), cli.Size(int64(float64(p.Bytes)/p.Transfer)))
 		}
 		table.Row("  "+row.name, fmt.Sprintf("%.3f s", row.seconds), share)
 	}

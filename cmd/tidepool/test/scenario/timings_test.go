@@ -1,6 +1,8 @@
 package scenario
 
 import (
+	"fmt"
+	"io"
 	"math"
 	"net/http"
 	"slices"
@@ -29,7 +31,7 @@ func TestTimingsAttributeEachDelay(t *testing.T) {
 		"first byte": {"", func(o *origintest.Origin) { o.When(origintest.Blob).Delay(2 * time.Second) },
 			func(p activity.Phases) float64 { return p.FirstByte }},
 		"transfer": {"", func(o *origintest.Origin) { o.When(origintest.Blob).Pace(200_000) },
-			func(p activity.Phases) float64 { return p.Transfer }},
+			func(p activity.Phases) float64 { return p.Transfer - p.Client }},
 	} {
 		bubble(t, name, func(t *testing.T) {
 			o := origintest.New()
@@ -73,4 +75,28 @@ func TestTimingsAttributeWaitingForAMember(t *testing.T) {
 			t.Errorf("%s reports %+v, want %v spent waiting for the other member", w.cluster.Name, requests, delay)
 		}
 	}
+}
+
+func TestTimingsBlameASlowClientForMissesAndHits(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		layer := o.PutImage(repo, "1", origintest.Spec{Layers: []origintest.Layer{{Size: 8 << 20, Form: origintest.Raw}}}).Variants[0].Layers[0]
+		w := inBubble(t, o, plan{})
+		for _, kind := range []string{"miss", "hit"} {
+			conn, err := w.plan.net.DialContext(t.Context(), "tcp", w.Addr.String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			fmt.Fprintf(conn, "GET /v2/%s/blobs/%s HTTP/1.1\r\nHost: cache\r\nConnection: close\r\n\r\n", repo, layer.Digest)
+			for range time.Tick(time.Second) {
+				if _, err := io.CopyN(io.Discard, conn, 1<<20); err != nil {
+					break
+				}
+			}
+			_ = conn.Close()
+			if r := docOf[activity.Timings](t, w, activity.TimingsPath+"?image=app").Requests[0]; r.Client < 2 || r.Client < 0.95*r.Total() {
+				t.Errorf("%s: want the time spent waiting for the client, got %+v", kind, r)
+			}
+		}
+	})
 }

@@ -43,4 +43,5 @@ components:
               first_byte_seconds: {type: number, description: "Waiting for the upstream's response, including connecting and redirects."}
               member_seconds: {type: number, description: "Waiting for another cluster member, including its own request to the upstream."}
               transfer_seconds: {type: number, description: Sending the body to the client while it arrives.}
+              client_seconds: {type: number, description: The part of the transfer that waited for the client rather than for the download.}
               local_seconds: {type: number, description: "Everything else before the response, such as authenticating the client and disk access."}

@@ -43,6 +43,7 @@ type Phases struct {
 	FirstByte      float64 `json:"first_byte_seconds"`
 	Member         float64 `json:"member_seconds"`
 	Transfer       float64 `json:"transfer_seconds"`
+	Client         float64 `json:"client_seconds"` // a part of Transfer
 	Local          float64 `json:"local_seconds"`
 }
 
@@ -106,7 +107,7 @@ func (s *timingService) record(x proxy.Exchange) {
 	held := min(x.Held, took[0]) // between two attempts, so in no phase
 	one.Phases = Phases{Authentication: took[feature.PhaseAuth].Seconds(), Limit: (took[feature.PhaseLimit] + held).Seconds(),
 		FirstByte: took[feature.PhaseFirstByte].Seconds(), Member: took[feature.PhaseMember].Seconds(),
-		Transfer: (x.Took - waited).Seconds(), Local: (took[0] - held).Seconds()}
+		Transfer: (x.Took - waited).Seconds(), Client: x.Writing.Seconds(), Local: (took[0] - held).Seconds()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.recent) < maxTimedRequests {
