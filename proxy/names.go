@@ -16,6 +16,9 @@ type Names struct {
 	Forward   map[string]string   // hosts and their upstreams, for clients that use tidepool as HTTP proxy
 	Any       bool                // also allow registries that are not configured, by their host name
 	Imported  bool                // registries that are not configured may have images that were imported
+
+	// IsOwn reports whether clients reach this server at HOST or HOST:PORT, so that an image's name may begin with it. Optional.
+	IsOwn func(host string) bool
 }
 
 // Upstream has the settings of an upstream registry that the parser needs.
@@ -74,14 +77,24 @@ func (n *Names) outside(p place) (string, error) {
 	return outer, nil
 }
 
-// Image parses an image name without tag and digest, by the same rules as docker.
+// Image parses an image name without tag and digest, by the same rules as docker. The name may begin with an address of this server.
 func (n *Names) Image(name string) (registry, repo string, err error) {
-	registry, repo, err = n.byPath(place{name: name})
+	host, path := n.CutOwnHost(name)
+	registry, repo, err = n.resolve(place{byHost: n.byHost(host), name: path})
 	if err != nil {
 		return "", "", err
 	}
-	repo = n.library(registry, repo)
 	return registry, repo, checkRepo(repo, name)
+}
+
+// CutOwnHost separates this server's address from the beginning of an image's name. If there is none, host is empty. The name of an
+// upstream always means that upstream.
+func (n *Names) CutOwnHost(name string) (host, path string) {
+	host, path, more := strings.Cut(name, "/")
+	if _, isUpstream := n.configured(host); more && looksLikeHost(host) && !isUpstream && (n.byHost(host) != "" || n.IsOwn != nil && n.IsOwn(host)) {
+		return host, path
+	}
+	return "", name
 }
 
 // byPath splits an image name by docker's rules. The first component is the registry if there is a second one, and if

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -11,7 +12,7 @@ import (
 // at whyPath shows the same sentences.
 
 const (
-	warningBegin, warningEnd = `299 - "`, `"`
+	warningCode = "299 - "
 	// maxWarning keeps the four warnings that an answer can have below the specification's 4096 bytes.
 	maxWarning = 1000
 	// minuteUTC is the form of times in messages.
@@ -21,7 +22,7 @@ const (
 // warn sets the warnings for f.
 func (a *response) warn(f cache.Found) {
 	var all []string
-	add := func(text string) { all = append(all, asWarning(text)) }
+	add := func(text string) { all = append(all, a.asWarning(text)) }
 	ref := a.parsed.ref
 	if a.parsed.isAliased() {
 		add(a.parsed.explainAlias())
@@ -44,7 +45,13 @@ func (a *response) warn(f cache.Found) {
 	}
 }
 
-func asWarning(text string) string { return warningBegin + quotable(text) + warningEnd }
+// asWarning returns the value of a Warning header. That of a dry run is for the page at whyPath, which can show any character.
+func (a *response) asWarning(text string) string {
+	if a.isDryRun {
+		return warningCode + strconv.QuoteToASCII(text)
+	}
+	return warningCode + `"` + quotable(text) + `"`
+}
 
 func (a *parsedRequest) explainAlias() string {
 	return a.called + " was found by an alias, as " + repository(a.ref)

@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/manage"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/tags"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -41,6 +42,7 @@ var deployedRows = []commandRow{
 	{line: "ls --since 1h", want: `docker.io/library/app:1@$APP`, lacks: `apps.corp`, settles: true},
 	{line: "show app:1", want: `$APP.*linux/amd64.*$LAYER.*linux/arm64.*not cached.*Pulled by.* ann `, settles: true},
 	{line: "show registry.corp/db:1", want: `$DB.*Pulled by.* ann `, settles: true},
+	{line: "why $HOST/library/app:1", want: `clients get: +$APP`},
 	{line: "show old.corp/app:1", want: `$OURS`},
 	{line: "show all/library/app:1", want: `$APP.*Pulled by.* ann `},
 	{line: "show all/app:1", want: `$OURS`},
@@ -178,7 +180,7 @@ func (s *operatedSite) stock() *strings.Replacer {
 	}
 	failure, _ := s.send(s.nextMember(), http.MethodGet, "docker.io/library/none/manifests/1", "", nil)
 	return strings.NewReplacer(
-		"$DIR", s.Dir, "$REQUEST", failure.Header.Get("X-Request-Id"),
+		"$DIR", s.Dir, "$HOST", deployed.VirtualName, "$REQUEST", failure.Header.Get("X-Request-Id"),
 		"$APP", app.Top.Digest.String(), "$LAYER", app.Variants[0].Layers[0].Digest.String(), "$DB", db.Top.Digest.String(),
 		"$OURS", ours.Top.Digest.String(), "$OURLAYER", ours.Variants[0].Layers[0].Digest.Hex(),
 		"$NEXT", nextImage.Top.Digest.String(),

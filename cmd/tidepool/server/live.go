@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -41,6 +42,10 @@ type live struct {
 // prepare makes everything of a configuration that needs no store. limits is what is known of upstreams' limits.
 func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) {
 	h := r.host
+	if host, port, _ := net.SplitHostPort(string(cfg.Listen)); port == "0" { // image names may begin with the real address
+		_, port, _ = net.SplitHostPort(h.Addr.String())
+		cfg.Listen = config.Address(net.JoinHostPort(host, port))
+	}
 	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
 	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
 	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, h.Log.Named("access")); err != nil {

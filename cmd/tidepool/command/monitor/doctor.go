@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/doctor"
@@ -27,8 +28,8 @@ and rate limits, and the client configuration files on this host. It connects as
 checked, and with a token from the URL that the server names. The command changes nothing, and spends no pull except for IMAGE.
 
 With IMAGE, it also follows a pull through the running server, and shows where the time of the image's last pull went, as the server measured
-it: authentication, waiting for a limit, first byte, transfer, or another member. If no client has downloaded the image recently, the command
-samples up to 8 MiB of its largest layer.
+it: authentication, waiting for a limit, first byte, transfer from the upstream or to the client, or another member. If no client has downloaded
+the image recently, the command samples up to 8 MiB of its largest layer.
 
 With --server, it examines a server on another host or in a container: the problems that it reports, and the pull of IMAGE.
 
@@ -110,6 +111,9 @@ func diagnose(cmd *cobra.Command, cfg config.Loaded, registry *remote.Flags, fin
 		}
 		cfg.AnyUpstream = true // this host's configuration says nothing about that server
 		cfg.Offline = false
+		if _, host, _ := strings.Cut(registry.Address, "//"); len(args) > 0 {
+			args = []string{strings.TrimPrefix(warm.Clean(args[0]), host+"/")}
+		}
 		found = examine(cfg, find, args).RunRemote(cmd.Context(), t.URL, registry.Address)
 	} else {
 		cfg.Listen = remote.FindLocal(cmd.Context(), cfg).Listen

@@ -66,7 +66,7 @@ func showExplanation(out io.Writer, x tags.Explanation, typed string, now time.T
 	for _, reason := range x.Reasons {
 		table.Row(reason)
 	}
-	if err := table.Flush(); err != nil {
+	if err := table.Flush(); err != nil || x.Digest == "" {
 		return err
 	}
 	_, err := fmt.Fprintln(out, "\nIf pulls are slow: tidepool doctor", cli.Printable(cli.ShellWord(typed)))

@@ -20,11 +20,12 @@ func HasRegistry(name string) bool {
 // mirror requests the path alone, with Docker Hub's library/, whereas other clients request the whole name.
 func WithStandIn(names *proxy.Names, places []content.Ref, text string) []content.Ref {
 	standIn := names.Hosts["*"]
-	host, path := "docker.io", warm.Clean(text)
+	own, path := names.CutOwnHost(warm.Clean(text))
+	host := "docker.io"
 	if HasRegistry(path) {
 		host, path, _ = strings.Cut(path, "/")
 	}
-	if _, isUpstream := names.Upstreams[host]; standIn == "" || isUpstream || len(places) == 0 {
+	if _, isUpstream := names.Upstreams[host]; standIn == "" || own != "" || isUpstream || len(places) == 0 {
 		return places
 	}
 	if content.CanonicalRegistry(host) == "docker.io" && !strings.Contains(path, "/") {

@@ -74,8 +74,9 @@ func TestWarningOfEarlierImage(t *testing.T) {
 		w.why("app:1@"+content.Sum(nil).String(), nil, http.StatusOK, "does not remember")
 
 		w.order("POST", "/api/v1/recall", `{"images":["app@`+next.Top.Digest.String()+`"],"because":"<b>\"a\\b\" 100%22 ü"}`).is(t, http.StatusOK)
-		w.warns("app", "1", appTag+" is an earlier image: the newer one was recalled: <b>'a?b' 100?22 ?")
-		if page := w.why("app@"+next.Top.Digest.String(), nil, http.StatusForbidden, "recalled: <b>"); strings.Contains(page, "<b>") {
+		w.get(at("app", "1")).has(t, "Warning", `299 - "`+appTag+` is an earlier image: the newer one was recalled: <b>'a?b' 100?22 ?"`)
+		w.why("app:1", nil, http.StatusOK, `recalled: <b>"a\b" 100%22 ü`) // only the header is limited to ASCII
+		if page := w.why("app@"+next.Top.Digest.String(), nil, http.StatusForbidden, "recalled: <b>", "ü"); strings.Contains(page, "<b>") {
 			t.Error(page)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
 // Choice is what one text stands for.
@@ -72,9 +72,13 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 func (r *Flags) imageNames(ctx context.Context, cfg config.Loaded) func(name string) (registry, repo string, err error) {
 	names := cfg.Config
 	names.AnyUpstream = allowsAnyRegistry(cfg) || r.Address != FromUpstreams // the registry that is asked knows which it has
-	here, tells := server.ImageName(names), r.Address != ""
+	if r.Address != "" || r.isForeign {                                      // the addresses of this host's server may be those of the registry that is meant
+		names.Listen, names.Access.URL, names.Hosts = "", config.Endpoint{}, nil
+	}
+	here, tells := feature.Names(names).Image, r.Address != "" && r.Address != FromUpstreams
+	base, _ := r.base(cfg) // Open reports an invalid address
 	return func(name string) (registry, repo string, err error) {
-		if first, _, more := strings.Cut(name, "/"); !tells || more && cli.RegistryHost.MatchString(first) {
+		if first, _, more := strings.Cut(name, "/"); !tells || more && cli.RegistryHost.MatchString(first) && !strings.Contains(base, "//"+first+"/") {
 			return here(name)
 		}
 		doc := r.About(ctx, cfg, name)

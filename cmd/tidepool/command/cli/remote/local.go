@@ -106,15 +106,7 @@ func listenerURL(cfg config.Config) string {
 // isOwnAddress reports whether HOST:PORT is on this host.
 func isOwnAddress(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	if host == "localhost" || ip.IsLoopback() {
-		return true
-	}
-	own, _ := net.InterfaceAddrs() // without them, only loopback counts
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
-		network, ok := a.(*net.IPNet)
-		return ok && network.IP.Equal(ip)
-	})
+	return feature.IsLocalHost(host)
 }
 
 // identity is who responds at an address.

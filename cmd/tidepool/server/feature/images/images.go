@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"net/http"
 
+	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -61,7 +62,10 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 		}
 		return doc, err
 	}
-	r.Admin.Images = func(ctx context.Context, search string, most int) any { return s.images(ctx, search, most) }
+	r.Admin.Images = func(ctx context.Context, search string, most int) any {
+		_, search = feature.Names(l.Config).CutOwnHost(warm.Clean(search))
+		return s.images(ctx, search, most)
+	}
 	r.Handle("GET /api/v1/history", feature.Merged(s.Host, feature.AllMembers, history, s.mergeHistory))
 	r.Handle("GET /api/v1/downloads", feature.Merged(s.Host, feature.ThisMember, s.downloads, mergeDownloads))
 	r.Handle("GET /api/v1/inventory", s.inventory)
