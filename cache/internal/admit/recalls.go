@@ -97,7 +97,10 @@ func (r *Recalls) ofDocument(set *recall.Set, doc *store.Document) *Recall {
 	if by != nil && hasOtherPlatforms(set, doc) {
 		by = nil
 	}
-	if by == nil && slices.ContainsFunc(doc.Children, func(x manifest.Child) bool { return set.Suspect(x.Digest) != nil }) {
+	isUnrecorded := func(x manifest.Child) bool {
+		return set.Suspect(x.Digest) != nil && !r.catalog.IsParent(doc.Digest, x.Digest)
+	}
+	if by == nil && slices.ContainsFunc(doc.Children, isUnrecorded) {
 		r.catalog.RecordParts(&doc.Document) // so that these blobs are served
 	}
 	doc.Recalled.Store(&store.RecallCheck{Set: set.ID, By: by})
@@ -229,7 +232,7 @@ func (r *Recalls) UserOf(blob Digest) (image Digest) {
 
 // userIn prefers an image that no upstream has recalled either, because a member that asks does not say for which registry.
 func (r *Recalls) userIn(set *recall.Set, blob Digest) (image Digest) {
-	for _, parent := range r.catalog.ParentsOf(blob) {
+	for parent := range r.catalog.Parents(blob) {
 		if r.ofDigest(set, Ref{Kind: content.KindManifest}, parent) != nil {
 			continue
 		}

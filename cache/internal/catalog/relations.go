@@ -50,12 +50,19 @@ func (c *Catalog) related(prefix string, d content.Digest) iter.Seq2[content.Dig
 	}
 }
 
-// ParentsOf returns the manifests that are known to contain a manifest or a blob.
-func (c *Catalog) ParentsOf(d content.Digest) (all []content.Digest) {
-	for parent := range c.related(parentPrefix, d) {
-		all = append(all, parent)
+// Parents yields the manifests that are known to contain a manifest or a blob. A base layer may have many thousands.
+func (c *Catalog) Parents(d content.Digest) iter.Seq[content.Digest] {
+	return func(yield func(content.Digest) bool) {
+		c.related(parentPrefix, d)(func(parent content.Digest, _ []byte) bool { return yield(parent) })
 	}
-	return all
+}
+
+// ParentsOf returns all of Parents.
+func (c *Catalog) ParentsOf(d content.Digest) []content.Digest { return slices.Collect(c.Parents(d)) }
+
+// IsParent reports whether a manifest is known to contain a part.
+func (c *Catalog) IsParent(parent, part content.Digest) bool {
+	return c.db.Get(parentPrefix+part.Key()+parent.Key()) != nil
 }
 
 // SizeOf returns the size of a blob according to a manifest for which trusts returns true.
