@@ -20,6 +20,7 @@ const (
 )
 
 func (l *loader) checkAliases() {
+	similar := similarAliases(l.Aliases)
 	for i, a := range l.Aliases {
 		key := fmt.Sprintf("aliases[%d]", i)
 		if a.From == "" || a.To == "" {
@@ -31,12 +32,39 @@ func (l *loader) checkAliases() {
 			l.bad = append(l.bad, key) // nothing that follows from it is said too
 			continue
 		}
-		before := func(b Alias) bool { return b.From != "" && b.From.covers(a.From) }
-		if j := slices.IndexFunc(l.Aliases[:i], before); j >= 0 {
-			l.wrong(key+".from", "this alias is never used: alias %d matches all of its names", j+1)
+		for _, j := range similar(a.From) {
+			if j < i && l.Aliases[j].From.covers(a.From) {
+				l.wrong(key+".from", "this alias is never used: alias %d matches all of its names", j+1)
+				break
+			}
 		}
 	}
-	l.checkLoops()
+	l.checkLoops(similar)
+}
+
+// similarAliases returns a function that finds, in order, the aliases whose names begin like those of a pattern. No other alias can match one
+// of its names, so a thousand aliases need not all be compared with each other.
+func similarAliases(aliases []Alias) func(Glob) []int {
+	withPrefix, withLongerPrefix := map[string][]int{}, map[string][]int{}
+	for i, a := range aliases {
+		if a.From == "" {
+			continue
+		}
+		prefix := a.From.fixed()
+		withPrefix[prefix] = append(withPrefix[prefix], i)
+		for n := range len(prefix) {
+			withLongerPrefix[prefix[:n]] = append(withLongerPrefix[prefix[:n]], i)
+		}
+	}
+	return func(g Glob) []int {
+		prefix := g.fixed()
+		all := slices.Clone(withLongerPrefix[prefix])
+		for n := range len(prefix) + 1 {
+			all = append(all, withPrefix[prefix[:n]]...)
+		}
+		slices.Sort(all)
+		return all
+	}
 }
 
 // checkAlias returns what is wrong with one alias, and in which key.
@@ -87,19 +115,19 @@ func orNone(wildcards []string) string {
 }
 
 // checkLoops finds aliases that lead back to themselves, directly or through others.
-func (l *loader) checkLoops() {
+func (l *loader) checkLoops(similar func(Glob) []int) {
 	next := make([][]int, len(l.Aliases))
 	for i, a := range l.Aliases {
 		for _, g := range l.reach(a.To) {
-			for j, b := range l.Aliases {
-				if b.From != "" && g.meets(b.From) {
+			for _, j := range similar(g) {
+				if g.meets(l.Aliases[j].From) {
 					next[i] = append(next[i], j)
 				}
 			}
 		}
 	}
 	for i, a := range l.Aliases {
-		if way := wayBack(next, i, i, make([]bool, len(next))); way != nil && slices.Min(way) == i { // said once, at the first of them
+		if way := wayBack(next, i, i, map[int]bool{}); way != nil && slices.Min(way) == i { // said once, at the first of them
 			l.wrong(fmt.Sprintf("aliases[%d].to", i), "this makes a loop: what %q leads to is matched again by %s",
 				a.To, l.aliasNames(way))
 		}
@@ -131,7 +159,7 @@ func (l *loader) reach(g Glob) []Glob {
 }
 
 // wayBack returns the aliases that lead from one alias to another; nil if none do. seen are those that were tried.
-func wayBack(next [][]int, from, to int, seen []bool) []int {
+func wayBack(next [][]int, from, to int, seen map[int]bool) []int {
 	for _, j := range next[from] {
 		if j == to {
 			return []int{j}
