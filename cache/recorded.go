@@ -1,9 +1,6 @@
 package cache
 
 import (
-	"context"
-	"time"
-
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 )
 
@@ -15,11 +12,6 @@ func (c *Cache) FollowRecords(r hosted.Records) { c.hosted.FollowRecords(r) }
 
 // EachMissingPart calls fn for the parts of pinned and pushed images that are not on the disk, until fn returns false.
 func (c *Cache) EachMissingPart(fn func(p Pin, x Part) bool) { c.hosted.EachMissingPart(fn) }
-
-// DropPushed is Drop for copies of pushed content that was deleted at another member. pushedTags are the deleted tags.
-func (c *Cache) DropPushed(ctx context.Context, repo Ref, digests []Digest, pushedTags []string, upTo time.Time) error {
-	return c.cleanup.DropPushed(ctx, repo, digests, pushedTags, upTo)
-}
 
 // ForgetRolledBack drops what the registry has named for a tag whose rollback begins or ends, so that the next pull asks the registry, and
 // does not get the unwanted image if that fails. The records of images in use are shared by all members, so they are only changed while

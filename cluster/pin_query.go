@@ -62,15 +62,16 @@ func (r *Remotes) Pinned(ctx context.Context, v *membership.View, scopes []conte
 
 // pinnedAt asks one member, up to maxScopes at a time.
 func (r *Remotes) pinnedAt(ctx context.Context, m Member, scopes []content.Ref) (pins []PinnedAt, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, r.pool().Timeout(pinnedTimeout))
-	defer cancel()
 	for from := 0; from < len(scopes); from += maxScopes {
 		var q pinsRequest
 		var a pinsResponse
 		for _, s := range scopes[from:min(from+maxScopes, len(scopes))] {
 			q.Scopes = append(q.Scopes, transport.ObjectOf(s, 0))
 		}
-		if r.clientOf(m).Post(ctx, pinnedPath, q, &a) != nil || len(a.Pins) != len(q.Scopes) {
+		ctx, cancel := context.WithTimeout(ctx, r.pool().Timeout(pinnedTimeout))
+		err := r.clientOf(m).Post(ctx, pinnedPath, q, &a)
+		cancel()
+		if err != nil || len(a.Pins) != len(q.Scopes) {
 			return pins, false
 		}
 		for i, list := range a.Pins {

@@ -19,7 +19,7 @@ type evictingStore struct {
 
 func (s evictingStore) Open(ctx context.Context, ref cache.Ref, want cache.Want) (*cache.Blob, error) {
 	time.Sleep(time.Second) // until the earlier parts are committed
-	if _, err := s.Drop(ctx, ref.Repository(), s.pin.Digests(), time.Now()); err != nil {
+	if _, err := s.Drop(ctx, cache.Gone{Repo: ref, Digests: s.pin.Digests(), UpTo: time.Now()}); err != nil {
 		return nil, err
 	}
 	time.Sleep(time.Second)

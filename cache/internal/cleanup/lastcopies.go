@@ -47,7 +47,7 @@ func (c *Cleaner) PartsOfCachedTags(registry string, digests []Digest, isPushedE
 // from the shared list.
 func (c *Cleaner) keepVanished(p *purge) {
 	stays := func(tag Ref) bool { return !p.vanished[tag] }
-	for _, d := range p.found {
+	for d := range p.going {
 		if slices.ContainsFunc(c.tags.Vanished.TagsWith("", d), stays) {
 			c.keep(p, d, false)
 		}

@@ -227,6 +227,16 @@ func (t *DB) write(key string, value []byte) {
 	}
 }
 
+// MakeRoom writes the waiting records if there are many. Call it between very many changes, which would otherwise be dropped.
+func (t *DB) MakeRoom() {
+	t.mu.Lock()
+	isFull := len(t.waiting) >= maxWaiting/2 && !t.failing
+	t.mu.Unlock()
+	if isFull {
+		t.Flush()
+	}
+}
+
 // Run writes new records to the file until ctx ends.
 func (t *DB) Run(ctx context.Context) {
 	for {

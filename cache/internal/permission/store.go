@@ -148,15 +148,25 @@ func (s *Store) isDeleted(manifest Record, ids []Identity) bool {
 	return last.isEnded() && s.latest(manifest, ids...).Allowed.After(last.Denied)
 }
 
-// Purge deletes what a tag, or every tag of a repository, pointed to up to a time.
-func (s *Store) Purge(scope content.Ref, upTo time.Time) {
-	if !s.WasGranted(scope) {
+// Purge deletes what tags, or all tags of repositories, pointed to, each up to its time.
+func (s *Store) Purge(upTo map[content.Ref]time.Time) {
+	granted := map[subject]time.Time{}
+	for scope, at := range upTo {
+		if scope.Digest.IsZero() && s.WasGranted(scope) {
+			granted[About(scope).subject()] = at
+		}
+	}
+	if len(granted) == 0 {
 		return
 	}
+	covers := func(scope subject, r Record) bool {
+		at, isPurged := granted[scope]
+		return isPurged && !r.Allowed.After(at)
+	}
 	for _, r := range s.all() {
-		isInScope := r.repository() == About(scope).repository() && (scope.Tag == "" || scope.Tag == r.Name)
-		if isInScope && r.Target != nil && !r.Allowed.After(upTo) {
-			s.Add([]Identity{r.Who}, Unset(scope.Tagged(r.Name), r.Allowed))
+		if r.Target != nil && (covers(r.subject(), r) || covers(r.repository(), r)) {
+			tag := content.Ref{Registry: r.Registry, Repo: r.Repo, Kind: content.KindManifest, Tag: r.Name}
+			s.Add([]Identity{r.Who}, Unset(tag, r.Allowed))
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -44,7 +45,7 @@ const (
 	QueryTimeout = 5 * time.Second
 	// ChangeTimeout is the time limit for an order that is carried out at once.
 	ChangeTimeout = time.Minute
-	// MaxResponse is ten times the longest document of the admin API.
+	// MaxResponse is ten times the longest document of the admin API that does not grow with the store or the request.
 	MaxResponse = 4 << 20
 	// mostReason is how much of a refusal's text is shown.
 	mostReason = 1 << 10
@@ -228,16 +229,18 @@ func (t *AdminClient) Read(path string, status int, body []byte, doc any) (json.
 	return body, nil
 }
 
+// longLists are the queries whose responses grow with the store.
+var longLists = []string{"/api/v1/images", "/api/v1/pins", "/api/v1/pulled", "/api/v1/recalls", "/api/v1/report"}
+
 // Ask sends a request and reads the whole answer.
 func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (status int, body []byte, err error) {
-	limit := QueryTimeout
-	readsEveryImage := strings.HasPrefix(path, "/api/v1/images")
-	if method != http.MethodGet || t.AsksUpstream || readsEveryImage {
-		limit = ChangeTimeout
+	limit, most := QueryTimeout, MaxResponse
+	if route, _, _ := strings.Cut(path, "?"); method != http.MethodGet || t.AsksUpstream || slices.Contains(longLists, route) {
+		limit, most = ChangeTimeout, MaxInventory
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return t.AskFor(ctx, method, path, said, MaxResponse)
+	return t.AskFor(ctx, method, path, said, most)
 }
 
 // AskFor is ask for an answer of up to so many bytes, without a time limit of its own.
@@ -355,7 +358,7 @@ func Reason(text []byte) string {
 	return Printable(strings.TrimSpace(string(text[:min(len(text), mostReason)])))
 }
 
-// MaxInventory is the size of the longest inventory, in bytes: that of some million blobs.
+// MaxInventory is the size of the longest list, in bytes: that of some million blobs, or of a million pins.
 const MaxInventory = 256 << 20
 
 // longestLine is the longest line of an answer.

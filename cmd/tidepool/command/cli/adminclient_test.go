@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -27,15 +29,17 @@ type slowServer struct{}
 
 func (slowServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	time.Sleep(30 * time.Second)
-	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, r.Context().Err()
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(make([]byte, MaxResponse+1)))}, r.Context().Err()
 }
 
-func TestListingImagesMayBeSlow(t *testing.T) {
+func TestListsMayBeSlowAndLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := AdminAt("http://admin.test")
 		client.HTTP.Transport = slowServer{}
-		if _, _, err := client.Ask(t.Context(), http.MethodGet, "/api/v1/images?search=", nil); err != nil {
-			t.Errorf("got %v, want the list", err)
+		for path, isList := range map[string]bool{"/api/v1/images?search=": true, "/api/v1/pins": true, "/api/v1/recalls": true, "/livez": false} {
+			if _, _, err := client.Ask(t.Context(), http.MethodGet, path, nil); (err == nil) != isList {
+				t.Errorf("%s: got the error %v; want only lists to succeed", path, err)
+			}
 		}
 	})
 }

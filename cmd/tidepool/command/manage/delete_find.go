@@ -24,21 +24,22 @@ func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded
 	if err != nil {
 		return nil, nil, err
 	}
-	pushed := sync.OnceValue(func() []backup.Manifest {
+	pushed := sync.OnceValue(func() map[content.Ref][]content.Ref {
 		all, err := listPushed(cmd.Context(), registry, cfg)
 		if err != nil {
 			cli.Warn(cmd, []string{cli.Printable(fmt.Sprintf("untagged and overwritten images may stay, because they cannot be listed: %v", err))})
 		}
-		return all
+		byRepo := map[content.Ref][]content.Ref{}
+		for _, m := range all {
+			repo := m.Ref().Repository()
+			byRepo[repo] = append(byRepo[repo], m.Ref())
+		}
+		return byRepo
 	})
 	var refs []content.Ref
 	for _, c := range choices {
-		if strings.HasSuffix(warm.Clean(c.Text), ":*") && c.Repo.Repo != "" {
-			for _, m := range pushed() {
-				if m.Registry == c.Repo.Registry && m.Repository == c.Repo.Repo {
-					c.Refs, c.Err = append(c.Refs, m.Ref()), nil // it has every pushed tag too
-				}
-			}
+		if strings.HasSuffix(warm.Clean(c.Text), ":*") && c.Repo.Repo != "" && pushed()[c.Repo] != nil {
+			c.Refs, c.Err = append(c.Refs, pushed()[c.Repo]...), nil // it has every pushed tag too
 		}
 		if c.Err != nil {
 			_ = src.Close()

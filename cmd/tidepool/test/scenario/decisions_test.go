@@ -73,7 +73,7 @@ func TestPinsOfALostDiskAreFetchedAgainOrReported(t *testing.T) {
 		holder := f.members[slices.IndexFunc(f.members, func(w *pool) bool { return len(w.store.Pins()) > 1 })]
 		gone := holder.store.Pins()[0]
 		for _, w := range f.members {
-			if _, err := w.store.Drop(t.Context(), gone.Ref, gone.Digests(), time.Now()); err != nil {
+			if _, err := w.store.Drop(t.Context(), cache.Gone{Repo: gone.Ref, Digests: gone.Digests(), UpTo: time.Now()}); err != nil {
 				t.Fatal(err)
 			}
 		}

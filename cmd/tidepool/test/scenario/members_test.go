@@ -299,7 +299,7 @@ func TestPinnedInCluster(t *testing.T) {
 			for _, b := range img.Blobs {
 				digests = append(digests, b.Digest)
 			}
-			if _, err := w.store.Drop(t.Context(), at.Repository(), digests, time.Now()); err != nil {
+			if _, err := w.store.Drop(t.Context(), cache.Gone{Repo: at, Digests: digests, UpTo: time.Now()}); err != nil {
 				t.Fatal(err)
 			}
 			if owner := w.cluster.Router.Order(at)[0]; owner != w.cluster.Name && slices.ContainsFunc(digests, w.store.Holds) {

@@ -21,7 +21,7 @@ func (r *Flags) Pins(ctx context.Context, cfg config.Loaded) map[string]bool {
 	if t, err := r.Admin(); err == nil && t.URL == local.URL {
 		local = t // with the token
 	}
-	if _, err := local.Call(ctx, http.MethodGet, "/api/v1/pins", nil, &doc); err != nil {
+	if _, err := local.Call(ctx, http.MethodGet, "/api/v1/pins?pushed=false", nil, &doc); err != nil {
 		return all
 	}
 	for _, p := range doc.Pins {

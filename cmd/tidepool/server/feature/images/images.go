@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -64,12 +65,12 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	}
 	r.Admin.Images = func(ctx context.Context, search string, most int) any {
 		_, search = feature.Names(l.Config).CutOwnHost(warm.Clean(search))
-		return s.images(ctx, search, most)
+		return s.images(node.WithPatience(ctx), search, most)
 	}
 	r.Handle("GET /api/v1/history", feature.Merged(s.Host, feature.AllMembers, history, s.mergeHistory))
 	r.Handle("GET /api/v1/downloads", feature.Merged(s.Host, feature.ThisMember, s.downloads, mergeDownloads))
-	r.Handle("GET /api/v1/inventory", s.inventory)
-	r.Handle("GET "+ReplacedPath, feature.Merged(s.Host, feature.AllMembers, s.replaced, mergeReplaced))
+	r.Handle("GET /api/v1/inventory", node.Patiently(s.inventory))
+	r.Handle("GET "+ReplacedPath, node.Patiently(feature.Merged(s.Host, feature.AllMembers, s.replaced, mergeReplaced)))
 	r.Handle("GET "+PulledPath, s.servePulled())
 	r.Describe(description)
 	r.Members.HandleFunc("GET "+memberImagesPath, s.answerImages)

@@ -70,8 +70,6 @@ func (s *service) imagesOfMember(ctx context.Context, member string, q imagesQue
 
 // imagesOfAll returns the first images of all members. own are those of this one.
 func (s *service) imagesOfAll(ctx context.Context, q imagesQuery, own memberImages) Images {
-	ctx, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout*3/2) // for all questions together; the commands wait twice as long
-	defer cancel()
 	lists, silent := shared.Gather(ctx, s.Cluster, s.Timing.MemberTimeout, func(ctx context.Context, member string, list *memberImages) (err error) {
 		*list, err = s.imagesOfMember(ctx, member, q)
 		return err

@@ -2,6 +2,7 @@ package pins
 
 import (
 	"cmp"
+	"net/http"
 	"slices"
 	"time"
 
@@ -32,11 +33,19 @@ type PinnedImage struct {
 }
 
 // Pins returns the pinned images of this member.
-func (s *service) Pins() any { return s.list() }
+func (s *service) Pins() any { return s.list(s.Store.Pins()) }
 
-func (s *service) list() Pins {
+// servePins leaves out the pushed images on request, which may be a hundred thousand beside a few pins.
+func (s *service) servePins(req *http.Request) (Pins, error) {
+	if req.URL.Query().Get("pushed") != "false" {
+		return s.list(s.Store.Pins()), nil
+	}
+	return s.list(s.Store.PinsExcept(func(owner string) bool { return owner == cache.PushOwner })), nil
+}
+
+func (s *service) list(pins []cache.Pin) Pins {
 	list := Pins{Schema: feature.Schema, Bytes: s.Store.Stats().PinnedBytes, Pins: []PinnedImage{}}
-	for _, p := range s.Store.Pins() {
+	for _, p := range pins {
 		if p.Owner == cache.UnusedOwner || p.Ref.Registry == content.ListsRegistry {
 			continue // it is no image, or is about to go
 		}

@@ -91,7 +91,7 @@ func (k *keeper) isRestorable(p cache.Pin) bool {
 // held brings the records up to date, and returns the pins that this member has, including its copies of other members' pins.
 func (k *keeper) held() (all []feature.Pin) {
 	var pins []cache.Pin
-	for _, p := range k.Store.Pins() {
+	for _, p := range k.Store.PinsExcept(func(owner string) bool { return owner == cache.PushOwner }) {
 		p.Owner = cluster.OwnerOf(p)
 		if k.isRestorable(p) {
 			pins = append(pins, p)
