@@ -57,6 +57,12 @@ func (b *Bucket) Images(ctx context.Context, registry string, match func(tag con
 	return slices.DeleteFunc(images, func(i Image) bool { return i.Bytes == 0 }), err // it was deleted in the meantime
 }
 
+// Responds reports whether the bucket answers a request for an empty list.
+func (b *Bucket) Responds(ctx context.Context) bool {
+	_, err := b.hasAny(ctx, shortPatience, b.Prefix+"names/-/")
+	return err == nil
+}
+
 // describe completes an image that has only its tag.
 func (b *Bucket) describe(ctx context.Context, i *Image) error {
 	a, err := b.Resolve(ctx, i.Ref, content.Whole)

@@ -16,12 +16,26 @@ import (
 
 // Of a registry in a bucket, the disk has only what was pulled here. Operators are shown what the bucket has.
 
-// bucketListTimeout is how long the bucket may take for a list. The commands wait for five seconds.
-const bucketListTimeout = 4 * time.Second
+const (
+	// bucketListTimeout is how long the bucket may take for a list. The commands wait for five seconds.
+	bucketListTimeout = 4 * time.Second
+	// wholeBucketTimeout is for a list of all its tags, for which the commands wait a minute.
+	wholeBucketTimeout = 45 * time.Second
+)
+
+// forWholeBucket returns the context for a list of all tags. That takes thousands of requests, so it gets more time if the bucket responds.
+func (s *service) forWholeBucket(ctx context.Context) (context.Context, context.CancelFunc) {
+	brief, cancel := context.WithTimeout(ctx, bucketListTimeout)
+	if !s.Bucket.Responds(brief) {
+		return brief, cancel
+	}
+	cancel()
+	return context.WithTimeout(ctx, wholeBucketTimeout)
+}
 
 // imagesInBucket returns one image more than q asks for, of each registry in the bucket.
 func (s *service) imagesInBucket(ctx context.Context, q imagesQuery) (all []StoredImage, err error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketListTimeout)
+	ctx, cancel := s.forWholeBucket(ctx)
 	defer cancel()
 	isListed := func(tag content.Ref) bool {
 		_, attached := content.AttachedTo(tag.Tag)

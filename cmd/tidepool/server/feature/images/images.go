@@ -84,8 +84,8 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 
 // serveBrowsing adds the routes with which the web UI lists and shows images.
 func (s *service) serveBrowsing(r *feature.Routes, find feature.Find) {
-	r.Handle("GET /api/v1/repositories", admin.Answered(http.StatusBadRequest, s.repositories))
-	r.Handle("GET /api/v1/tags", admin.Answered(http.StatusBadRequest, s.tags))
+	r.Handle("GET /api/v1/repositories", node.Patiently(admin.Answered(http.StatusBadRequest, s.repositories)))
+	r.Handle("GET /api/v1/tags", node.Patiently(admin.Answered(http.StatusBadRequest, s.tags)))
 	r.Handle("GET /api/v1/image", admin.Answered(http.StatusNotFound, func(req *http.Request) (details, error) { return s.details(req, find) }))
 	r.Handle("GET /api/v1/attachment", admin.Answered(http.StatusNotFound,
 		func(req *http.Request) (attachment, error) { return s.attachment(req, find) }))

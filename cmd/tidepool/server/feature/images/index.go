@@ -188,7 +188,7 @@ const bucketRequestsAtOnce = 16
 
 // bucketTags reads the names of the tags in the bucket.
 func (s *service) bucketTags(ctx context.Context) (rows []*row, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketListTimeout)
+	ctx, cancel := s.forWholeBucket(ctx)
 	defer cancel()
 	var mu sync.Mutex
 	var lists errgroup.Group
