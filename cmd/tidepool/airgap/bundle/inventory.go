@@ -22,6 +22,17 @@ type Inventory struct {
 	Servers []string // the IDs of the receiver, one for each member of its cluster; none: it is not known
 
 	blobs map[content.Digest][]string
+	later map[placedBlob]bool // all but the first repository of each blob, since a base layer may be in very many
+}
+
+type placedBlob struct {
+	digest     content.Digest
+	repository string
+}
+
+func (v *Inventory) hasIn(d content.Digest, repository string) bool {
+	all := v.blobs[d]
+	return len(all) > 0 && (all[0] == repository || v.later[placedBlob{d, repository}])
 }
 
 var _ Holdings = (*Inventory)(nil)
@@ -38,10 +49,13 @@ func (v *Inventory) Has(d content.Digest) (repository string, ok bool) {
 // Add adds a blob that a repository has.
 func (v *Inventory) Add(d content.Digest, repository string) {
 	if v.blobs == nil {
-		v.blobs = map[content.Digest][]string{}
+		v.blobs, v.later = map[content.Digest][]string{}, map[placedBlob]bool{}
 	}
-	if !slices.Contains(v.blobs[d], repository) {
-		v.blobs[d] = append(v.blobs[d], repository)
+	if v.hasIn(d, repository) {
+		return
+	}
+	if v.blobs[d] = append(v.blobs[d], repository); len(v.blobs[d]) > 1 {
+		v.later[placedBlob{d, repository}] = true
 	}
 }
 
@@ -93,8 +107,14 @@ func Common(inventories []*Inventory) *Inventory {
 
 // keepCommon takes out what another receiver does not have.
 func (v *Inventory) keepCommon(other *Inventory) {
-	for d, repositories := range v.blobs {
-		v.blobs[d] = slices.DeleteFunc(repositories, func(name string) bool { return !slices.Contains(other.blobs[d], name) })
+	all := v.blobs
+	v.blobs = nil
+	for d, repositories := range all {
+		for _, repository := range repositories {
+			if other.hasIn(d, repository) {
+				v.Add(d, repository)
+			}
+		}
 	}
 }
 
