@@ -93,3 +93,21 @@ func TestListingImagesAfterARecallWritesNothing(t *testing.T) {
 		t.Errorf("got %d changed records and %d images that are served, want none and 2", changes, served)
 	}
 }
+
+func TestCachedMissesAreForgottenByRepository(t *testing.T) {
+	m := pullManyImages(t, 2)
+	requestsForMissing := func(scope PurgeScope) int {
+		gets, heads := m.registry.requestCounts()
+		if _, err := m.Open(t.Context(), scope.Ref.Tagged("missing"), Whole); !errors.Is(err, ErrNotFound) {
+			t.Errorf("got %v, want ErrNotFound", err)
+		}
+		getsNow, headsNow := m.registry.requestCounts()
+		return getsNow + headsNow - gets - heads
+	}
+	requestsForMissing(m.tags[0])
+	requestsForMissing(m.tags[1])
+	m.fetcher.ForgetMissing(m.tags[0].Ref.Repository())
+	if own, other := requestsForMissing(m.tags[0]), requestsForMissing(m.tags[1]); own == 0 || other > 0 {
+		t.Errorf("got %d requests for that repository and %d for another, want some and none", own, other)
+	}
+}

@@ -194,12 +194,12 @@ func (c *Cleaner) forgetNames(p *purge) {
 		if t.UpTo.After(scopes[t.Ref]) {
 			scopes[t.Ref] = t.UpTo
 		}
+		c.fetcher.ForgetMissing(t.Ref)
 		c.access.EndEpoch(t.Ref)
 		if t.Ref.Digest.IsZero() {
 			c.tags.Invalidate(t.Ref, t.UpTo)
 		}
 	}
-	c.fetcher.ForgetMissing(slices.Collect(maps.Keys(scopes))...)
 	c.callers.Saved.Purge(scopes)
 	for key := range p.tagKeys {
 		c.metadata.MakeRoom()
