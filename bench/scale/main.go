@@ -1,6 +1,7 @@
 // Command scale measures how tidepool's speed and memory depend on how much it stores. Each subcommand lists its flags with -h.
 //
 //	go run ./bench/scale aged BINARY…  # after many one-off images have passed through a small disk
+//	go run ./bench/scale commands      # what commands and lists cost with 1,000 and 10,000 images
 //	go run ./bench/scale million       # with a million cached blobs
 //	go run ./bench/scale hosted        # with 100,000 pushed tags
 //	go run ./bench/scale webui         # the web UI's requests with 100,000 tags
@@ -10,6 +11,7 @@ package main
 import (
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/aged"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/commands"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/hosted"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/million"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/rivals"
@@ -17,5 +19,7 @@ import (
 )
 
 func main() {
-	rig.Subcommands{"aged": aged.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main, "rivals": rivals.Main}.Main()
+	rig.Subcommands{
+		"aged": aged.Main, "commands": commands.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main, "rivals": rivals.Main,
+	}.Main()
 }
