@@ -101,6 +101,7 @@ func (o options) measureSite(ctx context.Context, dir, kind string, images int) 
 	if err := s.open(ctx, o.stores); err != nil {
 		return nil, fmt.Errorf("%s with %d images: %w", kind, images, err)
 	}
+	s.awaitIdle(ctx, new(figures))
 	isSelected := func(j job) bool { return o.jobs.MatchString(j.name) && (kind == oneServer || j.isRepeated) }
 	for _, j := range jobs {
 		isNeeded := slices.ContainsFunc(jobs, func(later job) bool { return slices.Contains(later.needs, j.name) && isSelected(later) })

@@ -43,7 +43,6 @@ func (s *site) measure(ctx context.Context, j job) (f figures, err error) {
 	if j.name == restart {
 		err = s.servers[0].Stop()
 	}
-	s.awaitIdle(ctx, new(figures))
 	requests, e := s.countRequests(ctx)
 	cpu, written := s.usage()
 	if err := errors.Join(err, e); err != nil {
