@@ -34,32 +34,55 @@ type Manifest struct {
 	Annotations   map[string]string `json:"annotations,omitempty"`
 }
 
-// maxValues is far more than any manifest has. Without it, 4 MiB of empty entries would take hundreds of MiB of memory.
-const maxValues = 400_000
+const (
+	// MaxDescriptors is far more than any image has, and few enough to record each one.
+	MaxDescriptors = 10_000
+	// maxValues is far more than any manifest has. Without it, 4 MiB of empty entries would take hundreds of MiB of memory.
+	maxValues = 400_000
+)
 
-// separators counts the commas between the values of a JSON text. Those in strings take no more memory than other letters.
-func separators(data []byte) (n int) {
-	inString := false
+// separators counts the commas between the values of a JSON object: all of them, and those between the entries of its own arrays.
+func separators(data []byte) (all, entries int) {
+	inString, inArray, depth := false, false, 0
 	for i := 0; i < len(data); i++ {
-		switch data[i] {
-		case '\\':
+		switch c := data[i]; {
+		case c == '\\':
 			i++
-		case '"':
+		case c == '"':
 			inString = !inString
-		case ',':
-			if !inString {
-				n++
+		case inString:
+		case c == '[' || c == '{':
+			if depth++; depth == 2 {
+				inArray = c == '['
+			}
+		case c == ']' || c == '}':
+			depth--
+		case c == ',':
+			all++
+			if depth == 2 && inArray {
+				entries++
 			}
 		}
 	}
-	return n
+	return all, entries
+}
+
+// CheckDescriptors rejects a new manifest with too many descriptors, without decoding them. A stored manifest may have more, if their
+// digests are invalid, and must stay readable.
+func CheckDescriptors(data []byte) error {
+	if _, n := separators(data); n >= MaxDescriptors {
+		return fmt.Errorf("the manifest has more than %d descriptors: %w", MaxDescriptors, ErrUnsupported)
+	}
+	return nil
 }
 
 // ReadManifest reads a manifest or an index. Fields that are not needed to pull it stay empty if they have a wrong type, because
 // registries take such manifests.
 func ReadManifest(data []byte) (m Manifest, err error) {
-	if len(data) > maxValues && separators(data) > maxValues {
-		return m, fmt.Errorf("it has more than %d values", maxValues)
+	if len(data) > maxValues {
+		if n, _ := separators(data); n > maxValues {
+			return m, fmt.Errorf("it has more than %d values", maxValues)
+		}
 	}
 	if json.Unmarshal(data, &m) == nil {
 		return m, nil

@@ -14,6 +14,7 @@ type Contents struct {
 	Blobs     []Blob       // configs and layers
 	Tags      []Tag        // of signatures, attestations and SBOMs whose tags are made from a digest
 	Missing   []string     // parts that the registry does not have
+	Invalid   error        // about the first part whose digest is invalid; such parts are not listed
 }
 
 // Manifest is a manifest with its bytes.
@@ -76,7 +77,7 @@ func ContentsOf(ctx context.Context, src content.Source, name content.Ref, platf
 
 // contents returns what was found.
 func (f *finder) contents(top content.Desc, bodies map[content.Digest][]byte) Contents {
-	c := Contents{Image: top, Missing: f.missing}
+	c := Contents{Image: top, Missing: f.missing, Invalid: f.invalid}
 	types := map[content.Digest]content.Desc{}
 	for _, p := range f.parts {
 		switch {

@@ -34,6 +34,8 @@ type finder struct {
 	missing []string   // parts that the registry does not have
 	offered []Platform // the wanted platforms that an index has
 
+	invalid error // about the first descriptor whose digest cannot be requested
+
 	embedded [][]byte // blobs that the manifests contain
 
 	bottomUp []content.Digest // the manifests, each after those that it lists
@@ -62,9 +64,7 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 		return err
 	}
 	for _, d := range doc.AllBlobs() {
-		if err := f.addBlob(ref, d); err != nil {
-			return err
-		}
+		f.addBlob(ref, d)
 	}
 	children, missing := selectPlatforms(doc.Manifests, f.platforms)
 	for _, p := range f.platforms {
@@ -73,15 +73,10 @@ func (f *finder) walk(ctx context.Context, ref content.Ref, depth int) error {
 		}
 	}
 	for _, d := range children {
-		if !cache.IsManifest(d.MediaType) {
-			if err := f.addBlob(ref, d); err != nil {
-				return err
-			}
+		child := d.Digest
+		if !cache.IsManifest(d.MediaType) || child.IsZero() {
+			f.addBlob(ref, d)
 			continue
-		}
-		child, err := content.ParseDigest(d.DigestText)
-		if err != nil {
-			return fmt.Errorf("%s: %w", ref, err)
 		}
 		if f.attestations != nil && d.Annotations[attestationType] != "" {
 			f.attestations[child] = true
@@ -152,19 +147,15 @@ func (f *finder) noteEmbedded(manifest []byte) {
 	}
 }
 
-// addBlob adds a blob of the manifest at ref to the blobs to fetch.
-func (f *finder) addBlob(ref content.Ref, d content.Descriptor) error {
-	digest, err := content.ParseDigest(d.DigestText)
-	if err != nil {
-		return fmt.Errorf("%s: %w", ref, err)
+// addBlob adds a blob of the manifest at ref to the blobs to fetch, unless its digest is invalid.
+func (f *finder) addBlob(ref content.Ref, d content.Descriptor) {
+	switch blob := ref.Blob(d.Digest); {
+	case d.Digest.IsZero() && f.invalid == nil:
+		f.invalid = fmt.Errorf("%s lists %.150q: %w", ref, d.DigestText, content.ErrDigest)
+	case !d.Digest.IsZero() && !f.seen[blob]:
+		f.seen[blob] = true
+		f.blobs = append(f.blobs, wantedBlob{cache.Part{Ref: blob, Desc: content.Desc{Digest: d.Digest, Size: d.Size}}, d})
 	}
-	if ref = ref.Blob(digest); f.seen[ref] {
-		return nil
-	}
-	f.seen[ref] = true
-	part := cache.Part{Ref: ref, Desc: content.Desc{Digest: digest, Size: d.Size}}
-	f.blobs = append(f.blobs, wantedBlob{part, d})
-	return nil
 }
 
 // wantedBlob is a blob with its descriptor in a manifest.

@@ -14,8 +14,8 @@ import (
 
 const typeBuildCache = "application/vnd.buildkit.cacheconfig.v0" // of the config of BuildKit's exported cache
 
-// MaxChildren is far more than any image has, and few enough to record each child.
-const MaxChildren = 10_000
+// MaxChildren limits the descriptors that can be requested, in stored manifests too.
+const MaxChildren = content.MaxDescriptors
 
 // Document is a manifest or a list, with what it contains.
 type Document struct {

@@ -401,3 +401,38 @@ func TestBackupHasTheLastCopyOfAKeptImage(t *testing.T) {
 		}
 	}
 }
+
+// Clients could once push such manifests, and imports still can.
+func TestBackupHasManifestsWithInvalidDescriptors(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const app = "apps.test/other"
+	clock := newCalendar()
+	s := startRetaining(t, clock, 1, origintest.New(), "")
+	s.push(app, "1", tinyImage(1))
+	odd := map[string]string{
+		"layer":   strings.Replace(string(tinyImage(1).Top.Content.Bytes()), `"layers":[`, `"layers":[{"digest":"sha256:xyz","size":1},`, 1),
+		"index":   `{"schemaVersion":2,"manifests":[{"digest":"sha256:xyz","size":1}]}`,
+		"crowded": `{"schemaVersion":2,"layers":[` + strings.Repeat("{},", content.MaxDescriptors) + `{}]}`,
+	}
+	for tag, text := range odd {
+		status, body := s.request(http.MethodPut, s.url(app, "manifests/"+tag), []byte(text), content.ImportHeader, "1")
+		if status != http.StatusCreated || text == string(tinyImage(1).Top.Content.Bytes()) {
+			t.Fatalf("%s is unchanged, or gets %d: %s", tag, status, body)
+		}
+	}
+	for _, flag := range []string{"--backup", "--pushed"} {
+		restored := startRetaining(t, clock, 1, origintest.New(), "")
+		restored.run("import", s.export(flag))
+		for tag, text := range odd {
+			if _, body := restored.request(http.MethodGet, restored.url(app, "manifests/"+tag), nil); string(body) != text {
+				t.Errorf("%s: %s is restored as %.300s", flag, tag, body)
+			}
+		}
+	}
+	for _, line := range [][]string{{"export", "-o", filepath.Join(t.TempDir(), "a.tar")}, {"pin"}} {
+		if code, output := s.try(append(line, app+":layer")...); code == 0 || !strings.Contains(output, "sha256:xyz") {
+			t.Errorf("%s: exit code %d, want a failure, because the image cannot be pulled: %s", line[0], code, output)
+		}
+	}
+}

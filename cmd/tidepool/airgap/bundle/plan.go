@@ -144,6 +144,9 @@ func (r Request) find(ctx context.Context, w Wanted, lost map[content.Digest]err
 		f.platforms = w.platforms
 	}
 	c, err := warm.ContentsOf(ctx, r.Source, name, f.platforms)
+	if err == nil && r.Backup == nil { // a backup has all that is stored, and nothing can be stored under an invalid digest
+		err = c.Invalid
+	}
 	f.Contents, f.err = c, err
 	if err == nil {
 		f.err = r.withAttached(c).findBlobs(ctx, name, f, lost)

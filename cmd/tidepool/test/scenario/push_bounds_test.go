@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -78,5 +79,46 @@ func TestPushIsRefusedIfABackupCouldNotFollowItsIndexes(t *testing.T) {
 
 		w.send("PUT", at(name, "restored"), tooDeep, "Content-Type", indexType, content.ImportHeader, "1").is(t, http.StatusCreated)
 		w.has(name+"/manifests/restored", tooDeep)
+	})
+}
+
+func TestClientsCannotPushInvalidOrCountlessDescriptors(t *testing.T) {
+	inBothStores(t, func(t *testing.T, w *pool) {
+		name := apps + "/a"
+		valid, err := json.Marshal(descOf(imageType, w.image(name, "1", "layer")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for entries, why := range map[string]string{
+			`"layers":[{"digest":"sha256:xyz","size":1}]`:                                "sha256:xyz",
+			`"layers":[],"config":{"digest":"md5:00","size":1}`:                          "md5:00",
+			`"manifests":[{"digest":"sha256:xyz","size":1}]`:                             "sha256:xyz",
+			`"layers":[` + strings.Repeat("{},", content.MaxDescriptors) + `{}]`:         "more than 10000 descriptors",
+			`"manifests":[` + strings.Replace(string(valid), `ize":`, `ize":-`, 1) + `]`: "the size -",
+		} {
+			body := []byte(`{"schemaVersion":2,` + entries + `}`)
+			refusal := w.send("PUT", at(name, "odd"), body)
+			refusal.refuses(t, http.StatusBadRequest, "MANIFEST_INVALID")
+			if !strings.Contains(string(refusal.body), why) {
+				t.Errorf("got %s, want %q", refusal.body, why)
+			}
+			w.send("PUT", at(name, "restored"), body, content.ImportHeader, "1").is(t, http.StatusCreated)
+			w.has(name+"/manifests/restored", body)
+		}
+	})
+}
+
+func TestManifestWithCountlessDescriptorsIsNotPulled(t *testing.T) {
+	bubble(t, "at the limit and beyond", func(t *testing.T) {
+		o := origintest.New()
+		w := inBubble(t, o)
+		for n, isServed := range map[int]bool{content.MaxDescriptors: true, content.MaxDescriptors + 1: false} {
+			body := []byte(`{"schemaVersion":2,"layers":[` + strings.Repeat("{},", n-1) + `{}]}`)
+			o.PutManifest(repo, fmt.Sprint(n), imageType, origintest.Bytes(body))
+			got := string(w.get(manifestPath(fmt.Sprint(n))).body)
+			if (got == string(body)) != isServed || strings.Contains(got, "more than 10000 descriptors") == isServed {
+				t.Errorf("%d descriptors: got %.300s, want it served: %t", n, got, isServed)
+			}
+		}
 	})
 }
