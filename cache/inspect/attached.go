@@ -93,7 +93,7 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 		if err != nil {
 			return nil, err
 		}
-		all = slices.Concat(all, referrers, tagged)
+		all = append(append(all, referrers...), tagged...)
 	}
 	return all, nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -47,16 +48,17 @@ type reader struct {
 
 // Read reads an image, but none of its layers.
 func Read(ctx context.Context, src content.Source, ref content.Ref) (i Image, err error) {
-	r := reader{src: src, repo: ref.Repository()}
+	r := reader{src: src, repo: ref.Repository(), read: map[string]content.Manifest{}}
 	a, top, err := r.document(ctx, ref)
 	if err != nil {
 		return i, err
 	}
 	i = Image{Image: ref.String(), Digest: a.Digest.String(), MediaType: a.MediaType, Platforms: []Platform{}, Attached: []Attached{}}
 	if len(top.Manifests) == 0 {
-		r.read = map[string]content.Manifest{i.Digest: top}
+		r.read[i.Digest] = top
 		top.Manifests = []content.Descriptor{{Digest: a.Digest, DigestText: i.Digest}}
 	}
+	top.Manifests = distinct(top.Manifests)
 	names := map[string]string{} // platforms by the digests of their manifests
 	for _, d := range top.Manifests {
 		if d.Annotations[referenceType] != "" {
@@ -71,6 +73,17 @@ func Read(ctx context.Context, src content.Source, ref content.Ref) (i Image, er
 	}
 	i.Attached, err = r.attached(ctx, i, top.Manifests, names)
 	return i, err
+}
+
+// distinct removes the entries of an index that repeat an earlier one.
+func distinct(entries []content.Descriptor) []content.Descriptor {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(entries, func(d content.Descriptor) bool {
+		key := fmt.Sprint(d.DigestText, d.Platform, d.Annotations[referenceDigest])
+		isRepeated := seen[key]
+		seen[key] = true
+		return isRepeated
+	})
 }
 
 // document reads a manifest or a list of referrers.
@@ -93,6 +106,10 @@ func (r reader) manifest(ctx context.Context, digest string) (m content.Manifest
 	d, err := content.ParseDigest(digest)
 	if err == nil {
 		_, m, err = r.document(ctx, r.repo.At(d))
+	}
+	if err == nil && r.read != nil {
+		m.Manifests = nil // the entries of a nested index are not shown
+		r.read[digest] = m
 	}
 	return m, err
 }

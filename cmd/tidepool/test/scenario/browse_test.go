@@ -277,8 +277,9 @@ func TestMalformedImagesAreShown(t *testing.T) {
 		for tag, entries := range indexes {
 			o.PutManifest(repo, tag, origintest.OCIIndex, origintest.Bytes([]byte(`{"schemaVersion":2,"manifests":[`+entries+`]}`)))
 			w.get(manifestPath(tag)).is(t, http.StatusOK)
-			if doc := docOf[struct{ Digest, Unreadable string }](t, w, "/api/v1/image?image=app:"+tag); doc.Digest == "" || doc.Unreadable == "" {
-				t.Errorf("%s is shown as %+v, want its digest and why it cannot be read", tag, doc)
+			if doc := docOf[struct{ Digest, Unreadable string }](t, w, "/api/v1/image?image=app:"+tag); doc.Digest == "" ||
+				tag == "invalid" && doc.Unreadable == "" {
+				t.Errorf("%s is shown as %+v, want its digest and, if it is invalid, why it cannot be read", tag, doc)
 			}
 		}
 		if got := listed(t, w, "tags", nil); len(got) != 1+len(indexes) {
