@@ -16,6 +16,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
 
@@ -101,9 +102,10 @@ func (x *importing) recallsOf(ctx context.Context, b *bundle.Bundle) (events []r
 	t, now, unknown := recallsAt(ctx, x.registry)
 	reasons := map[string]string{} // of what is recalled at the site, by digests
 	for _, r := range now.Images {
-		reasons[r.Digest] = r.Because
+		reasons[r.Digest] = shortReason(r.Because)
 	}
 	for _, r := range all {
+		r.Because = shortReason(r.Because)
 		reason, isRecalled := reasons[r.Digest().String()]
 		if r.Undone && (!isRecalled || reason != r.Because) || !r.Undone && isRecalled {
 			continue
@@ -118,6 +120,11 @@ func (x *importing) recallsOf(ctx context.Context, b *bundle.Bundle) (events []r
 		events = append(events, e)
 	}
 	return events
+}
+
+// shortReason cuts a reason to what a server accepts. A bundle may have a longer one, whose recall must still apply.
+func shortReason(text string) string {
+	return strings.TrimSpace(strings.ToValidUTF8(feature.Shorten(text), ""))
 }
 
 func sendRecall(ctx context.Context, t *cli.AdminClient, r bundle.Recall) error {

@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -13,6 +14,9 @@ const MaxText = 1 << 10
 
 // Shorten cuts a client's text off after MaxText.
 func Shorten(text string) string { return text[:min(len(text), MaxText)] }
+
+// ErrLongReason rejects the reason for a recall or an admission. Every member stores it, and clients see it.
+var ErrLongReason = fmt.Errorf("the reason is longer than %d bytes: shorten it, or give the ID of an advisory", MaxText)
 
 // StatusClientLeft is the status of a request whose client left before the answer (proxy.Exchange).
 const StatusClientLeft = 499
