@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -274,6 +275,30 @@ func Printable(s string, instead rune) string {
 		}
 		return r
 	}, s)
+}
+
+// Escape writes control and invisible characters other than newlines and tabs as \uXXXX, because terminals obey them. JSON keeps its meaning.
+func Escape(text []byte) []byte {
+	var escaped []byte
+	done := 0
+	for i := 0; i < len(text); i++ {
+		if c := text[i]; ' ' <= c && c <= '~' || c == '\n' || c == '\t' {
+			continue
+		}
+		r, n := utf8.DecodeRune(text[i:])
+		if n == 1 || !unicode.IsGraphic(r) {
+			escaped = append(escaped, text[done:i]...)
+			for _, unit := range utf16.AppendRune(nil, r) {
+				escaped = fmt.Appendf(escaped, `\u%04x`, unit)
+			}
+			done = i + n
+		}
+		i += n - 1
+	}
+	if done == 0 {
+		return text
+	}
+	return append(escaped, text[done:]...)
 }
 
 // OneLine replaces line ends and control characters by spaces. Other invisible characters stay, because words and names in

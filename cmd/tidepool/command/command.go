@@ -44,6 +44,7 @@ func execute(ctx context.Context, args []string, stderr io.Writer) int {
 	root.PersistentPreRun = func(*cobra.Command, []string) { began = true }
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
+	stderr = cli.Escaping{To: stderr}
 	switch {
 	case err == nil:
 		return 0

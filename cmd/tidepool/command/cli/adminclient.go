@@ -188,7 +188,7 @@ func Shown[D any](cmd *cobra.Command, find AdminFinder, path string, said any, a
 	case err != nil:
 		return doc, err
 	case asJSON:
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), string(raw))
+		_, err = fmt.Fprintln(Escaping{cmd.OutOrStdout()}, string(raw))
 		return doc, err
 	}
 	return doc, forPeople(cmd.OutOrStdout(), doc)

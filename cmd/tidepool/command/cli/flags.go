@@ -62,7 +62,7 @@ func (s *settingFlag) Type() string {
 // Warn prints warnings on stderr.
 func Warn(cmd *cobra.Command, warnings []string) {
 	for _, w := range warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)
+		fmt.Fprintln(Escaping{cmd.ErrOrStderr()}, "warning:", w)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 )
@@ -55,9 +56,19 @@ func OrDefaults(file string) string {
 	return file
 }
 
+// Escaping passes whole texts or JSON documents through content.Escape.
+type Escaping struct{ To io.Writer }
+
+func (e Escaping) Write(text []byte) (int, error) {
+	if _, err := e.To.Write(content.Escape(text)); err != nil {
+		return 0, err
+	}
+	return len(text), nil
+}
+
 // PrintJSON writes one document.
 func PrintJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
+	e := json.NewEncoder(Escaping{w})
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
 	return e.Encode(v)

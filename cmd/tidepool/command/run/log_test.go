@@ -30,6 +30,18 @@ func TestGapIsALineOfTheLog(t *testing.T) {
 	}
 }
 
+func TestLogEscapesControlCharacters(t *testing.T) {
+	for _, format := range []config.LogFormat{"json", "console"} {
+		var out strings.Builder
+		log, lines, _ := logger(config.Log{Level: "info", Format: format}, &out)
+		log.Info("key \x1b[2J", zap.String("user_agent", "é\u009b31m\u202e"))
+		lines.Close()
+		if got := out.String(); !strings.Contains(got, `key \u001b[2J`) || !strings.Contains(got, `"é\u009b31m\u202e"`) {
+			t.Errorf("%s: got %q, want it escaped", format, got)
+		}
+	}
+}
+
 // BenchmarkLogLine is a line of the access log, written at once by who logs it, and by way of a sink: at 20,000 lines a
 // second, which is what the client listener answers, for it depends on how many come together what writing them costs.
 func BenchmarkLogLine(b *testing.B) {

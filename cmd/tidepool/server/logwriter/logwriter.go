@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 const (
@@ -109,8 +111,8 @@ func (s *Writer) run() {
 		s.await()
 		var untold uint64
 		lines, untold, ok = s.take(lines[:0])
-		s.put(lines)
-		s.report(untold) // after lines that waited longer than those which found no room
+		s.put(content.Escape(lines)) // zap leaves most control characters in the texts of clients
+		s.report(untold)             // after lines that waited longer than those which found no room
 	}
 }
 
