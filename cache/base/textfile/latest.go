@@ -37,7 +37,7 @@ const (
 
 // ReadSecret is ReadLatest for the usual password, token, key or certificate file, of up to 16 MiB.
 func ReadSecret(name string) ([]byte, error) {
-	content, _, err := ReadLatest(name, 16<<20)
+	content, _, err := ReadLatest(name, maxSize)
 	return content, err
 }
 

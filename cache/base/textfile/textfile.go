@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
 	utf16 "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
@@ -24,8 +25,13 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.What) }
 
-// ReadAll reads at most so many bytes.
+// ReadAll reads at most so many bytes. It rejects a larger file without reading it.
 func ReadAll(r io.Reader, most int64) ([]byte, error) {
+	if f, ok := r.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > most {
+			return nil, &TooLarge{most}
+		}
+	}
 	b, err := io.ReadAll(io.LimitReader(r, most+1))
 	if err != nil {
 		return nil, err
@@ -35,6 +41,12 @@ func ReadAll(r io.Reader, most int64) ([]byte, error) {
 	}
 	return b, nil
 }
+
+// maxSize is ample for a password, a token, a key, certificates or another program's settings.
+const maxSize = 16 << 20
+
+// Read is ReadFile for such a file.
+func Read(name string) ([]byte, error) { return ReadFile(name, maxSize) }
 
 // ReadFile reads a file of at most so many bytes.
 func ReadFile(name string, most int64) ([]byte, error) {
@@ -53,7 +65,9 @@ func ReadFile(name string, most int64) ([]byte, error) {
 // TooLarge says that a file has more bytes than it may have.
 type TooLarge struct{ Most int64 }
 
-func (e *TooLarge) Error() string { return fmt.Sprintf("it has more than %d bytes", e.Most) }
+func (e *TooLarge) Error() string {
+	return "it is larger than the limit of " + humanize.IBytes(uint64(e.Most)) + ": check that it is the right file"
+}
 
 // DecodeASCII is Decode for a text of which only ASCII letters count. Others may be in a legacy encoding, as in a comment,
 // and are replaced.

@@ -2,6 +2,8 @@ package command
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -43,6 +45,29 @@ func TestOutputEscapesControlCharacters(t *testing.T) {
 	for want, got := range map[string]string{escaped: shown, `a\u202e`: s.run("recall", "--json"), `\u001b[2J`: checked.String()} {
 		if !strings.Contains(got, want) || strings.ContainsAny(got, "\x1b\u009b\u202e") {
 			t.Errorf("got %q, want %s", got, want)
+		}
+	}
+}
+
+func TestHugeFilesAreRejectedUnread(t *testing.T) {
+	testenv.Slow(t)
+	s := startRetaining(t, newCalendar(), 1, origintest.New(), "")
+	s.push("apps.test/other", "1", tinyImage(1))
+	huge, out := fileWith(t, ""), filepath.Join(t.TempDir(), "a.tar")
+	s.must(os.Truncate(huge, 257<<20)) // sparse
+	export := "export -o " + out + " apps.test/other:1 "
+	for _, line := range []string{export + "--have", export + "--sign-key", export + "--verify-key", export + "--docker-config",
+		"export -o " + out + " --want", "status --token-file"} {
+		var code int
+		var output string
+		allocated := testenv.Allocated(func() { code, output = s.try(append(strings.Fields(line), huge)...) })
+		if code == 0 || !strings.Contains(output, "larger than the limit") || allocated > 16<<20 {
+			t.Errorf("%s: exit code %d after allocating %d bytes, want the file rejected: %s", line, code, allocated, output)
+		}
+	}
+	for _, line := range []string{"token list --tokens", "token create ci --tokens", "passwd --delete ann --htpasswd"} {
+		if code, _, said := typed(t, append(strings.Fields(line), huge)...); code == 0 || !strings.Contains(said, "larger than the limit of 64 MiB") {
+			t.Errorf("%s: exit code %d, want the file rejected: %s", line, code, said)
 		}
 	}
 }

@@ -184,7 +184,7 @@ func (c client) authority(to *deploy.Server) (*target, error) {
 		to.CA = f.path
 		return &target{place, own{text: f.text}}, nil
 	}
-	text, err := os.ReadFile(to.CA)
+	text, err := textfile.Read(to.CA)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the CA certificate: %w", err)
 	}

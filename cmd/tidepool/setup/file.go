@@ -11,6 +11,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // maxSize is a hundred times what such files have.
@@ -63,13 +65,13 @@ func (f *file) read() error {
 	case info.Size() > maxSize:
 		return errors.New("it is larger than 1 MiB, so it is not a configuration file")
 	}
-	b, err := os.ReadFile(f.path)
+	b, err := textfile.Read(f.path)
 	f.info, f.text = info, string(b)
 	return err
 }
 
 func (f *file) readRecord() error {
-	b, err := os.ReadFile(f.recordPath())
+	b, err := textfile.Read(f.recordPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -139,6 +141,6 @@ func (f *file) untouched() bool {
 
 // before is what f said before tidepool, if that is still there.
 func (f *file) before() (string, bool) {
-	b, err := os.ReadFile(f.backupPath())
+	b, err := textfile.Read(f.backupPath())
 	return string(b), err == nil && sum(string(b)) == f.record.Before
 }

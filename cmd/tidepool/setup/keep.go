@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -101,7 +102,7 @@ func Keep(ctx context.Context, root, name string, to deploy.Server, report func(
 			if errors.Is(context.Cause(ctx), ErrStillNeeded) {
 				return nil
 			}
-			if b, err := os.ReadFile(keeper); err != nil || string(b) != me {
+			if b, err := textfile.Read(keeper); err != nil || string(b) != me {
 				return nil
 			}
 			if err := os.Remove(keeper); err != nil {

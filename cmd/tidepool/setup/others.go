@@ -3,12 +3,12 @@ package setup
 import (
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -61,7 +61,7 @@ func (c client) find(names ...string) string {
 
 // read is what a file says, without comments; "" where it cannot be read.
 func read(name string) string {
-	b, _ := os.ReadFile(name)
+	b, _ := textfile.Read(name)
 	return regexp.MustCompile(`(?m)^\s*#.*$`).ReplaceAllString(string(b), "")
 }
 

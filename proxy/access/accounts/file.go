@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // Change replaces a file by what change makes of its content, and keeps its mode and its owner. A missing file is
@@ -38,7 +39,7 @@ func Change(path string, change func(file []byte) ([]byte, error)) error {
 		}
 		defer system.Unlock(d)
 	}
-	before, err := os.ReadFile(path)
+	before, err := textfile.ReadFile(path, MaxFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -180,12 +180,12 @@ func (v *Inventory) Read(r io.Reader) error {
 	}, func(repository string, d content.Digest) { v.Add(d, repository) })
 }
 
-// maxSections is the size of the largest file of names and digests, in bytes.
-const maxSections = 256 << 20
+// MaxInventory is the size of the largest inventory, receipt or other file of names and digests, in bytes.
+const MaxInventory = 256 << 20
 
 // readText reads a file of names and digests, however it was saved.
 func readText(r io.Reader) ([]byte, error) {
-	text, err := textfile.ReadAll(r, maxSections)
+	text, err := textfile.ReadAll(r, MaxInventory)
 	if err != nil {
 		return nil, err
 	}

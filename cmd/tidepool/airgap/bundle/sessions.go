@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -19,7 +20,7 @@ func (s Sessions) get(ref content.Ref) string {
 	if s == "" {
 		return ""
 	}
-	b, _ := os.ReadFile(s.file(ref))
+	b, _ := textfile.Read(s.file(ref))
 	return string(b)
 }
 

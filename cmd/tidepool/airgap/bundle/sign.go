@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
@@ -49,7 +48,7 @@ func ReadPublicKey(file string) (ed25519.PublicKey, error) {
 }
 
 func readPEM(file string) (*pem.Block, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

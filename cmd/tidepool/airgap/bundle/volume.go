@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // MinPart is the size of the smallest parts that a bundle can be cut into, in bytes.
@@ -228,7 +230,7 @@ func (v *volumeReader) readSums() map[string]string {
 	if !v.numbered {
 		return sums
 	}
-	text, err := os.ReadFile(v.name + sumsEnd)
+	text, err := textfile.Read(v.name + sumsEnd)
 	if err != nil {
 		return sums // it need not have been carried
 	}

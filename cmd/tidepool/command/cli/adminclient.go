@@ -109,7 +109,7 @@ func ReadToken(file string) (string, error) {
 	if file == "" {
 		return "", nil
 	}
-	b, err := os.ReadFile(file)
+	b, err := textfile.Read(file)
 	token := strings.TrimSpace(textfile.Secret(b))
 	if err == nil && (token == "" || strings.ContainsFunc(token, unicode.IsSpace)) {
 		err = fmt.Errorf("%s contains no token: save the secret that tidepool token create prints in it", file)

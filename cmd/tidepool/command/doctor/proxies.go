@@ -3,12 +3,12 @@ package doctor
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
@@ -78,7 +78,7 @@ func haproxySections(root string, ours *regexp.Regexp) (all []*haproxySection) {
 	defaults := &haproxySection{}
 	s := defaults
 	for _, file := range globIn(root, "etc/haproxy/*.cfg", "etc/haproxy/conf.d/*") {
-		text, _ := os.ReadFile(file) // what cannot be read is not judged
+		text, _ := textfile.Read(file) // what cannot be read is not judged
 		for line := range strings.Lines(string(text)) {
 			line, _, _ = strings.Cut(line, "#")
 			words := append(strings.Fields(line), "", "")

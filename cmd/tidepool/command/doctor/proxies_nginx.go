@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	nginx "github.com/tufanbarisyildirim/gonginx/config"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config/convert"
 )
 
@@ -49,7 +49,7 @@ func (n *nginxFiles) read(depth int, patterns ...string) (all []directive) {
 			pattern = "/etc/nginx/" + pattern
 		}
 		for _, file := range globIn(n.root, pattern) {
-			text, _ := os.ReadFile(file) // what cannot be read is not judged
+			text, _ := textfile.Read(file) // what cannot be read is not judged
 			parsed, err := convert.ParseNginx(string(text))
 			if err != nil && n.ours.Match(text) {
 				n.remedies = append(n.remedies, fmt.Sprintf("make sure that each location in %s sends X-Forwarded-For: the file cannot be parsed (%v)",

@@ -3,7 +3,6 @@ package run
 import (
 	"net"
 	"net/url"
-	"os"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
@@ -41,7 +40,7 @@ func localAddress(cfg config.Config, listen string) string {
 	if err != nil || !hasTLS || !isWildcard && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
 		return address
 	}
-	text, err := os.ReadFile(files.Cert)
+	text, err := textfile.Read(files.Cert)
 	if err != nil {
 		return address // the server's start says why
 	}

@@ -110,7 +110,7 @@ func printBootScript(w io.Writer, to deploy.Server) error {
 
 // certificatesIn returns only the certificates of a PEM file, so that no key ends up in user data.
 func certificatesIn(file string) (certificates []byte, err error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

@@ -5,9 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup/localca"
@@ -49,7 +49,7 @@ func issuedHosts(dir, file string) ([]string, error) {
 		return nil, errors.New("it is not in a directory of tidepool cert")
 	}
 	caFile := filepath.Join(dir, "ca.crt")
-	ca, err := os.ReadFile(caFile)
+	ca, err := textfile.Read(caFile)
 	if err != nil {
 		return nil, err
 	}

@@ -5,12 +5,12 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
@@ -97,7 +97,7 @@ func (x *exporting) holdings(cmd *cobra.Command) (has siteHas, err error) {
 
 // readHave reads a receipt, or an inventory as a receipt that has only its blobs.
 func (x *exporting) readHave(file string, trusted []ed25519.PublicKey) (*airgap.Receipt, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadFile(file, bundle.MaxInventory)
 	switch {
 	case err != nil:
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
@@ -84,7 +85,7 @@ func rememberList(cmd *cobra.Command, l *bundle.List) {
 }
 
 func readInventory(file string) (*bundle.Inventory, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadFile(file, bundle.MaxInventory)
 	if err != nil {
 		return nil, err
 	}

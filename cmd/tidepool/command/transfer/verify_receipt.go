@@ -8,18 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
-// maxReceipt is the size of the largest receipt, in bytes. Files of tidepool export may be much larger.
-const maxReceipt = 256 << 20
-
 // receiptIn returns the text of a file if it is a receipt.
 func receiptIn(file string) []byte {
-	if fi, err := os.Stat(file); err != nil || !fi.Mode().IsRegular() || fi.Size() > maxReceipt {
+	if fi, err := os.Stat(file); err != nil || !fi.Mode().IsRegular() {
 		return nil
 	}
 	f, err := os.Open(file)
@@ -32,11 +30,8 @@ func receiptIn(file string) []byte {
 	if err != nil && n == 0 || !airgap.IsReceipt(start[:n]) {
 		return nil
 	}
-	rest, err := io.ReadAll(f)
-	if err != nil {
-		return nil
-	}
-	return append(start[:n], rest...)
+	text, _ := textfile.ReadFile(file, bundle.MaxInventory) // the caller reports it as an unreadable bundle
+	return text
 }
 
 // receiptRecord is what verify prints of a receipt as JSON.

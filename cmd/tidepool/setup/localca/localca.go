@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -120,7 +121,7 @@ func (i *Issued) sign(ca *access.Authority, hosts []string, newKey bool) error {
 		return err
 	}
 	i.Hosts, i.Server.Expires = hosts, c.Leaf.NotAfter
-	authority, err := os.ReadFile(i.Authority.Cert)
+	authority, err := textfile.Read(i.Authority.Cert)
 	if err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (i *Issued) keep(hosts []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot be used: %w", err)
 	}
-	ca, err := os.ReadFile(i.Authority.Cert)
+	ca, err := textfile.Read(i.Authority.Cert)
 	if err != nil {
 		return fmt.Errorf("cannot be verified: %w", err)
 	}

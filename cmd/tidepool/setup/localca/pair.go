@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
 // Pair is a certificate and its key in PEM files.
@@ -43,15 +44,15 @@ func (p *Pair) exists() (bool, error) {
 }
 
 func (p *Pair) read() (cert, key []byte, err error) {
-	if cert, err = os.ReadFile(p.Cert); err == nil {
-		key, err = os.ReadFile(p.Key)
+	if cert, err = textfile.Read(p.Cert); err == nil {
+		key, err = textfile.Read(p.Key)
 	}
 	return cert, key, err
 }
 
 // signer returns the key of the pair. If there is none, or isNew, it returns a new one, with the text for its file.
 func (p *Pair) signer(isNew bool) (key crypto.Signer, text []byte, err error) {
-	text, err = os.ReadFile(p.Key)
+	text, err = textfile.Read(p.Key)
 	if !isNew && !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
 			key, err = parseKey(text)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -120,7 +121,7 @@ func (r *Flags) follow(ctx context.Context, t *cli.AdminClient) (err error) {
 }
 
 func isReadable(file string) bool {
-	_, err := os.ReadFile(file)
+	_, err := textfile.Read(file)
 	return err == nil
 }
 
@@ -156,7 +157,7 @@ func (r *Flags) tokenFor(base string) (token string, takesToken bool) {
 			return "", false
 		}
 	}
-	logins, _ := os.ReadFile(r.logins()) // there may be none
+	logins, _ := textfile.Read(r.logins()) // there may be none
 	token, err := r.token()
 	if err != nil || bytes.Contains(logins, []byte(registry.Host)) {
 		return "", false
