@@ -21,7 +21,9 @@ func Change(path string, change func(file []byte) ([]byte, error)) error {
 	}
 	mode := fs.FileMode(0o640)
 	like, err := os.Stat(path)
-	if err == nil {
+	if err == nil && !like.Mode().IsRegular() {
+		err = fmt.Errorf("%s is not a regular file, so it cannot be changed", path)
+	} else if err == nil {
 		mode = like.Mode().Perm()
 	} else if errors.Is(err, fs.ErrNotExist) {
 		dir := filepath.Dir(path)
