@@ -81,18 +81,17 @@ func (v *Inventory) ReadCluster(ctx context.Context, dir string) error {
 func (s *apiServer) list(ctx context.Context, into *Inventory, resource string) error {
 	page := ""
 	for listings := 1; ; {
-		body, err := s.get(ctx, resource+"?"+url.Values{"limit": {pageSize}, "continue": {page}}.Encode())
+		next := ""
+		err := s.get(ctx, resource+"?"+url.Values{"limit": {pageSize}, "continue": {page}}.Encode(), func(d *json.Decoder) (err error) {
+			next, err = into.readDocument(d)
+			return err
+		})
 		if status, ok := errors.AsType[*statusError](err); ok && status.code == http.StatusGone && listings < maxListings {
 			listings++
 			page = ""
 			continue
 		}
-		if err != nil {
-			return err
-		}
-		page, err = into.readDocument(json.NewDecoder(body))
-		_ = body.Close()
-		if err != nil || page == "" {
+		if page = next; err != nil || page == "" {
 			return err
 		}
 	}
@@ -122,45 +121,48 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.message }
 
-func (e *statusError) isTemporary() bool {
-	return e.code == http.StatusTooManyRequests || e.code >= http.StatusInternalServerError
-}
-
-// get returns the body of a successful response, and retries while the API server is overloaded.
-func (s *apiServer) get(ctx context.Context, path string) (body io.ReadCloser, err error) {
+// get passes the body of a successful response to read. It retries while the API server is overloaded or restarting.
+func (s *apiServer) get(ctx context.Context, path string, read func(*json.Decoder) error) (err error) {
 	for range backoff.TriesFor(ctx, patience) {
-		body, err = s.getOnce(ctx, path)
-		status, ok := errors.AsType[*statusError](err)
-		if !ok || !status.isTemporary() || system.Sleep(ctx, min(status.retryAfter, patience)) != nil {
+		var isTemporary bool
+		if isTemporary, err = s.getOnce(ctx, path, read); !isTemporary {
+			break
+		}
+		if status, ok := errors.AsType[*statusError](err); ok && system.Sleep(ctx, min(status.retryAfter, patience)) != nil {
 			break
 		}
 	}
-	return body, err
+	return err
 }
 
-func (s *apiServer) getOnce(ctx context.Context, path string) (io.ReadCloser, error) {
+func (s *apiServer) getOnce(ctx context.Context, path string, read func(*json.Decoder) error) (isTemporary bool, err error) {
 	token, err := textfile.ReadSecret(s.tokenFile) // the kubelet rotates it
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+"/"+path, nil)
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	req.Header.Set("Accept", "application/json")
 	res, err := s.client.Do(req)
 	if err != nil {
-		return nil, err
-	}
-	if res.StatusCode == http.StatusOK {
-		return res.Body, nil
+		return !errors.As(err, new(*tls.CertificateVerificationError)), err
 	}
 	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK {
+		err = read(json.NewDecoder(res.Body))
+		if _, lost := io.Copy(io.Discard, res.Body); err != nil && lost != nil { // the connection failed, rather than the document
+			return true, lost
+		}
+		return false, err
+	}
 	var status struct{ Message string }
 	_ = json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&status) // the code still tells
 	seconds, _ := strconv.Atoi(res.Header.Get("Retry-After"))
-	return nil, &statusError{res.StatusCode, res.Status + ": " + status.Message, time.Duration(seconds) * time.Second}
+	isTemporary = res.StatusCode == http.StatusTooManyRequests || res.StatusCode >= http.StatusInternalServerError
+	return isTemporary, &statusError{res.StatusCode, res.Status + ": " + status.Message, time.Duration(seconds) * time.Second}
 }
 
 // readObject decodes one object, given as NAMESPACE/NAME.
@@ -171,10 +173,5 @@ func readObject(ctx context.Context, dir, api, resource, object string, into any
 	}
 	defer s.client.CloseIdleConnections()
 	namespace, name, _ := strings.Cut(object, "/")
-	body, err := s.get(ctx, api+"/namespaces/"+namespace+"/"+resource+"/"+name)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	return json.NewDecoder(body).Decode(into)
+	return s.get(ctx, api+"/namespaces/"+namespace+"/"+resource+"/"+name, func(d *json.Decoder) error { return d.Decode(into) })
 }

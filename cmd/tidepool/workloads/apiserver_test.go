@@ -1,13 +1,25 @@
 package workloads
 
 import (
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
+)
+
+// Failures without a status.
+const (
+	refused = -iota - 1
+	cutOff
+	untrusted
 )
 
 // flakyServer has two pages of pods, and fails the second with each of its statuses first.
@@ -23,6 +35,14 @@ func (s *flakyServer) RoundTrip(req *http.Request) (*http.Response, error) {
 	case req.URL.Query().Get("continue") == "":
 		s.firstPages++
 		fmt.Fprintf(w, page, "next", "one")
+	case len(s.statuses) > 0 && s.statuses[0] < 0:
+		failure := s.statuses[0]
+		s.statuses = s.statuses[1:]
+		if failure != cutOff {
+			return nil, map[int]error{refused: syscall.ECONNREFUSED, untrusted: &tls.CertificateVerificationError{Err: io.EOF}}[failure]
+		}
+		body := io.MultiReader(strings.NewReader(page[:10]), iotest.ErrReader(syscall.ECONNRESET))
+		return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(body)}, nil
 	case len(s.statuses) > 0:
 		w.Header().Set("Retry-After", "5")
 		w.WriteHeader(s.statuses[0])
@@ -40,7 +60,11 @@ func TestListingIsRetried(t *testing.T) {
 	}{
 		{[]int{429, 503, 429}, 1, 2},
 		{[]int{410, 429}, 2, 2},
+		{[]int{cutOff, refused, refused, 503}, 1, 2},
 		{[]int{403}, 1, 1},
+		{[]int{200}, 1, 1}, // an empty document
+		{[]int{untrusted}, 1, 1},
+		{slices.Repeat([]int{refused}, 50), 1, 1},
 		{slices.Repeat([]int{410}, 50), maxListings, 1},
 		{slices.Repeat([]int{429}, 50), 1, 1},
 	} {
