@@ -52,7 +52,8 @@ func cgroupMemory(root fs.FS) (int64, bool) {
 		}
 		switch {
 		case parts[1] == "":
-			least = min(least, leastIn(root, "sys/fs/cgroup", parts[2], "memory.max"))
+			// Above memory.high, which is systemd's MemoryHigh=, the kernel throttles the process.
+			least = min(least, leastIn(root, "sys/fs/cgroup", parts[2], "memory.max"), leastIn(root, "sys/fs/cgroup", parts[2], "memory.high"))
 		case strings.Contains(","+parts[1]+",", ",memory,"):
 			least = min(least, leastIn(root, "sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes"))
 		}
