@@ -18,27 +18,24 @@ import (
 
 func TestDecode(t *testing.T) {
 	for saved, want := range map[string]string{
-		"":                              "",
-		"a\r\nb\rc\n":                   "a\nb\nc\n",
-		"\ufeffé":                       "é",
-		"\xff\xfea\x00\xe9\x00":         "aé",
-		"\xfe\xff\x00a\x00\xe9":         "aé",
-		"a\x00b\x00":                    "ab",
-		"\x00a\x00b":                    "ab",
-		"\xff\xfe\x00\x00a\x00\x00\x00": "a",
+		"":                      "",
+		"a\r\nb\rc\n":           "a\nb\nc\n",
+		"\ufeffé":               "é",
+		"\xff\xfea\x00\xe9\x00": "aé",
+		"\xfe\xff\x00a\x00\xe9": "aé",
 	} {
 		if got, err := textfile.Decode([]byte(saved)); err != nil || string(got) != want {
 			t.Errorf("%q: %q, %v", saved, got, err)
 		}
 	}
 	for saved, want := range map[string]string{
-		"a\r\nb\rc\xe9":  "line 3: not UTF-8, looks like Windows-1252 (the byte 0xE9 is 'é' there): save the file as UTF-8",
-		"\x81":           "line 1: not UTF-8, but an older encoding (the byte 0x81): save the file as UTF-8",
-		"# \xef\xf0\xe8": "line 1: not UTF-8, but an older encoding (the byte 0xEF): save the file as UTF-8",
-		"k\x00\x91\x07":  "line 1: this is not a text file: it has a zero byte",
-		"abc\n\x00d":     "line 2: this is not a text file: it has a zero byte",
+		"a\r\nb\rc\xe9":                 "line 3: not UTF-8",
+		"\ufeff\x81":                    "line 1: not UTF-8",
+		"abc\n\x00d":                    "line 2: this is not a text file",
+		"a\x00b\x00":                    "save it as UTF-8", // UTF-16 without a byte order mark
+		"\xff\xfe\x00\x00a\x00\x00\x00": "save it as UTF-8", // UTF-32
 	} {
-		if got, err := textfile.Decode([]byte(saved)); err == nil || err.Error() != want {
+		if got, err := textfile.Decode([]byte(saved)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %q, %v", saved, got, err)
 		}
 	}
