@@ -39,7 +39,7 @@ func anyFits(keys []key, kid string) bool {
 // keysOfFile returns a function that returns the current keys of a file.
 func keysOfFile(name string, log *zap.Logger) func(context.Context, string) ([]key, error) {
 	w := &reloadable[[]key]{files: []string{name}, limit: maxFile, log: log,
-		parse: func(texts [][]byte) ([]key, error) { return parseKeys(textfile.PEM(texts[0])) }}
+		parse: func(texts [][]byte) ([]key, error) { return parseKeys(texts[0]) }}
 	return func(context.Context, string) ([]key, error) {
 		keys, err := w.get()
 		if err != nil {

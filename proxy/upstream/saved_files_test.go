@@ -62,10 +62,8 @@ func TestFormsOfCAFile(t *testing.T) {
 	s := origintest.ServeTLS(t, o, origintest.TLS{})
 	text := string(s.CA.PEM())
 	for name, saved := range map[string]string{
-		"byte order mark":     "\ufeff" + text,
-		"indented":            "  " + strings.ReplaceAll(text, "\n", "\n  "),
-		"TRUSTED CERTIFICATE": strings.ReplaceAll(text, " CERTIFICATE", " TRUSTED CERTIFICATE"),
-		"CR":                  strings.ReplaceAll(text, "\n", "\r"),
+		"byte order mark": "\ufeff" + text,
+		"CR":              strings.ReplaceAll(text, "\n", "\r"),
 	} {
 		c := upstream.Config{Name: "reg.test", Endpoints: []string{s.URL}, CAFile: file(t, "ca.pem", []byte(saved))}
 		resolves(t, name, c)

@@ -3,87 +3,45 @@ package textfile
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 const certificate = "CERTIFICATE"
 
-// PEM turns a file of certificates or keys into PEM as Go's packages read it. It decodes the text, takes indentation away,
-// parts what was joined from several files (cat a.pem b.pem), turns OpenSSL's TRUSTED CERTIFICATE blocks into plain ones, and a
-// certificate in DER into PEM. What it does not know, as PKCS #12, stays as it is.
-func PEM(b []byte) []byte {
-	if der, err := x509.ParseCertificates(b); err == nil && len(der) > 0 {
-		var out []byte
-		for _, c := range der {
-			out = append(out, pem.EncodeToMemory(&pem.Block{Type: certificate, Bytes: c.Raw})...)
-		}
-		return out
-	}
-	text, err := DecodeASCII(b)
-	if err != nil || !bytes.Contains(text, []byte("-----BEGIN")) {
-		return b
-	}
-	text = bytes.ReplaceAll(text, []byte("\ufeff"), nil)                                  // that of the second file
-	text = bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN")) // the first had no line end
-	var out []byte
-	for line := range bytes.Lines(text) {
-		out = append(append(out, bytes.TrimSpace(line)...), '\n')
-	}
-	return plainCertificates(out)
-}
+const howToConvert = "begin each line of PEM in its first column, and convert other formats with openssl x509 -in FILE -out NEW.pem"
 
-// plainCertificates replaces the blocks that only OpenSSL has.
-func plainCertificates(text []byte) []byte {
-	if !bytes.Contains(text, []byte("BEGIN TRUSTED CERTIFICATE")) && !bytes.Contains(text, []byte("BEGIN X509 CERTIFICATE")) {
+// ErrNoCertificate is the error for a file without a readable certificate.
+var ErrNoCertificate = errors.New("no certificate in PEM format: " + howToConvert)
+
+// PEM decodes the text of a file of certificates or keys. A binary file, such as PKCS #12, stays as it is.
+func PEM(b []byte) []byte {
+	if text, err := DecodeASCII(b); err == nil {
 		return text
 	}
-	var out []byte
-	for {
-		block, rest := pem.Decode(text)
-		if block == nil {
-			return append(out, text...)
-		}
-		if block.Type == "TRUSTED CERTIFICATE" || block.Type == "X509 CERTIFICATE" {
-			var cert asn1.RawValue // what follows it says what OpenSSL trusts it for
-			if _, err := asn1.Unmarshal(block.Bytes, &cert); err == nil {
-				block = &pem.Block{Type: certificate, Bytes: cert.FullBytes}
-			}
-		}
-		out, text = append(out, pem.EncodeToMemory(block)...), rest
-	}
+	return b
 }
 
-// Unread says which blocks of a file of authorities cannot be read. Go's packages pass over them without a word.
+// Unread reports the blocks of a file of certificates that Go's packages skip silently.
 func Unread(b []byte) error {
 	text := PEM(b)
-	begun, whole := bytes.Count(text, []byte("-----BEGIN")), 0
-	var faults []error
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
-		whole++
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil && block.Type == certificate {
-			faults = append(faults, fmt.Errorf("a certificate cannot be read and is not trusted: %w", err))
+	begun, read := bytes.Count(text, []byte("-----BEGIN")), 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == certificate || !strings.HasSuffix(block.Type, certificate) {
+			read++
 		}
 	}
-	if whole < begun {
-		faults = append(faults, fmt.Errorf("%d of %d blocks are corrupt and are not trusted", begun-whole, begun))
+	if read < begun {
+		return fmt.Errorf("%d of %d blocks cannot be read and are ignored: %s", begun-read, begun, howToConvert)
 	}
-	return errors.Join(faults...)
+	return nil
 }
 
 // Certificates returns all certificates of a file.
 func Certificates(text []byte) (all []*x509.Certificate, err error) {
-	for text = PEM(text); ; {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
+	for block, rest := pem.Decode(PEM(text)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != certificate {
 			continue
 		}
@@ -94,7 +52,7 @@ func Certificates(text []byte) (all []*x509.Certificate, err error) {
 		all = append(all, cert)
 	}
 	if len(all) == 0 {
-		return nil, errors.New("there is no certificate in it (PEM)")
+		return nil, ErrNoCertificate
 	}
 	return all, nil
 }
@@ -110,7 +68,7 @@ func Authorities(file string) (*x509.CertPool, error) {
 		pool = x509.NewCertPool() // a system without certificates of its own
 	}
 	if !pool.AppendCertsFromPEM(PEM(text)) {
-		return nil, fmt.Errorf("%s: no certificate in it (want PEM)", file)
+		return nil, fmt.Errorf("%s: %w", file, ErrNoCertificate)
 	}
 	return pool, nil
 }

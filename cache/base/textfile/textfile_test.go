@@ -6,7 +6,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
-	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"math/big"
@@ -76,23 +75,13 @@ func TestPEM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	trust, err := asn1.Marshal([]string{"what OpenSSL trusts it for"})
-	if err != nil {
-		t.Fatal(err)
-	}
 	text := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	trusted := string(pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: append(bytes.Clone(der), trust...)}))
 	for name, saved := range map[string]string{
 		"as it is":            text + text,
 		"byte order mark":     "\ufeff" + text + text,
 		"CRLF":                strings.ReplaceAll(text+text, "\n", "\r\n"),
 		"CR":                  strings.ReplaceAll(text+text, "\n", "\r"),
-		"no last line end":    strings.TrimSpace(text) + text,
-		"joined, both marked": "\ufeff" + strings.TrimSpace(text) + "\ufeff" + text,
-		"indented":            "ca: |\n  " + strings.ReplaceAll(text+text, "\n", "\n  "),
-		"TRUSTED CERTIFICATE": trusted + text,
 		"a comment in latin1": "Soci\xe9t\xe9\n" + text + text,
-		"DER":                 string(der) + string(der),
 	} {
 		rest, n := textfile.PEM([]byte(saved)), 0
 		for {
@@ -109,10 +98,21 @@ func TestPEM(t *testing.T) {
 			t.Errorf("%s: %d certificates, want 2; %v", name, n, err)
 		}
 	}
-	if got := textfile.PEM([]byte("\x30\x82\r\xff")); string(got) != "\x30\x82\r\xff" {
+	if got := textfile.PEM([]byte("\x30\x82\r\x00\xff")); string(got) != "\x30\x82\r\x00\xff" {
 		t.Errorf("another format: %q", got)
 	}
-	if err := textfile.Unread([]byte(text + strings.Replace(text, "MI", "!!", 1))); err == nil || !strings.Contains(err.Error(), "1 of 2") {
-		t.Errorf("a damaged block: %v", err)
+	for name, saved := range map[string]string{
+		"corrupt":             strings.Replace(text, "MI", "!!", 1),
+		"a second mark":       "\ufeff" + text,
+		"indented":            "  " + strings.ReplaceAll(text, "\n", "\n  "),
+		"TRUSTED CERTIFICATE": strings.ReplaceAll(text, " CERTIFICATE", " TRUSTED CERTIFICATE"),
+		"joined":              strings.TrimSpace(text) + text,
+	} {
+		if err := textfile.Unread([]byte(text + saved)); err == nil || !strings.Contains(err.Error(), "openssl x509") {
+			t.Errorf("%s: got %v, want how to convert the file", name, err)
+		}
+	}
+	if _, err := textfile.Certificates(der); !errors.Is(err, textfile.ErrNoCertificate) {
+		t.Errorf("DER: got %v, want how to convert the file", err)
 	}
 }

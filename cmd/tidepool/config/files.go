@@ -1,7 +1,10 @@
 package config
 
 import (
+	"cmp"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -9,23 +12,37 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
-// warnFiles warns of upstreams' files that lack what they are named for.
+// warnFiles warns of files that lack what they are named for.
 func (l *loader) warnFiles() {
+	l.warnUnread("access.tls_cert", l.Access.TLSCert)
+	l.warnUnread("access.client_ca", l.Access.ClientCA)
+	l.warnUnread("cluster.tls_cert", l.Cluster.TLSCert)
+	l.warnUnread("cluster.tls_ca", l.Cluster.TLSCA)
+	l.warnUnread("bucket.ca_file", l.Bucket.CAFile)
+	for _, name := range slices.Sorted(maps.Keys(l.Access.Issuers)) {
+		l.warnUnread("access.issuers."+name+".ca_file", cmp.Or(l.Access.Issuers[name], &Issuer{}).CAFile)
+	}
 	for _, conf := range l.RegistryConfigs() {
 		key := "upstreams." + conf.Name
 		if err := upstream.LacksLogin(conf); err != nil {
 			l.warn(key+".docker_config", err)
 		}
-		if text, err := textfile.ReadSecret(conf.CAFile); err == nil {
-			if err := textfile.Unread(text); err != nil {
-				l.warn(key+".ca_file: "+conf.CAFile, err)
-			}
-		}
+		l.warnUnread(key+".ca_file", conf.CAFile)
 		for _, login := range conf.Credentials {
 			if text, err := textfile.ReadSecret(login.PasswordFile); err == nil && unseen(textfile.Secret(text)) {
 				l.warn(key+".credentials: "+login.PasswordFile, errUnseen)
 			}
 		}
+	}
+}
+
+func (l *loader) warnUnread(key, file string) {
+	if file == "" {
+		return
+	}
+	text, _ := textfile.ReadSecret(file) // whoever uses the file reports that
+	if err := textfile.Unread(text); err != nil {
+		l.warn(key+": "+file, err)
 	}
 }
 

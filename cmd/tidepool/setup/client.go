@@ -190,7 +190,7 @@ func (c client) authority(to *deploy.Server) (*target, error) {
 	}
 	text = textfile.PEM(text)
 	if !x509.NewCertPool().AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s contains no PEM certificate: specify the file of the CA that signed the server's certificate", to.CA)
+		return nil, fmt.Errorf("specify the file of the CA that signed the server's certificate: %s has %w", to.CA, textfile.ErrNoCertificate)
 	}
 	if c.name == "buildx" { // it copies the file into each builder, from whatever directory it is run in
 		to.CA, err = filepath.Abs(to.CA)

@@ -120,7 +120,7 @@ func certificatesIn(file string) (certificates []byte, err error) {
 		}
 	}
 	if certificates == nil {
-		return nil, fmt.Errorf("%s contains no PEM certificate: specify the file of the CA that signed the server's certificate", file)
+		return nil, fmt.Errorf("specify the file of the CA that signed the server's certificate: %s has %w", file, textfile.ErrNoCertificate)
 	}
 	return certificates, nil
 }
