@@ -81,7 +81,7 @@ var variableDefault = regexp.MustCompile(`\$\{\w+:?-([^${}]*)\}`)
 
 func (l *List) addFindings(all []finding) {
 	for _, f := range all {
-		text := variableDefault.ReplaceAllString(strings.TrimSpace(f.text), "$1") // a copy, so that the JSON reader's chunk can be freed
+		text := variableDefault.ReplaceAllString(strings.TrimSpace(f.text), "$1")
 		image := text
 		if f.inKubernetes {
 			image = FullyQualified(text)

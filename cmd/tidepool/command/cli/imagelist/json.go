@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -16,220 +14,86 @@ import (
 // them. It returns nil for another file.
 func jsonDocuments(text []byte) (all []document) {
 	r := newJSONReader(bytes.NewReader(text))
-	for r.more() {
+	for {
 		n, err := r.node(0)
-		if err != nil {
+		if err == io.EOF {
+			return all
+		} else if err != nil {
 			return nil
 		}
 		all = append(all, document{text, 1, n})
 	}
-	return all
 }
 
-const (
-	maxJSONDepth = 1000
-	jsonChunk    = 64 << 10
-)
+const maxJSONDepth = 1000
 
-// jsonReader reads JSON as YAML nodes with line numbers. For the pods of a large cluster, the YAML library takes a minute, and the tokens
-// of encoding/json take several times as long as this reader, whose values are slices of the input and whose nodes are reused.
+// jsonReader reads JSON as YAML nodes with line numbers. For the pods of a large cluster, the YAML library takes a minute.
 type jsonReader struct {
-	eachItem func(*yaml.Node) // if set, it gets the elements of a top-level "items" array, which are valid only during the call
+	eachItem func(*yaml.Node) // if set, it gets the elements of a top-level "items" array, which are then left out
 
-	in      io.Reader
-	err     error  // of in
-	unread  string // the rest of the last chunk
+	decoder *json.Decoder
+	ahead   bytes.Buffer // what the decoder has read beyond the last token
 	line    int
 	inItems bool
-	nodes   []*yaml.Node
-	used    int // of nodes
 }
 
-func newJSONReader(in io.Reader) *jsonReader { return &jsonReader{in: in, line: 1} }
+func newJSONReader(in io.Reader) *jsonReader {
+	r := &jsonReader{line: 1}
+	r.decoder = json.NewDecoder(io.TeeReader(in, &r.ahead))
+	r.decoder.UseNumber() // the tag 1.20 is not 1.2
+	return r
+}
 
-// fill appends a chunk to what is unread, and reports whether there was one. Chunks grow with a long value, to copy it only a few times.
-func (r *jsonReader) fill() bool {
-	if r.err != nil {
-		return false
+// token returns the next token of a value that is nested in depth others. The error is io.EOF only between documents.
+func (r *jsonReader) token(depth int) (json.Token, error) {
+	from := r.decoder.InputOffset()
+	token, err := r.decoder.Token()
+	r.line += bytes.Count(r.ahead.Next(int(r.decoder.InputOffset()-from)), []byte("\n"))
+	if err == io.EOF && depth > 0 {
+		err = io.ErrUnexpectedEOF
 	}
-	var text strings.Builder
-	size := max(jsonChunk, len(r.unread))
-	text.Grow(len(r.unread) + size)
-	text.WriteString(r.unread)
-	var n int64
-	n, r.err = io.CopyN(&text, r.in, int64(size))
-	r.unread = text.String()
-	return n > 0
+	return token, err
 }
 
-// more skips white space, and reports whether anything follows.
-func (r *jsonReader) more() bool {
-	for {
-		for i := range len(r.unread) {
-			switch r.unread[i] {
-			case ' ', '\t', '\r':
-			case '\n':
-				r.line++
-			default:
-				r.unread = r.unread[i:]
-				return true
-			}
-		}
-		r.unread = ""
-		if !r.fill() {
-			return false
-		}
-	}
-}
-
-// skip consumes c if it is next.
-func (r *jsonReader) skip(c byte) bool {
-	if !r.more() || r.unread[0] != c {
-		return false
-	}
-	r.unread = r.unread[1:]
-	return true
-}
-
-// unexpected returns the error for input that does not continue as wanted. It does not quote the input, which may be a secret.
-func (r *jsonReader) unexpected(wanted string) error {
+// node reads a value that is nested in depth others. It returns nil at the end of the enclosing object or array.
+func (r *jsonReader) node(depth int) (*yaml.Node, error) {
+	token, err := r.token(depth)
 	switch {
-	case r.more():
-		return fmt.Errorf("expected %s", wanted)
-	case r.err != io.EOF:
-		return r.err
-	}
-	return io.ErrUnexpectedEOF
-}
-
-func (r *jsonReader) newNode() *yaml.Node {
-	if r.used == len(r.nodes) {
-		r.nodes = append(r.nodes, &yaml.Node{})
-	}
-	n := r.nodes[r.used]
-	r.used++
-	*n = yaml.Node{Kind: yaml.ScalarNode, Line: r.line, Content: n.Content[:0]}
-	return n
-}
-
-// node reads a value that is nested in depth others.
-func (r *jsonReader) node(depth int) (n *yaml.Node, err error) {
-	if !r.more() {
-		return nil, r.unexpected("a value")
-	}
-	n = r.newNode()
-	switch {
+	case err != nil || token == json.Delim('}') || token == json.Delim(']'):
+		return nil, err
 	case depth == maxJSONDepth:
-		err = errors.New("it is nested too deeply")
-	case r.unread[0] == '"':
-		n.Tag = "!!str"
-		n.Value, err = r.quoted()
-	case r.skip('{'):
-		err = r.object(n, depth)
-	case r.skip('['):
-		err = r.array(n, depth)
+		return nil, errors.New("it is nested too deeply")
+	}
+	n := &yaml.Node{Kind: yaml.ScalarNode, Line: r.line}
+	switch value := token.(type) {
+	case json.Delim:
+		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
+		if value == '{' {
+			n.Kind = yaml.MappingNode
+		}
+		err = r.children(n, depth)
+	case string:
+		n.Tag, n.Value = "!!str", value
+	case nil:
+		n.Tag = "!!null"
 	default:
-		err = r.literal(n)
+		n.Value = fmt.Sprint(value)
 	}
 	return n, err
 }
 
-func (r *jsonReader) object(n *yaml.Node, depth int) error {
-	n.Kind = yaml.MappingNode
-	n.Style = yaml.FlowStyle
-	for !r.skip('}') {
-		if len(n.Content) > 0 && !r.skip(',') {
-			return r.unexpected("a comma or }")
-		}
-		key, err := r.node(depth + 1)
-		if err != nil {
-			return err
-		}
-		if key.Tag != "!!str" || !r.skip(':') {
-			return r.unexpected("a quoted key and a colon")
-		}
-		if depth == 0 {
-			r.inItems = r.eachItem != nil && key.Value == "items"
-		}
-		value, err := r.node(depth + 1)
-		if err != nil {
-			return err
-		}
-		n.Content = append(n.Content, key, value)
-	}
-	return nil
-}
-
-func (r *jsonReader) array(n *yaml.Node, depth int) error {
-	n.Kind = yaml.SequenceNode
-	n.Style = yaml.FlowStyle
-	for isFirst := true; !r.skip(']'); isFirst = false {
-		if !isFirst && !r.skip(',') {
-			return r.unexpected("a comma or ]")
-		}
-		used := r.used
-		element, err := r.node(depth + 1)
+func (r *jsonReader) children(n *yaml.Node, depth int) error {
+	for {
+		child, err := r.node(depth + 1)
 		switch {
-		case err != nil:
+		case child == nil || err != nil:
 			return err
-		case r.inItems && depth == 1:
-			r.eachItem(element)
-			r.used = used
-		default:
-			n.Content = append(n.Content, element)
+		case r.inItems && depth == 1 && n.Kind == yaml.SequenceNode:
+			r.eachItem(child)
+			continue
+		case depth == 0:
+			r.inItems = r.eachItem != nil && len(n.Content)%2 == 0 && child.Value == "items"
 		}
+		n.Content = append(n.Content, child)
 	}
-	return nil
-}
-
-// quoted reads a string, and leaves those with escapes or control characters to encoding/json.
-func (r *jsonReader) quoted() (string, error) {
-	isPlain := true
-	for i := 1; ; i++ {
-		for i >= len(r.unread) {
-			if !r.fill() {
-				r.unread = ""
-				return "", r.unexpected("a quote")
-			}
-		}
-		switch c := r.unread[i]; {
-		case c == '"':
-			text := r.unread[:i+1]
-			r.unread = r.unread[i+1:]
-			if isPlain {
-				return text[1:i], nil
-			}
-			var value string
-			err := json.Unmarshal([]byte(text), &value)
-			return value, err
-		case c == '\\':
-			i++
-			isPlain = false
-		case c < ' ':
-			isPlain = false
-		}
-	}
-}
-
-// literal reads a number, true, false or null.
-func (r *jsonReader) literal(n *yaml.Node) error {
-	const ends = ",:[]{}\" \t\r\n"
-	end := strings.IndexAny(r.unread, ends)
-	for end < 0 && r.fill() {
-		end = strings.IndexAny(r.unread, ends)
-	}
-	if end < 0 {
-		end = len(r.unread)
-	}
-	text := r.unread[:end]
-	r.unread = r.unread[end:]
-	switch {
-	case text == "null":
-		n.Tag = "!!null"
-	case slices.Contains([]string{"true", "false"}, text), json.Valid([]byte(text)):
-		n.Value = text
-	default:
-		return r.unexpected("a value")
-	}
-	return nil
 }

@@ -2,6 +2,7 @@ package imagelist
 
 import (
 	"encoding/json"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -35,24 +36,24 @@ func decoded(n *yaml.Node) any {
 	return json.Number(n.Value)
 }
 
-// FuzzJSONReader checks that the reader agrees with encoding/json, wherever a chunk ends.
+// FuzzJSONReader checks that the reader agrees with encoding/json about what is valid, and what it means.
 func FuzzJSONReader(f *testing.F) {
 	const all = `{"a": [1.50, -2e3, true, false, null, {}, []], "b\"": "\u00e9\\\n", "": "é"}`
 	for i := range len(all) {
-		f.Add(all, uint8(i))
-		f.Add(all[:i], uint8(0))
+		f.Add(all[:i+1])
 	}
 	for _, invalid := range []string{`[1,]`, `[1 2]`, `{"a" 1}`, `{1: 2}`, `{"a": 1,}`, `[01]`, `[tru]`, "\"\n\"", `"\x"`, `[}`} {
-		f.Add(invalid, uint8(1))
+		f.Add(invalid)
 	}
-	f.Fuzz(func(t *testing.T, text string, inFirstChunk uint8) {
+	f.Fuzz(func(t *testing.T, text string) {
 		if !utf8.ValidString(text) || len(text) > maxJSONDepth {
 			return
 		}
-		r := newJSONReader(strings.NewReader(strings.Repeat(" ", jsonChunk-int(inFirstChunk)) + text))
+		r := newJSONReader(strings.NewReader(text))
 		n, err := r.node(0)
+		_, end := r.node(0)
 		isValid := json.Valid([]byte(text))
-		if accepted := err == nil && !r.more(); accepted != isValid {
+		if accepted := err == nil && end == io.EOF; accepted != isValid {
 			t.Fatalf("%q: got %v, want it accepted: %t", text, err, isValid)
 		}
 		var want any

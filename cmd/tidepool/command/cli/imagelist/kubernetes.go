@@ -35,21 +35,18 @@ func (l *List) streamObjects(in io.Reader) error {
 		l.addFindings(l.searchObject(item))
 		limited.N = maxSize + 1
 	}
-	for r.more() {
+	for {
 		root, err := r.node(0)
 		switch {
 		case limited.N == 0:
 			return fmt.Errorf("%s:%d: an object is larger than %d MiB", l.file, r.line, maxSize>>20)
+		case err == io.EOF:
+			return nil
 		case err != nil:
 			return fmt.Errorf("%s:%d: the list of Kubernetes objects is truncated or invalid: %w", l.file, r.line, err)
 		}
 		r.eachItem(root)
-		r.used = 0
 	}
-	if r.err != io.EOF {
-		return r.err
-	}
-	return nil
 }
 
 // searchObject returns the images of a Kubernetes object or list, and records the digests of pods and the platforms of nodes. It
