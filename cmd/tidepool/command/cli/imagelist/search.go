@@ -313,7 +313,7 @@ func imageOf(fields map[string]string, key string) string {
 		tag = cmp.Or(tag, fields["version"])
 	case image != "" && tag+digest != "", image != "" && registry != "" && !strings.Contains(image, "/"):
 		name = image
-	case !isImage && !hasTag:
+	case !isImage && !hasTag && (key != "sources" || digest == ""):
 		return ""
 	case name != "":
 		tag = cmp.Or(tag, fields["version"])
@@ -331,6 +331,8 @@ func imageOf(fields map[string]string, key string) string {
 	}
 	if registry != "" && !strings.HasPrefix(name, registry+"/") {
 		name = registry + "/" + name
+	} else if isImage || key == "sources" { // of sinker; elsewhere, host may be that of an ingress
+		name = inRegistry(fields["host"], name)
 	}
 	switch {
 	case digest != "" && content.ValidTag(tag):
