@@ -153,6 +153,9 @@ func (b *dockerBuild) expand(text string) (expanded, unknown string) {
 		if !known && !hasFallback {
 			unknown = cmp.Or(unknown, name)
 		}
+		if !b.list.budget.spend(len(value), 1) {
+			return ""
+		}
 		return cmp.Or(value, fallback)
 	})
 	return expanded, unknown

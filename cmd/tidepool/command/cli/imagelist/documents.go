@@ -35,7 +35,7 @@ func (l *List) documents(text []byte) bool {
 
 // searchDocument returns what a document has, and whether it is more than a list that happens to be valid YAML.
 func (l *List) searchDocument(d document) (found []finding, isStructured bool) {
-	s := &imageSearch{}
+	s := &imageSearch{budget: &l.budget}
 	if d.root == nil {
 		if secretKind.Match(d.text) {
 			s.addDoubtful(1, "the document", "it is not valid YAML, and contains a Secret")
@@ -46,6 +46,9 @@ func (l *List) searchDocument(d document) (found []finding, isStructured bool) {
 		return s.found, false
 	}
 	root := d.root
+	if !l.budget.spendOnAliases(root) {
+		return nil, true
+	}
 	if root.Kind == yaml.DocumentNode && len(root.Content) == 1 {
 		root = root.Content[0]
 	}
@@ -92,7 +95,7 @@ func (l *List) addFindings(all []finding) {
 		switch {
 		case f.isFile && slices.ContainsFunc(l.files, func(file string) bool { return filepath.Clean(file) == image }):
 		case f.isSuspicion:
-			l.suspects = append(l.suspects, suspect{image, l.at(f.line, "%s is skipped: %s", text, f.unclear)})
+			l.suspects = append(l.suspects, suspect{finding{line: f.line, text: text, unclear: f.unclear}, image, l.file})
 		case f.unclear != "":
 			l.reject(f.line, "%q is ignored: %s", text, f.unclear)
 		case text == "" || strings.HasPrefix(text, "sha256:") || strings.Contains(text, "<none>"):
@@ -103,7 +106,7 @@ func (l *List) addFindings(all []finding) {
 			l.reject(f.line, "%q has no tag here: use the output of helm template", strings.TrimSuffix(text, ":"))
 		default:
 			if strings.Contains(f.text, "$") && variableDefault.MatchString(f.text) {
-				l.notes = append(l.notes, l.at(f.line, "%s is read as %s; for other values, use the output of docker compose config", f.text, text))
+				l.note(f.line, "%s is read as %s; for other values, use the output of docker compose config", f.text, text)
 			}
 			isOnlyFinished := f.hasFinished && (!l.seen[image] || l.finished[image])
 			l.add(f.line, image)
@@ -135,13 +138,14 @@ func splitDocuments(text []byte) (all []document) {
 			return all
 		}
 	}
-	from := 0
+	from, line := 0, 1
 	add := func(to int) {
-		d := document{text[from:to], 1 + bytes.Count(text[:from], []byte("\n")), &yaml.Node{}}
+		d := document{text[from:to], line, &yaml.Node{}}
 		if yaml.Unmarshal(d.text, d.root) != nil && yaml.Unmarshal(tabs.ReplaceAllFunc(d.text, spaces), d.root) != nil {
 			d.root = nil
 		}
 		all, from = append(all, d), to
+		line += bytes.Count(d.text, []byte("\n"))
 	}
 	for _, at := range separator.FindAllIndex(text, -1) {
 		add(at[0])

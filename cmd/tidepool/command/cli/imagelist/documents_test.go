@@ -53,7 +53,7 @@ func TestImagesOfOperatorsChartsAndCompose(t *testing.T) {
 	} {
 		l := listOf(t, c.text)
 		got := strings.Join(l.AsRunning(), " ")
-		notes := strings.Join(l.notes, "\n")
+		notes := strings.Join(l.notes.lines(), "\n")
 		hasNote := strings.Contains(notes, c.note) && (c.note == "") == (notes == "")
 		if got != c.want || !hasNote || l.Incomplete() != nil {
 			t.Errorf("%s: got %q, the notes %q and %v; want %q, the note %q and no error", name, got, notes, l.Err(), c.want, c.note)
@@ -70,8 +70,8 @@ func TestNoImageIsLostWhereverItStands(t *testing.T) {
 			for _, outer := range places {
 				for _, head := range []string{`{"apiVersion": "v1", "spec": %s}`, "a:\n  b: %s"} {
 					text := fmt.Sprintf(head, fmt.Sprintf(outer, fmt.Sprintf(inner, fmt.Sprintf(value, image))))
-					if l := listOf(t, text); !strings.Contains(fmt.Sprint(l.names, l.notes), image) || l.Err() != nil {
-						t.Fatalf("%s: got %q, %q and %v; want the image taken or reported, and no error", text, l.names, l.notes, l.Err())
+					if l := listOf(t, text); !strings.Contains(fmt.Sprint(l.names, l.notes.lines()), image) || l.Err() != nil {
+						t.Fatalf("%s: got %q, %q and %v; want the image taken or reported, and no error", text, l.names, l.notes.lines(), l.Err())
 					}
 				}
 			}
@@ -91,7 +91,7 @@ func TestCredentialsAreNeitherTakenNorPrinted(t *testing.T) {
 		"https://me:hunter2@r.corp/app@" + someDigest,
 	} {
 		l := listOf(t, text)
-		if all := fmt.Sprint(l.names, l.notes, l.Err()); strings.Contains(all, "hunter2") {
+		if all := fmt.Sprint(l.names, l.notes.lines(), l.Err()); strings.Contains(all, "hunter2") {
 			t.Errorf("%s: the password appears in %s", text, all)
 		}
 	}
@@ -131,7 +131,7 @@ func TestKubernetesObjectsInAnyForm(t *testing.T) {
 			continue
 		}
 		l := listOf(t, text)
-		got := fmt.Sprint(l.InUse(), l.AsRunning(), l.NamesAndDigests(), l.Platforms(), l.notes, l.Err())
+		got := fmt.Sprint(l.InUse(), l.AsRunning(), l.NamesAndDigests(), l.Platforms(), l.notes.lines(), l.Err())
 		const want = "[~db:2 ~app:1@D] [~job:1 ~db:2 ~app:1@D] [~app:1 ~job:1 ~db:2 ~app:1@D] [linux/arm64] [] <nil>"
 		if got = strings.NewReplacer("docker.io/", "~", someDigest, "D").Replace(got); got != want {
 			t.Errorf("%s: got %s, want %s", form, got, want)
@@ -172,7 +172,7 @@ func TestWhatIsNotTakenIsReportedWithItsLine(t *testing.T) {
 	} {
 		l := listOf(t, c.text)
 		var reported []string
-		for _, m := range regexp.MustCompile(`(?m)^-:(\d+): "?([^\s"]+)`).FindAllStringSubmatch(strings.Join(l.notes, "\n")+"\n"+fmt.Sprint(l.Err()), -1) {
+		for _, m := range regexp.MustCompile(`(?m)^-:(\d+): "?([^\s"]+)`).FindAllStringSubmatch(strings.Join(l.notes.lines(), "\n")+"\n"+fmt.Sprint(l.Err()), -1) {
 			reported = append(reported, m[1]+" "+m[2])
 		}
 		slices.Sort(reported)
@@ -191,7 +191,7 @@ func TestAnIncludedFileThatIsPassedTooIsNotReported(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if l, err := Read(files, nil); err != nil || len(l.notes) > 0 || !slices.Equal(l.names, []string{"db:1"}) {
+	if l, err := Read(files, nil); err != nil || l.notes.count > 0 || !slices.Equal(l.names, []string{"db:1"}) {
 		t.Errorf("got %+v and %v, want db:1 and no warning", l, err)
 	}
 }

@@ -22,29 +22,30 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
 
-// maxSize limits a file, in bytes. JSON of Kubernetes objects is read as a stream, so there it limits each object.
-const maxSize = 16 << 20
-
 // List is the images that some files name.
 type List struct {
 	files []string
 	names []string // in the order of the files, each once
 	seen  map[string]bool
-	notes []string // about text that was skipped for a good reason
-	wrong []error  // lines that may have been meant as images
+	notes messages // about text that was skipped for a good reason
+	wrong messages // lines that may have been meant as images
 	empty []string // files without any text
 
 	suspects []suspect
 	cluster  workloads.Inventory // the pods and nodes
 	finished map[string]bool     // images that only finished pods name
 
-	file  string // being read
-	yaml  bool   // its lines have keys before the images
-	table int    // how many columns name an image; 0 outside a table
+	file   string // being read
+	budget budget
+	yaml   bool // its lines have keys before the images
+	table  int  // how many columns name an image; 0 outside a table
 }
 
 // suspect is a word that looks like an image, in a place where it may be something else.
-type suspect struct{ image, note string }
+type suspect struct {
+	finding
+	image, file string
+}
 
 // FileFlag adds the flag for files of images.
 func FileFlag(flags *pflag.FlagSet) *[]string {
@@ -57,6 +58,9 @@ func Read(files []string, stdin io.Reader) (*List, error) {
 	l := &List{files: files, seen: map[string]bool{}, finished: map[string]bool{}}
 	for _, file := range files {
 		err := l.readFile(file, stdin)
+		if l.budget < 0 {
+			err = fmt.Errorf("%s expands to more than %d MiB through its aliases, arguments or tags: list only the images", file, maxSize>>20)
+		}
 		if errors.Is(err, fs.ErrNotExist) && strings.ContainsAny(path.Base(file), ":@") { // as in docker rmi -f alpine:3
 			return nil, fmt.Errorf("--file: %w; -f takes a file of image names: leave it out, and use -y to skip a confirmation", err)
 		}
@@ -67,7 +71,8 @@ func Read(files []string, stdin io.Reader) (*List, error) {
 	for _, s := range l.suspects { // only now, because a later file may have named the image
 		if !l.seen[s.image] {
 			l.seen[s.image] = true
-			l.notes = append(l.notes, s.note)
+			l.file = s.file
+			l.pass(s.line, s.text, s.unclear)
 		}
 	}
 	return l, nil
@@ -76,6 +81,7 @@ func Read(files []string, stdin io.Reader) (*List, error) {
 func (l *List) readFile(file string, in io.Reader) error {
 	l.file = file
 	l.table = 0
+	l.budget = maxSize
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
@@ -102,6 +108,8 @@ func (l *List) readFile(file string, in io.Reader) error {
 		l.empty = append(l.empty, file)
 	case isKubernetesJSON(text) && !separator.Match(text):
 		return l.streamObjects(bytes.NewReader(text))
+	case countValues(text) > maxValues:
+		return fmt.Errorf("%s has more than %d lines and values: list only the images, or use kubectl's -o json", file, maxValues)
 	case !l.dockerfile(string(text)) && !l.documents(text):
 		l.lines(text)
 	}
@@ -130,20 +138,28 @@ func (l *List) at(line int, format string, args ...any) string {
 		}
 		return "***" + match[strings.LastIndex(match, "@"):]
 	})
-	return fmt.Sprintf("%s:%d: %s", l.file, line, cli.Printable(text))
+	return fmt.Sprintf("%s:%d: %s", l.file, line, cli.Printable(abridged(text)))
 }
 
 func (l *List) pass(n int, what, why string) {
-	l.notes = append(l.notes, l.at(n, "%s is skipped: %s", what, why))
+	l.note(n, "%s is skipped: %s", what, why)
+}
+
+func (l *List) note(n int, format string, args ...any) {
+	l.notes.add(maxNotes, func() string { return l.at(n, format, args...) })
 }
 
 func (l *List) reject(n int, format string, args ...any) {
-	l.wrong = append(l.wrong, errors.New(l.at(n, format, args...)))
+	l.wrong.add(maxErrors, func() string { return l.at(n, format, args...) })
 }
 
 func (l *List) add(n int, text string) {
 	if l.seen[text] { // as for most pods
 		delete(l.finished, text)
+		return
+	}
+	if len(text) > maxName {
+		l.reject(n, "%q is not an image name: it is longer than %d bytes", text, maxName)
 		return
 	}
 	image := warm.Clean(text)
@@ -161,26 +177,29 @@ func (l *List) add(n int, text string) {
 	}
 }
 
-// Err returns an error for each line that could not be read as an image.
-func (l *List) Err() error { return errors.Join(l.wrong...) }
+// Err returns an error that lists the first lines that could not be read as images.
+func (l *List) Err() error {
+	if l.wrong.count == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(l.wrong.lines(), "\n"))
+}
 
 // EmptyFiles returns the files that had no text, as when the command that wrote one has failed.
 func (l *List) EmptyFiles() []string { return l.empty }
 
 // Warn prints what was skipped.
 func (l *List) Warn(cmd *cobra.Command) {
-	cli.Warn(cmd, l.notes)
-	for _, err := range l.wrong {
-		cli.Warn(cmd, []string{err.Error()})
-	}
+	cli.Warn(cmd, l.notes.lines())
+	cli.Warn(cmd, l.wrong.lines())
 }
 
 // Incomplete returns the error with which a command ends after it has skipped unreadable lines, or nil if there were none.
 func (l *List) Incomplete() error {
-	if len(l.wrong) == 0 {
+	if l.wrong.count == 0 {
 		return nil
 	}
-	return cli.Partial(fmt.Errorf("%s of %s could not be read as images", cli.Count(len(l.wrong), "line"), strings.Join(l.files, ", ")))
+	return cli.Partial(fmt.Errorf("%s of %s could not be read as images", cli.Count(l.wrong.count, "line"), strings.Join(l.files, ", ")))
 }
 
 // ReadStrict returns args and the names in files, for commands that remove or change images. An unreadable line is an error.
@@ -189,7 +208,7 @@ func ReadStrict(cmd *cobra.Command, files, args []string) (images []string, err 
 	if err != nil {
 		return nil, err
 	}
-	cli.Warn(cmd, l.notes)
+	cli.Warn(cmd, l.notes.lines())
 	return append(args, l.names...), l.Err()
 }
 

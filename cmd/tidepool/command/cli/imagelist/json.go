@@ -34,6 +34,7 @@ type jsonReader struct {
 	decoder *json.Decoder
 	ahead   bytes.Buffer // what the decoder has read beyond the last token
 	line    int
+	values  int // that are held
 	inItems bool
 }
 
@@ -63,7 +64,10 @@ func (r *jsonReader) node(depth int) (*yaml.Node, error) {
 		return nil, err
 	case depth == maxJSONDepth:
 		return nil, errors.New("it is nested too deeply")
+	case r.values == maxValues:
+		return nil, fmt.Errorf("it has more than %d values", maxValues)
 	}
+	r.values++
 	n := &yaml.Node{Kind: yaml.ScalarNode, Line: r.line}
 	switch value := token.(type) {
 	case json.Delim:

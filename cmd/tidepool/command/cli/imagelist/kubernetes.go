@@ -33,7 +33,9 @@ func (l *List) streamObjects(in io.Reader) error {
 	r := newJSONReader(limited)
 	r.eachItem = func(item *yaml.Node) {
 		l.addFindings(l.searchObject(item))
-		limited.N = maxSize + 1
+		if l.budget >= 0 {
+			limited.N, l.budget, r.values = maxSize+1, maxSize, 0
+		}
 	}
 	for {
 		root, err := r.node(0)
@@ -52,13 +54,15 @@ func (l *List) streamObjects(in io.Reader) error {
 // searchObject returns the images of a Kubernetes object or list, and records the digests of pods and the platforms of nodes. It
 // recognizes objects by their fields too, because the items of the API server's lists do not state their kind.
 func (l *List) searchObject(object *yaml.Node) []finding {
-	s := &imageSearch{inKubernetes: true}
+	s := &imageSearch{budget: &l.budget, inKubernetes: true}
 	if s.mirrorTool(object) || isSecret(object) {
 		return s.found
 	}
 	if items := Child(object, "items"); items.Kind == yaml.SequenceNode {
 		for _, item := range items.Content {
-			s.found = append(s.found, l.searchObject(item)...)
+			if found := l.searchObject(item); s.spend(64, len(found)) { // lists may be nested
+				s.found = append(s.found, found...)
+			}
 		}
 		if object.Style&yaml.FlowStyle == 0 && Child(object, "kind").IsZero() { // kubectl prints it after the items
 			s.addDoubtful(items.Line, "the end of the list", "it has no kind, so the file seems to be truncated")

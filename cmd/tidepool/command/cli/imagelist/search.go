@@ -26,6 +26,7 @@ type finding struct {
 
 // imageSearch finds the images in a document of YAML or JSON.
 type imageSearch struct {
+	*budget
 	found        []finding
 	inKubernetes bool
 	hasHub       bool // the document sets a registry for its short names
@@ -149,7 +150,7 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 		isSettled = false
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		below, value := strings.ToLower(n.Content[i].Value), n.Content[i+1]
+		below, value := strings.ToLower(keyEnd(n.Content[i].Value)), n.Content[i+1]
 		s.reference(key, below, value)
 		switch {
 		case key == "services" && below == "name": // GitLab's long form
@@ -158,7 +159,7 @@ func (s *imageSearch) mapping(n *yaml.Node, key string) {
 		case s.inKubernetes && slices.Contains(bookkeeping, below):
 		case name != "" && value.Kind == yaml.ScalarNode && !imageSetting.MatchString(below): // a part of the name
 		case below == "tags" && name == "" && fields["repository"] != "": // of skopeo list-tags
-			for _, tag := range value.Content {
+			for _, tag := range s.entries(fields["repository"], value) {
 				s.take(tag.Line, fields["repository"]+":"+tag.Value)
 			}
 		case value.Kind == yaml.ScalarNode && (key == "data" || key == "env" || key == "environment") && below != "image":

@@ -91,8 +91,14 @@ func (l *List) sheetRow(n int, r sheetRow, c sheetColumns) {
 		return
 	}
 	for name := range strings.Lines(r.cell(c.image)) {
+		if !l.budget.spend(len(name)+len(r.cell(c.registry))+len(r.cell(c.digest)), 1+strings.Count(r.cell(c.tag), "\n")) ||
+			!l.budget.spend(len(r.cell(c.tag)), 1) {
+			return
+		}
 		name = inRegistry(r.cell(c.registry), unquoted(strings.TrimSpace(name)))
 		switch {
+		case len(name) > maxName:
+			l.add(n, name) // rejects it once, and not for each tag
 		case name == "" || strings.ContainsAny(path.Base(name), ":@"):
 			l.line(n, name, false)
 		case r.cell(c.tag) != "":

@@ -45,14 +45,15 @@ func (s *imageSearch) sweep(n *yaml.Node, name string) {
 			}
 		}
 	case !isSecret(n):
+		variable := keyEnd(Child(n, "name").Value)
 		for key, value := range Children(n) {
 			s.sweep(key, "")
 			switch {
 			case key.Value == "image" && value.Kind == yaml.ScalarNode: // the search has it, possibly with a digest from another key
 			case key.Value == "value":
-				s.sweep(value, Child(n, "name").Value)
+				s.sweep(value, variable)
 			default:
-				s.sweep(value, key.Value)
+				s.sweep(value, keyEnd(key.Value))
 			}
 		}
 	}

@@ -50,7 +50,7 @@ const nameTags = "list its tags, or use a range or a pattern, such as app:~1.4 o
 func (s *imageSearch) regsync(step *yaml.Node) {
 	source, kind := scalars(step)["source"], scalars(step)["type"]
 	tags := Child(step, "tags")
-	allowed := Child(tags, "allow").Content
+	allowed := s.entries(source, Child(tags, "allow"))
 	switch {
 	case kind == "image":
 		s.take(step.Line, source)
@@ -74,7 +74,7 @@ func isSkopeoSync(root *yaml.Node) bool {
 	for key, n := range Children(root) {
 		host, _, _ := strings.Cut(key.Value, "/")
 		for below := range Children(n) {
-			if strings.HasPrefix(below.Value, "images") && cli.RegistryHost.MatchString(host) {
+			if strings.HasPrefix(below.Value, "images") && cli.RegistryHost.MatchString(keyEnd(host)) {
 				return true
 			}
 		}
@@ -85,11 +85,14 @@ func isSkopeoSync(root *yaml.Node) bool {
 func (s *imageSearch) skopeoSync(registry string, n *yaml.Node) {
 	for key, images := range Children(n) {
 		for repo, tags := range Children(images) {
+			if !s.spend(len(registry), 1) {
+				return
+			}
 			name := registry + "/" + repo.Value
 			if strings.HasPrefix(key.Value, "images") && (key.Value != "images" || len(tags.Content) == 0) {
 				s.addDoubtful(repo.Line, name, nameTags)
 			}
-			for _, tag := range tags.Content {
+			for _, tag := range s.entries(name, tags) {
 				if strings.Contains(tag.Value, ":") {
 					s.take(tag.Line, name+"@"+tag.Value)
 				} else {
