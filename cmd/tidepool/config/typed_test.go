@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -276,5 +277,15 @@ func TestAuthoritiesPassedOver(t *testing.T) {
 	l, err := load(t, "upstreams: {r.corp: {ca_file: "+name+"}}", config.Inputs{})
 	if err != nil || len(l.Warnings) != 1 || !strings.Contains(l.Warnings[0], name) || !strings.Contains(l.Warnings[0], "1 of 2") {
 		t.Errorf("%v %q", err, l.Warnings)
+	}
+}
+
+func TestOnlyTheFirstErrorsArePrinted(t *testing.T) {
+	text := "listen: " + strings.Repeat("x", 100_000) + "\n"
+	for i := range 99 {
+		text += fmt.Sprintf("unknown%d: 1\n", i)
+	}
+	if _, err := load(t, text, config.Inputs{}); err == nil || len(err.Error()) > 50_000 || !strings.HasSuffix(err.Error(), "and 50 more") {
+		t.Errorf("got %.60000v, want 50 short errors and a count", err)
 	}
 }
