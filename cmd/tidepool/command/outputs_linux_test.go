@@ -19,16 +19,19 @@ func TestOutputsDoNotReplaceLinksAndPipes(t *testing.T) {
 	t.Parallel()
 	s := startRetaining(t, newCalendar(), 1, origintest.New(), "")
 	s.push("apps.test/other", "1", tinyImage(1))
-	target, link, pipe := fileWith(t, "old"), filepath.Join(t.TempDir(), "link"), filepath.Join(t.TempDir(), "pipe")
-	s.must(os.Symlink(target, link))
+	dir := t.TempDir()
+	target, link, pipe := filepath.Join(dir, "target"), filepath.Join(dir, "link"), filepath.Join(dir, "pipe")
+	s.must(os.Symlink("target", link))
 	s.must(syscall.Mkfifo(pipe, 0o600))
 	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	s.must(err)
 	defer reader.Close()
 
 	for file, kind := range map[string]fs.FileMode{link: fs.ModeSymlink, pipe: fs.ModeNamedPipe} {
-		if code, output := s.try("export", "--pushed", "-o", file); code != misused || !strings.Contains(output, "specify a regular file") {
-			t.Errorf("export to %s: exit code %d, want it rejected: %s", file, code, output)
+		if code, output := s.try("export", "--pushed", "-o", file); file == link {
+			succeeds(t, "verify", target)
+		} else if code != misused || !strings.Contains(output, "specify a regular file") {
+			t.Errorf("export to a pipe: exit code %d, want it rejected: %s", code, output)
 		}
 		s.run("inventory", "-o", file)
 		if info, err := os.Lstat(file); err != nil || info.Mode().Type() != kind {
