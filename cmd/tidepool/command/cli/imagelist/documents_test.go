@@ -43,7 +43,8 @@ func TestImagesOfOperatorsChartsAndCompose(t *testing.T) {
 		"prose about a taken one": {`a: {description: "see quay.io/a/b:1", image: "quay.io/a/b:1"}`, "quay.io/a/b:1", ""},
 		"untagged in a ConfigMap": {"data:\n  pod.yaml: |\n    image: docker.io/library/busybox\n    image: a:1\n", "a:1",
 			"-:3: docker.io/library/busybox is skipped: it has no tag"},
-		"sinker": {"target: {host: r.corp, repository: us}\nsources:\n- {repository: a/b, host: quay.io, tag: v1, target: {host: x.corp, repository: c}}\n" +
+		"sinker": {"target: {host: r.corp, repository: us}\nsources:\n" +
+			"- {repository: a/b, host: quay.io, tag: v1, target: {host: x.corp, repository: c}}\n" +
 			"- {repository: a/c, tag: v2}\n- {repository: nginx, digest: '" + someDigest + "'}", "quay.io/a/b:v1 a/c:v2 nginx@" + someDigest, ""},
 		"the host of an image":   {`images: [{host: quay.io, repository: a/b, tag: v1}]`, "quay.io/a/b:v1", ""},
 		"the host of an ingress": {`web: {host: shop.corp, repository: a/b, tag: v1}`, "a/b:v1", ""},
@@ -172,7 +173,8 @@ func TestWhatIsNotTakenIsReportedWithItsLine(t *testing.T) {
 	} {
 		l := listOf(t, c.text)
 		var reported []string
-		for _, m := range regexp.MustCompile(`(?m)^-:(\d+): "?([^\s"]+)`).FindAllStringSubmatch(strings.Join(l.notes.lines(), "\n")+"\n"+fmt.Sprint(l.Err()), -1) {
+		said := strings.Join(append(l.notes.lines(), l.wrong.lines()...), "\n")
+		for _, m := range regexp.MustCompile(`(?m)^-:(\d+): "?([^\s"]+)`).FindAllStringSubmatch(said, -1) {
 			reported = append(reported, m[1]+" "+m[2])
 		}
 		slices.Sort(reported)
