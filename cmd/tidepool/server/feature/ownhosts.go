@@ -34,7 +34,7 @@ func isOwnHost(cfg *config.Config, host string) bool {
 	case cfg.Listen.Public() && strings.EqualFold(name, hostname):
 		return true
 	}
-	text, _ := os.ReadFile(cfg.Access.TLSCert) // there may be none
+	text, _ := textfile.ReadSecret(cfg.Access.TLSCert) // there may be none
 	certificates, err := textfile.Certificates(text)
 	return err == nil && slices.Contains(certificates[0].DNSNames, name) // a wildcard would cover other registries too
 }
