@@ -89,7 +89,7 @@ func (c *Cache) Names(fn func(ref Ref, d Desc, asOf time.Time)) {
 	})
 }
 
-// Image is a tag whose manifest is stored.
+// Image is a tag whose manifest is stored, or for EachImage also a digest.
 type Image struct {
 	Ref       Ref
 	Digest    Digest
@@ -98,11 +98,27 @@ type Image struct {
 	Bytes     int64    // that are stored
 	Pinned    bool     // or pushed: it is not evicted
 	Pushed    bool
+	Retention Retention
+	Owners    []string  // of its pins
+	FormerTag string    // of a digest: a tag that has pointed to it
 	Pulled    time.Time // when a client last asked for the tag, to the minute; zero: not known
 	Missing   []Missing // what is not stored here; other members of a cluster may have it
 
 	Reason *content.Reason // why Digest is not the one that the registry names; nil: it is
 	Err    error           // why a pull of the tag fails, as far as that is known without a request
+}
+
+// with adds a pin of the manifest d to an image, or starts one if i is nil.
+func (i *Image) with(p Pin, d Digest) *Image {
+	if i == nil {
+		i = &Image{Ref: p.Ref}
+	}
+	if r := RetentionOf(p); r > i.Retention {
+		i.Retention, i.Digest = r, d
+	}
+	i.Pinned, i.Pushed = i.Pinned || !p.IsUnused(), i.Pushed || p.IsPushed() || p.IsUnused()
+	i.Owners = append(i.Owners, p.Owner)
+	return i
 }
 
 // Missing is a part of an image that is not stored.
@@ -140,15 +156,12 @@ func (c *Cache) Images(ctx context.Context, match func(Ref) bool, fn func(Image)
 func (c *Cache) imagesByName(match func(Ref) bool) map[string]*Image {
 	tags := map[string]*Image{}
 	pinned := map[Ref]*Image{}
-	for _, p := range c.Pins() {
-		if p.Ref.Tag == "" || p.IsUnused() || !match(p.Ref) {
-			continue
+	c.hosted.Each(func(p Pin, d Digest) {
+		if p.Ref.Tag != "" && !p.IsUnused() && match(p.Ref) {
+			pinned[p.Ref] = pinned[p.Ref].with(p, d)
+			tags[p.Ref.String()] = pinned[p.Ref]
 		}
-		i := cmp.Or(pinned[p.Ref], &Image{Ref: p.Ref, Digest: p.Parts[0].Digest, Pinned: true})
-		i.Pushed = i.Pushed || p.IsPushed()
-		pinned[p.Ref] = i
-		tags[p.Ref.String()] = i
-	}
+	})
 	c.Names(func(ref Ref, d Desc, _ time.Time) {
 		if pinned[ref] == nil && c.store.Holds(d.Digest) && match(ref) {
 			tags[ref.String()] = &Image{Ref: ref, Digest: d.Digest}

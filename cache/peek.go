@@ -3,8 +3,10 @@ package cache
 import (
 	"cmp"
 	"io"
+	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
+	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 )
 
 // The methods in this file look at the store without using it. They send no request, count no hit, and do not affect what is evicted.
@@ -39,34 +41,73 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	return Desc{Digest: req.Ref.Digest, Size: file.Size}, data, cmp.Or(err, file.Close())
 }
 
-// EachTag calls fn for every known tag, in no particular order. Unlike Images it reads no manifests, so it sets only Ref, Digest, Pinned,
-// Pushed and Pulled, and the manifest may not be stored.
-func (c *Cache) EachTag(fn func(Image)) {
-	type pinned struct {
-		digest   Digest
-		isPushed bool
+// EachImage calls fn for every known tag, and then for the stored images that only a digest names. Unlike Images it reads no tag's manifest,
+// so it sets only Ref, Digest, Pinned, Pushed, Retention, Owners, Pulled and FormerTag, and a tag's manifest may not be stored.
+func (c *Cache) EachImage(fn func(Image)) {
+	pinned, pulled := map[Ref]*Image{}, c.catalog.AllPulled()
+	c.hosted.Each(func(p Pin, d Digest) {
+		if p.Ref.Tag == "" && !c.store.Holds(p.Subject) || p.Ref.Tag != "" && !p.IsUnused() { // signatures belong to their images
+			pinned[p.Ref] = pinned[p.Ref].with(p, d)
+		}
+	})
+	tagged := map[Ref]bool{}
+	report := func(tag Image) {
+		tagged[tag.Ref.At(tag.Digest)] = true
+		tag.Pulled = pulled[tag.Ref.String()]
+		fn(tag)
 	}
-	pins, pulled := map[[3]string]pinned{}, c.catalog.AllPulled()
-	c.hosted.EachTagged(func(tag Ref, owner string, d Digest) {
-		key := [3]string{tag.Registry, tag.Repo, tag.Tag}
-		if owner != UnusedOwner && !pins[key].isPushed {
-			pins[key] = pinned{d, owner == PushOwner}
-		}
-	})
 	c.catalog.EachTag(Ref{}, func(tag Ref, n catalog.Tag) {
-		key := [3]string{tag.Registry, tag.Repo, tag.Tag}
-		pin, isPinned := pins[key]
-		if isPinned {
-			delete(pins, key)
-			n.Digest = c.resolver.LastNamed(tag)
-		} else if !c.permissions.IsListable(tag, n.AsOf) {
-			return
+		if i := pinned[tag]; i != nil {
+			i.Digest = c.resolver.LastNamed(tag)
+		} else if c.permissions.IsListable(tag, n.AsOf) {
+			report(Image{Ref: tag, Digest: n.Digest})
 		}
-		fn(Image{Ref: tag, Digest: n.Digest, Pinned: isPinned, Pushed: pin.isPushed, Pulled: pulled[tag.String()]})
 	})
-	for key, pin := range pins {
-		tag := Ref{Registry: key[0], Repo: key[1], Kind: KindManifest, Tag: key[2]}
-		fn(Image{Ref: tag, Digest: pin.digest, Pinned: true, Pushed: pin.isPushed, Pulled: pulled[tag.String()]})
+	for name, i := range pinned {
+		if name.Tag != "" {
+			report(*i)
+			delete(pinned, name)
+		}
+	}
+	c.eachUntagged(pinned, tagged, fn)
+}
+
+// eachUntagged calls fn for the images that are pinned or pushed by digest, and for the stored ones that are neither tagged nor a part of
+// another image. It adds to images.
+func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func(Image)) {
+	c.permissions.Access.EachManifest(Ref{}, func(x permission.Confirmation) bool {
+		// Another member may have only a platform of an image, and does not know its tags.
+		if !tagged[x.Ref] && images[x.Ref] == nil && c.policy.Keeps(x.Ref) && c.permissions.IsListable(x.Ref, x.At) {
+			images[x.Ref] = &Image{Ref: x.Ref, Digest: x.Ref.Digest}
+		}
+		return true
+	})
+	c.catalog.EachHistory(func(tag Ref, versions []catalog.Version) {
+		for _, v := range versions {
+			if i := images[tag.At(v.Digest)]; i != nil {
+				i.FormerTag = tag.Tag
+			}
+		}
+	})
+	isStored := func(image Ref) bool { return c.store.Holds(image.Digest) && c.permissions.MayInspect(image) }
+	isPart := func(i *Image) bool {
+		if slices.ContainsFunc(c.catalog.ParentsOf(i.Digest), func(index Digest) bool { return isStored(i.Ref.At(index)) }) {
+			return true
+		}
+		if i.FormerTag != "" || i.Pushed { // reading the manifest is the expensive part
+			return false
+		}
+		doc := c.store.PeekManifest(i.Digest)
+		return doc == nil || isStored(i.Ref.At(doc.Subject()))
+	}
+	for ref, i := range images {
+		if !i.Pinned && (tagged[ref] || isPart(i)) || !isStored(ref) {
+			continue
+		}
+		if _, isNeeded := c.hosted.LastNeeded(ref); isNeeded && !i.Pinned { // its tag was pinned before it moved
+			i.Pinned, i.Retention = true, RetainedPinned
+		}
+		fn(*i)
 	}
 }
 

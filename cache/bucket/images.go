@@ -104,6 +104,46 @@ func (b *Bucket) describe(ctx context.Context, i *Image) error {
 	return nil
 }
 
+// Untagged returns the images of a repository that are neither tagged nor a part of another one, each with a tag that it had, or "". tags
+// are the existing ones, of which it reads only those that have moved.
+func (b *Bucket) Untagged(ctx context.Context, repo content.Ref, tags []string) (map[content.Digest]string, error) {
+	images, isUsed, versions := map[content.Digest]string{}, map[string]bool{}, map[string][]string{}
+	for _, folder := range []string{"uses/", "referrers/"} {
+		prefix := string(b.repo(repo)) + folder
+		if err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+			image, use, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
+			switch d, err := digestOf(image); {
+			case folder == "referrers/":
+				isUsed[use] = true
+			case use != "-" && strings.HasPrefix(use, "-"):
+				isUsed[image] = true
+			case err == nil:
+				images[d], versions[use] = cmp.Or(strings.TrimPrefix(use, "-"), images[d]), append(versions[use], image)
+			}
+			return true
+		}); err != nil {
+			return nil, err
+		}
+	}
+	err := each(ctx, len(tags), func(ctx context.Context, i int) error {
+		was := versions[tags[i]]
+		if len(was) < 2 {
+			return nil
+		}
+		t := b.tag(repo.Tagged(tags[i]), nil)
+		err := t.read(ctx, shortPatience)
+		was[0] = text(t.Digest)
+		return err
+	})
+	for _, tag := range tags {
+		if was := versions[tag]; len(was) > 0 {
+			isUsed[was[0]] = true
+		}
+	}
+	maps.DeleteFunc(images, func(d content.Digest, _ string) bool { return isUsed[text(d)] })
+	return images, err
+}
+
 // Version is an image that a tag stands for, or did.
 type Version struct {
 	Digest content.Digest

@@ -1,16 +1,18 @@
 package hosted
 
-import "github.com/tidepool-oci/tidepool/cache/content"
+import (
+	"cmp"
 
-// EachTagged calls fn for the pins of tags, with the digest of each one's manifest. It decodes no other parts, so it is much faster than All.
-func (s *Pins) EachTagged(fn func(tag content.Ref, owner string, manifest content.Digest)) {
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// Each calls fn for all pins, without their parts, and with the digest of each one's manifest. That is much faster than All.
+func (s *Pins) Each(fn func(p Pin, manifest content.Digest)) {
 	for _, p := range s.list(nil) {
-		if p.Ref.Tag != "" {
-			p.each(func(first Part) bool {
-				fn(p.Ref, p.Owner, first.Digest)
-				return false
-			})
-		}
+		p.each(func(first Part) bool {
+			fn(p.Pin, cmp.Or(p.Ref.Digest, first.Digest))
+			return false
+		})
 	}
 }
 

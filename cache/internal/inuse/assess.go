@@ -67,7 +67,7 @@ func (r *reporter) resolveInOutage(ctx context.Context, x *Record) (Digest, Prob
 	case errors.Is(err, content.ErrNotHeld): // its signature has yet to be verified
 		return Digest{}, r.whyIncomplete(x, x.Newest().Digest, state{})
 	case content.IsUnreachable(err):
-		return Digest{}, Problem{Reason: Expired}
+		return Digest{}, Problem{Reason: Expired, Detail: "its upstream has not confirmed it recently enough for it to be served in an outage"}
 	}
 	return a.Digest, ProblemOf(err)
 }

@@ -49,6 +49,19 @@ func (all Networks) Around(p netip.Prefix) (name string, smallest netip.Prefix) 
 	return name, smallest
 }
 
+// Of returns the named network that a client's address is in, if there is one.
+func (all Networks) Of(client string) (name string, network netip.Prefix) {
+	if len(all) == 0 {
+		return "", network
+	}
+	address, err := netip.ParseAddr(client)
+	if err != nil {
+		return "", network
+	}
+	address = address.Unmap().WithZone("")
+	return all.Around(netip.PrefixFrom(address, address.BitLen()))
+}
+
 func (l *loader) checkNetworks() {
 	named := map[Network]string{}
 	for _, name := range slices.Sorted(maps.Keys(l.Networks)) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
@@ -26,9 +27,9 @@ func lsCmd() *cobra.Command {
 		Aliases: []string{"list", "images"},
 		Short:   "List cached and pushed images",
 		Long: `List the tags that a running server and the other members of its cluster have stored, or only those whose names contain TEXT. STORED
-shows whether an image is complete, or else which of its platforms are. RETENTION shows whether it is cached (and may be evicted), pinned or
-pushed. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node gets, unless NOTE says
-that pulls fail.
+shows whether an image is complete, or else which of its platforms are. RETENTION shows whether it is cached (and may be evicted), pinned,
+pushed, or held by tidepool tag. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node
+gets, unless NOTE says that pulls fail.
 
 Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-. Images that
 were imported, pushed or pinned by digest have no tag; tidepool pin lists them.
@@ -79,6 +80,8 @@ func showImages(out, notes io.Writer, list images.Images) error {
 			stored = strings.Join(i.Platforms, ", ")
 		}
 		switch {
+		case i.Retention == cache.RetainedHeld:
+			kept = "held"
 		case i.Pushed:
 			kept = "pushed"
 		case i.Pinned:

@@ -41,6 +41,8 @@ components:
         version: {type: string}
         url: {type: string, description: Of the client listener. It has no host if that is the host of the admin listener.}
         sample_data: {type: boolean, description: The server was started by `tidepool demo --serve`.}
+        audit_log: {type: boolean, description: "`access.audit` is set."}
+        push_untagged_s: {type: number, description: "How long deleted images keep their space (`push.untagged`)."}
     Listener:
       type: object
       additionalProperties: false

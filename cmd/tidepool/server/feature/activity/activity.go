@@ -67,7 +67,7 @@ func (s *service) observe(x *feature.Use) {
 		c.AddLatency(x.First, 1)
 	}
 	s.history.Add(x.At, &c)
-	s.slow.add(&x.Exchange)
+	s.slow.add(&x.Exchange, s.Live().Config.Networks)
 	if x.Pull.Result != feature.NoPull {
 		s.recent.add(&x.Exchange)
 	}

@@ -82,4 +82,5 @@ components:
               first_byte_s: {type: number}
               rate_limit_wait_s: {type: number}
               client_network: {type: string}
+              client_network_name: {type: string, description: The network's name under networks in the configuration.}
               member: {type: string, description: "The member that responded, if it is another one."}

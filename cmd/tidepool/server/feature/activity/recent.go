@@ -56,8 +56,10 @@ func (p *recentPulls) list(cfg *config.Config) slowList {
 			continue
 		}
 		pulls[key] = x
+		named, _ := cfg.Networks.Of(x.client)
 		doc.Requests = append(doc.Requests, slow{Time: x.began.UTC(), RequestID: x.id, Image: x.ref.String(), Kind: x.ref.Kind.String(), Source: x.tier,
-			Sent: max(x.sent, 0), Seconds: x.took.Seconds(), FirstByte: x.first.Seconds(), Limited: x.held.Seconds(), Network: metrics.Network(x.client)})
+			Sent: max(x.sent, 0), Seconds: x.took.Seconds(), FirstByte: x.first.Seconds(), Limited: x.held.Seconds(),
+			Network: metrics.Network(x.client), Named: named})
 	}
 	slices.Reverse(doc.Requests)
 	doc.Requests = doc.Requests[:min(len(doc.Requests), maxSlow)]

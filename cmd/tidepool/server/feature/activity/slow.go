@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy"
@@ -35,6 +36,7 @@ type slow struct {
 	FirstByte float64   `json:"first_byte_s"`
 	Limited   float64   `json:"rate_limit_wait_s"`
 	Network   string    `json:"client_network"`
+	Named     string    `json:"client_network_name,omitempty"`
 	Member    string    `json:"member,omitempty"` // which has responded, if it is another one
 }
 
@@ -44,12 +46,13 @@ type slowRequests struct {
 	last []slow
 }
 
-func (s *slowRequests) add(x *proxy.Exchange) {
+func (s *slowRequests) add(x *proxy.Exchange, named config.Networks) {
 	if x.First < slowFirstByte && x.Took < slowRequest || x.Status >= http.StatusBadRequest {
 		return
 	}
 	one := slow{Time: x.Began.UTC(), RequestID: x.ID, Image: x.Ref.String(), Kind: x.Ref.Kind.String(), Source: x.Tier, Sent: max(x.Sent, 0),
 		Seconds: x.Took.Seconds(), FirstByte: x.First.Seconds(), Limited: x.Held.Seconds(), Network: metrics.Network(x.Client)}
+	one.Named, _ = named.Of(x.Client)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last = append(s.last, one)

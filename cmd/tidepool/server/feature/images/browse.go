@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
@@ -30,15 +31,19 @@ type paging struct {
 type repositoryList struct {
 	paging
 	Repositories []repository `json:"repositories"`
+
+	Sizes map[string]int64 `json:"sizes,omitempty"` // of the repository in the query, by retention
 }
 
 type repository struct {
 	Name   string    `json:"repository"`
-	Tags   int       `json:"tags"` // that match the search and the filter
+	Tags   int       `json:"tags"` // that match the query, with untagged images if it has them
 	Pinned bool      `json:"pinned"`
 	Pushed bool      `json:"pushed"`
 	Pulled time.Time `json:"last_pull,omitzero"`
 	Size   int64     `json:"size_bytes"` // of all its content, on the disks of all members
+
+	Retention cache.Retention `json:"retention,omitempty"` // the greatest among its images
 }
 
 // tagList is the document GET /api/v1/tags.
@@ -48,7 +53,7 @@ type tagList struct {
 }
 
 func (s *service) repositories(r *http.Request) (repositoryList, error) {
-	q, offset, err := parseListQuery(r.URL.Query(), true)
+	q, offset, err := parseListQuery(r, true)
 	if err != nil {
 		return repositoryList{}, err
 	}
@@ -56,22 +61,25 @@ func (s *service) repositories(r *http.Request) (repositoryList, error) {
 		return s.largestRepositories(r.Context(), q, offset), nil
 	}
 	doc, _ := s.repositoriesBy(r.Context(), q, offset)
+	if q.Repository != "" && !guard.IsReader(r.Context()) {
+		doc.Sizes, doc.Silent = s.allSizes(r.Context(), sizesQuery{q.Repository}, doc.Silent)
+	}
 	return doc, nil
 }
 
 // repositoriesBy returns a page of the repositories that have tags, and the sizes of all repositories.
 func (s *service) repositoriesBy(ctx context.Context, q listQuery, offset int) (doc repositoryList, sizes map[string]int64) {
 	rows, p := s.page(ctx, q, offset)
-	sizes, p.Silent = s.repositorySizes(ctx, p.Silent)
-	doc = repositoryList{p, []repository{}}
+	sizes, p.Silent = s.allSizes(ctx, sizesQuery{}, p.Silent)
+	doc = repositoryList{paging: p, Repositories: []repository{}}
 	for _, x := range rows {
-		doc.Repositories = append(doc.Repositories, repository{x.Repository, x.Stored, x.Pinned, x.Pushed, x.Pulled, sizes[x.Repository]})
+		doc.Repositories = append(doc.Repositories, repository{x.Repository, x.Stored, x.Pinned, x.Pushed, x.Pulled, sizes[x.Repository], x.Retention})
 	}
 	return doc, sizes
 }
 
 func (s *service) tags(r *http.Request) (tagList, error) {
-	q, offset, err := parseListQuery(r.URL.Query(), false)
+	q, offset, err := parseListQuery(r, false)
 	if err != nil {
 		return tagList{}, err
 	}
@@ -114,6 +122,12 @@ func (s *service) page(ctx context.Context, q listQuery, offset int) (rows []*ro
 // ask runs a query on an index. After an error the total is negative.
 func (s *service) ask(ctx context.Context, index *tagIndex, q listQuery) listAnswer {
 	tags, err := index.rows(ctx)
+	isOpened := func(r *row) bool { return r.Repository == q.Repository && r.Tag != "" }
+	if err == nil && index.isRemote && q.Untagged && slices.ContainsFunc(tags, isOpened) {
+		var untagged []*row
+		untagged, err = s.untaggedInBucket(ctx, q.Repository)
+		tags = slices.Concat(tags, untagged)
+	}
 	if err != nil {
 		s.Log.Warn("cannot list the tags in the bucket", zap.Error(err))
 		return listAnswer{Total: -1}

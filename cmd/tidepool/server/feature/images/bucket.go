@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -53,7 +54,7 @@ func (s *service) imagesInBucket(ctx context.Context, q imagesQuery) (all []Stor
 			names = append(names, i.Ref)
 			digests = append(digests, i.Digest)
 			all = append(all, StoredImage{Image: i.Ref.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
-				Pinned: true, Pushed: true, Pulled: s.Store.Pulled(i.Ref)})
+				Pinned: true, Pushed: true, Retention: cache.RetainedPushed, Pulled: s.Store.Pulled(i.Ref)})
 		}
 	}
 	for i, o := range s.outcomes(ctx, names, digests, nil) {
@@ -106,4 +107,22 @@ func (s *service) historyInBucket(one *HistoryPlace) error {
 	}
 	one.Was, one.Seen = withEarlier(was, one.Was), time.Now().UTC()
 	return nil
+}
+
+// untaggedInBucket returns the images of a repository that only a digest names. That costs too many requests to do it for all repositories.
+func (s *service) untaggedInBucket(ctx context.Context, name string) (rows []*row, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, bucketListTimeout)
+	defer cancel()
+	repo := (&row{Repository: name}).ref().Repository()
+	tags, err := content.ReadTags(ctx, s.Bucket, repo)
+	if err != nil && !content.IsAbsent(err) {
+		return nil, err
+	}
+	images, err := s.Bucket.Untagged(ctx, repo, tags)
+	for d, tag := range images {
+		if _, attached := content.AttachedTo(tag); !attached {
+			rows = append(rows, &row{Repository: name, Digest: d, FormerTag: tag, Stored: 1, Pinned: true, Pushed: true, Retention: cache.RetainedPushed})
+		}
+	}
+	return rows, err
 }

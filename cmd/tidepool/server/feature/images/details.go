@@ -35,6 +35,9 @@ type details struct {
 	// Only operators get these.
 	History []HistoryVersion `json:"history,omitempty"`
 	Pullers []puller         `json:"pullers,omitempty"`
+	Actions []string         `json:"actions,omitempty"`
+
+	keeping
 }
 
 type platformDetails struct {
@@ -54,23 +57,36 @@ type layerDetails struct {
 	CreatedBy string `json:"created_by,omitempty"`
 }
 
-// locate returns the stored image that a request names. What the client may not pull is reported like what is not stored.
-func (v *viewer) locate(r *http.Request, find feature.Find) (content.Ref, error) {
+// locate returns the stored image that a request names. What the client may not pull is reported like what is not stored. Operators also get
+// the last image of a tag that was deleted upstream, released or purged.
+func (v *viewer) locate(r *http.Request, find feature.Find) (ref content.Ref, isLastCopy bool, err error) {
+	ctx := r.Context()
 	asked, places, err := find(r.URL.Query().Get("image"))
 	if err != nil {
-		return asked, err
+		return asked, false, err
 	}
-	for _, ref := range slices.Concat([]content.Ref{asked, v.Store.Route(r.Context(), places).Last()}, places) { // lists have the names under which images are stored
-		if guard.MayRead(r.Context(), ref) && v.get(r.Context(), ref).exists() {
-			return ref, nil
+	places = slices.Concat([]content.Ref{asked, v.Store.Route(ctx, places).Last()}, places) // lists have the names under which images are stored
+	for _, ref := range places {
+		if guard.MayRead(ctx, ref) && v.get(ctx, ref).exists() {
+			return ref, false, nil
 		}
 	}
-	return asked, fmt.Errorf("%s is not stored here", asked)
+	for _, ref := range slices.Compact(places) {
+		if guard.IsReader(ctx) || v.Live().Hosted(ref.Registry) {
+			continue
+		}
+		if was := v.historyOf(ctx, ref).Was; len(was) > 0 {
+			if v.found[ref] = v.get(ctx, ref.At(was[0].digest())); v.found[ref].exists() {
+				return ref, true, nil
+			}
+		}
+	}
+	return asked, false, fmt.Errorf("%s is not stored here", asked)
 }
 
 func (s *service) details(r *http.Request, find feature.Find) (details, error) {
 	ctx, v := r.Context(), s.newViewer(nil)
-	ref, err := v.locate(r, find)
+	ref, isLastCopy, err := v.locate(r, find)
 	if err != nil {
 		return details{}, err
 	}
@@ -88,12 +104,15 @@ func (s *service) details(r *http.Request, find feature.Find) (details, error) {
 		doc.Platforms = append(doc.Platforms, v.describePlatform(ref, p))
 	}
 	v.markStored(ctx, ref, doc.Platforms)
-	history := v.historyOf(ctx, ref)
 	use := v.useOf(ctx, ref, digest)
-	doc.Pins = use.Pins
-	doc.Serving = s.servingOf(ref, s.outcomes(ctx, []content.Ref{ref}, []content.Digest{digest}, v.silent)[0])
-	if !guard.IsReader(ctx) {
-		doc.History, doc.Pullers = history.Was, shownPullers(use.Pullers, feature.MayShowClients(ctx))
+	doc.Pins, doc.keeping = use.Pins, use.keeping
+	doc.isLastCopy = isLastCopy
+	outcome := s.outcomes(ctx, []content.Ref{ref}, []content.Digest{digest}, v.silent)[0]
+	doc.Serving, doc.Actions = s.servingOf(ref, outcome, isLastCopy), s.actions(ctx, ref, outcome, doc.keeping)
+	if guard.IsReader(ctx) {
+		doc.KeptBy = nil
+	} else {
+		doc.History, doc.Pullers = v.withStates(ctx, ref, v.historyOf(ctx, ref).Was), shownPullers(use.Pullers, feature.MayShowClients(ctx))
 	}
 	doc.Silent = v.silent
 	return doc, nil
@@ -183,6 +202,18 @@ func (v *viewer) historyOf(ctx context.Context, ref content.Ref) HistoryPlace {
 	return doc.Places[0]
 }
 
+// withStates adds to each version of a tag why a pull of its digest would fail.
+func (v *viewer) withStates(ctx context.Context, tag content.Ref, versions []HistoryVersion) []HistoryVersion {
+	q := feature.DryRun{Mode: content.AsLastSeen}
+	for _, was := range versions {
+		q.Names = append(q.Names, tag.At(was.digest()))
+	}
+	for n, o := range v.DryRun(ctx, q, v.Timing.MemberTimeout, v.silent) {
+		versions[n].State = o.State()
+	}
+	return versions
+}
+
 // attachment is the document GET /api/v1/attachment: the content of a signature, an SBOM or a report.
 type attachment struct {
 	Schema int            `json:"schema"`
@@ -201,7 +232,7 @@ const maxAttachedFiles, maxAttachedText = 8, 128 << 10
 
 func (s *service) attachment(r *http.Request, find feature.Find) (attachment, error) {
 	v := s.newViewer(nil)
-	ref, err := v.locate(r, find)
+	ref, _, err := v.locate(r, find)
 	if err != nil {
 		return attachment{}, err
 	}

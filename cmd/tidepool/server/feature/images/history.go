@@ -38,6 +38,12 @@ type HistoryVersion struct {
 	From     time.Time `json:"from,omitzero"`      // when it is served, because it is new
 	Admitted string    `json:"admitted,omitempty"` // why an operator has admitted it
 	Rejected string    `json:"rejected,omitempty"` // a scanner's rejection of it, if it is still served
+	State    string    `json:"state,omitempty"`    // only in an image's details
+}
+
+func (v HistoryVersion) digest() content.Digest {
+	d, _ := content.ParseDigest(v.Digest) // it was a Digest before
+	return d
 }
 
 // history returns the digests that a tag had, for each of its names.

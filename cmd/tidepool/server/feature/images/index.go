@@ -14,44 +14,64 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
-// row is a tag or, without a Tag, a repository. It has what lists are searched and sorted by; nothing in it requires reading a manifest.
+// row is a tag, an image that has only a Digest, or a repository, which has neither. It has what lists are searched and sorted by.
 type row struct {
-	Repository string         `json:"repository"`
-	Tag        string         `json:"tag,omitempty"`
-	Digest     content.Digest `json:"digest,omitzero"` // zero for a repository, and for a tag in the bucket
-	Stored     int            `json:"stored"`          // number of tags whose manifests are stored; 0: the row only reports a pull
-	Pinned     bool           `json:"pinned,omitempty"`
-	Pushed     bool           `json:"pushed,omitempty"`
-	Pulled     time.Time      `json:"pulled,omitzero"`
+	Repository string          `json:"repository"`
+	Tag        string          `json:"tag,omitempty"`
+	Digest     content.Digest  `json:"digest,omitzero"` // zero for a tag in the bucket
+	FormerTag  string          `json:"former_tag,omitempty"`
+	Stored     int             `json:"stored"` // number of images whose manifests are stored; 0: the row only reports a pull
+	Pinned     bool            `json:"pinned,omitempty"`
+	Pushed     bool            `json:"pushed,omitempty"`
+	Retention  cache.Retention `json:"retention,omitempty"`
+	ByHand     bool            `json:"by_hand,omitempty"` // an operator has pinned it
+	Pulled     time.Time       `json:"pulled,omitzero"`
 }
 
+func (r *row) isUntagged() bool { return r.Tag == "" && !r.Digest.IsZero() }
+
 func (r *row) name() string {
-	if r.Tag == "" {
-		return r.Repository
+	switch {
+	case r.Tag != "":
+		return r.Repository + ":" + r.Tag
+	case r.isUntagged():
+		return r.Repository + "@" + r.Digest.String()
 	}
-	return r.Repository + ":" + r.Tag
+	return r.Repository
 }
 
 func (r *row) ref() content.Ref {
 	registry, repo, _ := strings.Cut(r.Repository, "/")
-	return content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest, Tag: r.Tag}
+	ref := content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest, Tag: r.Tag}
+	if r.isUntagged() {
+		ref.Digest = r.Digest
+	}
+	return ref
 }
 
 // include adds what another row knows about pins, pushes and pulls.
 func (r *row) include(other *row) {
-	r.Pinned, r.Pushed = r.Pinned || other.Pinned, r.Pushed || other.Pushed
+	r.Pinned, r.Pushed, r.ByHand = r.Pinned || other.Pinned, r.Pushed || other.Pushed, r.ByHand || other.ByHand
+	r.Retention, r.FormerTag = max(r.Retention, other.Retention), cmp.Or(r.FormerTag, other.FormerTag)
 	if other.Pulled.After(r.Pulled) {
 		r.Pulled = other.Pulled
 	}
 }
 
+// byName puts the untagged images of a repository after its tags.
 func byName(a, b *row) int {
-	if a.Repository != b.Repository {
+	switch {
+	case a.Repository != b.Repository:
 		return cmp.Compare(a.Repository, b.Repository)
+	case a.Tag != "" && b.Tag != "":
+		return cmp.Compare(a.Tag, b.Tag)
+	case a.Tag != b.Tag:
+		return cmp.Compare(b.Tag, a.Tag)
 	}
-	return cmp.Compare(a.Tag, b.Tag)
+	return cmp.Compare(a.Digest.Key(), b.Digest.Key())
 }
 
 const (
@@ -139,11 +159,11 @@ func (x *tagIndex) maintain(ctx context.Context) {
 	}
 }
 
-// localTags reads the tags of this server. Signatures and the like belong to their images and are left out.
+// localTags reads the tags and untagged images of this server. Signatures and the like belong to their images and are left out.
 func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	names := map[[2]string]string{} // so that the tags of a repository share its name
-	s.Store.EachTag(func(i cache.Image) {
-		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(i.Ref.Tag, i.Digest) {
+	s.Store.EachImage(func(i cache.Image) {
+		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(cmp.Or(i.Ref.Tag, i.FormerTag), i.Digest) {
 			return
 		}
 		key := [2]string{i.Ref.Registry, i.Ref.Repo}
@@ -152,7 +172,11 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 			name = i.Ref.Registry + "/" + i.Ref.Repo
 			names[key] = name
 		}
-		r := &row{Repository: name, Tag: strings.Clone(i.Ref.Tag), Digest: i.Digest, Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled}
+		r := &row{Repository: name, Tag: strings.Clone(i.Ref.Tag), Digest: i.Digest, Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled,
+			FormerTag: i.FormerTag, Retention: i.Retention, ByHand: slices.Contains(i.Owners, feature.ManualOwner)}
+		if r.isUntagged() {
+			r.Pulled = s.pulls.at(pullKey{i.Ref.Registry, i.Ref.Repo, "", i.Digest.String()})
+		}
 		if i.Pushed || s.Store.Holds(i.Digest) && !s.InBucket(i.Ref.Registry) {
 			r.Stored = 1
 		}
@@ -201,15 +225,17 @@ func (s *service) bucketTags(ctx context.Context) (rows []*row, _ error) {
 		for _, repo := range repos {
 			lists.Go(func() error {
 				tags, err := content.ReadTags(ctx, s.Bucket, content.Ref{Registry: registry, Repo: repo})
-				if content.IsAbsent(err) { // it has only untagged images
-					return nil
+				name := registry + "/" + repo
+				var untagged []*row
+				if len(tags) == 0 && (err == nil || content.IsAbsent(err)) { // otherwise the repository could not be found
+					untagged, err = s.untaggedInBucket(ctx, name)
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				name := registry + "/" + repo
+				rows = append(rows, untagged...)
 				for _, tag := range tags {
 					if _, attached := content.AttachedTo(tag); !attached || mayBeOwnDigest(tag) {
-						rows = append(rows, &row{Repository: name, Tag: tag, Stored: 1, Pinned: true, Pushed: true})
+						rows = append(rows, &row{Repository: name, Tag: tag, Stored: 1, Pinned: true, Pushed: true, Retention: cache.RetainedPushed})
 					}
 				}
 				return err

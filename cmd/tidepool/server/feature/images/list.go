@@ -20,7 +20,7 @@ type Images struct {
 	Silent []string      `json:"silent,omitempty"` // members that did not answer
 }
 
-// StoredImage is a tag whose manifest is stored.
+// StoredImage is a tag or an untagged image whose manifest is stored.
 type StoredImage struct {
 	Image     string    `json:"image"`
 	Digest    string    `json:"digest"`
@@ -33,6 +33,10 @@ type StoredImage struct {
 	State     string    `json:"state,omitempty"`    // see feature.Outcome.State
 	Fails     bool      `json:"fails,omitempty"`    // otherwise, a new node gets Digest
 	Rejected  string    `json:"rejected,omitempty"` // a scanner's rejection of Digest, which is still served
+
+	Retention cache.Retention `json:"retention,omitempty"`
+	FormerTag string          `json:"former_tag,omitempty"` // of an untagged image
+	Actions   []string        `json:"actions,omitempty"`    // only for the web UI
 }
 
 // images returns the first stored images whose names contain a text.
@@ -79,7 +83,7 @@ func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberIma
 		}
 		one := memberImage{StoredImage: StoredImage{
 			Image: i.Ref.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
-			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled,
+			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled, Retention: i.Retention,
 		}}
 		one.show(feature.OutcomeOf(cache.Found{Desc: content.Desc{Digest: i.Digest}, Reason: i.Reason}, i.Err))
 		for _, m := range i.Missing {

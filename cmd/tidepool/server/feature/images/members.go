@@ -115,6 +115,7 @@ func (s *service) oneOf(name string, by map[string]memberImage) memberImage {
 			one.Missing = other.Missing
 		}
 		one.Pinned, one.Pushed = one.Pinned || by[member].Pinned, one.Pushed || by[member].Pushed
+		one.Retention = max(one.Retention, other.Retention)
 		if at := by[member].Pulled; at.After(one.Pulled) {
 			one.Pulled = at
 		}

@@ -6,8 +6,10 @@ paths:
       operationId: repositories
       summary: One page of the repositories that have stored tags
       parameters:
+        - {name: repository, in: query, schema: {type: string}, description: "Only this repository, and its size by retention. Not with sort=size."}
         - $ref: "#/components/parameters/listSearch"
         - $ref: "#/components/parameters/listFilter"
+        - $ref: "#/components/parameters/listUntagged"
         - $ref: "#/components/parameters/listSort"
         - $ref: "#/components/parameters/listOffset"
         - $ref: "#/components/parameters/listLimit"
@@ -24,6 +26,7 @@ paths:
         - {name: repository, in: query, schema: {type: string}, description: "Only the tags of this repository, such as docker.io/library/alpine."}
         - $ref: "#/components/parameters/listSearch"
         - $ref: "#/components/parameters/listFilter"
+        - $ref: "#/components/parameters/listUntagged"
         - $ref: "#/components/parameters/listSort"
         - $ref: "#/components/parameters/listOffset"
         - $ref: "#/components/parameters/listLimit"
@@ -40,7 +43,9 @@ paths:
         - {name: image, in: query, required: true, schema: {type: string}, description: A name with a tag or a digest.}
       responses:
         "200":
-          description: Only what is stored. Labels, annotations and types are written by whoever built the image.
+          description: >-
+            Only what is stored. Labels, annotations and types are written by whoever built the image. For a tag that was deleted upstream or
+            released, operators get its last image.
           content: {application/json: {schema: {$ref: "#/components/schemas/ImageDetails"}}}
         "404": {$ref: "#/components/responses/error"}
   /api/v1/attachment:
@@ -84,7 +89,12 @@ components:
       in: query
       description: A part of a name, the beginning of a digest, or the complete digest of a platform or a layer, in any letter case.
       schema: {type: string}
-    listFilter: {name: filter, in: query, schema: {type: string, enum: [cached, pushed, pinned]}}
+    listFilter: {name: filter, in: query, schema: {type: string, enum: [cached, pushed, pinned, held]}}
+    listUntagged:
+      name: untagged
+      in: query
+      description: Also list and count the images that no tag points to, or that are pinned by digest. Requires the admin permission.
+      schema: {type: boolean, default: false}
     listSort:
       name: sort
       in: query
@@ -96,6 +106,10 @@ components:
     listLimit: {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}}
   schemas:
     ListTotal: {type: integer, description: The number of rows on all pages. Usually absent in a cluster and with a bucket.}
+    ImageActions:
+      type: array
+      description: The admin requests that apply to the image in its present state. Requires the admin permission.
+      items: {type: string, enum: [release, refresh, pin, unpin, purge, tag, delete]}
     TextMap: {type: object, additionalProperties: {type: string}}
     RepositoryPage:
       type: object
@@ -106,6 +120,10 @@ components:
         silent: {$ref: "#/components/schemas/Silent"}
         total: {$ref: "#/components/schemas/ListTotal"}
         more: {type: boolean}
+        sizes:
+          type: object
+          additionalProperties: {type: integer}
+          description: The bytes of the requested repository, by retention. Requires the admin permission.
         repositories:
           type: array
           items:
@@ -120,6 +138,7 @@ components:
                 description: All its content on the disks of all members, whatever the search. A layer counts in each repository that has it.
               pinned: {type: boolean}
               pushed: {type: boolean}
+              retention: {$ref: "#/components/schemas/Retention"}
               last_pull: {type: string, format: date-time}
     TagPage:
       type: object
@@ -145,6 +164,9 @@ components:
               pinned: {type: boolean}
               pushed: {type: boolean}
               last_pull: {type: string, format: date-time}
+              retention: {$ref: "#/components/schemas/Retention"}
+              actions: {$ref: "#/components/schemas/ImageActions"}
+              former_tag: {type: string, description: A tag that has pointed to this untagged image.}
               state: {$ref: "#/components/schemas/ImageState"}
               fails: {type: boolean, description: "Pulls of the tag fail. Otherwise, digest is what a new node gets."}
               rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
@@ -162,13 +184,16 @@ components:
         annotations: {$ref: "#/components/schemas/TextMap"}
         unreadable: {type: string, description: "Why platforms and attached are empty, if the image is malformed."}
         pins: {type: array, items: {type: string}, description: "The owners of its pins: operator, rules, push or held tag."}
+        retention: {$ref: "#/components/schemas/Retention"}
+        actions: {$ref: "#/components/schemas/ImageActions"}
+        kept_by: {type: array, items: {type: string}, description: Some of the other pinned or pushed images that contain it.}
         serving:
           type: object
           additionalProperties: false
           required: [reason]
           properties:
             state: {$ref: "#/components/schemas/ImageState"}
-            digest: {type: string, description: What clients get. Absent if pulls fail.}
+            digest: {type: string, description: "What clients get. Absent if pulls fail, or the tag is unresolved."}
             reason: {type: string}
             checked: {type: string, format: date-time, description: When the upstream last confirmed the tag.}
             until: {type: string, format: date-time, description: When the quarantine ends.}
@@ -223,6 +248,7 @@ components:
               served: {type: boolean}
               from: {type: string, format: date-time}
               admitted: {type: string}
+              state: {$ref: "#/components/schemas/ImageState"}
               rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
         pullers:
           type: array

@@ -20,9 +20,18 @@ type serving struct {
 	Until   time.Time `json:"until,omitzero"`   // when the quarantine ends
 }
 
-func (s *service) servingOf(name content.Ref, o feature.Outcome) serving {
+// unresolved is the state of a tag that has no digest until its upstream responds.
+const unresolved = "unresolved"
+
+func (s *service) servingOf(name content.Ref, o feature.Outcome, isLastCopy bool) serving {
 	x := serving{State: o.State(), Reason: strings.Join(o.Sentences(name, s.Live().Hosted(name.Registry)), ". ") + ".", Until: o.Until}
-	if !o.Fails() {
+	const why = "After a release or a purge, a tag has no digest until its upstream responds. "
+	switch {
+	case isLastCopy && o.Failure == feature.Unknown:
+		x.State, x.Reason = unresolved, why+x.Reason
+	case isLastCopy && o.Failure == feature.Unavailable:
+		x.Reason = why + x.Reason
+	case !o.Fails():
 		x.Digest = o.Digest.String()
 	}
 	if !o.Reason.Is(content.TagSetHere) {

@@ -113,6 +113,12 @@ func (p *recentPulls) add(key pullKey, at time.Time) {
 	}
 }
 
+func (p *recentPulls) at(key pullKey) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.last[key].UTC()
+}
+
 func (p *recentPulls) since(start time.Time) (images []PulledImage, forgotten time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -100,20 +100,28 @@ type useQuery struct {
 type imageUse struct {
 	Pins    []string `json:"pins"`
 	Pullers []puller `json:"pullers"`
+	keeping
 }
+
+// maxKeptBy limits keeping.KeptBy at each member, because thousands of tags may share an image.
+const maxKeptBy = 10
 
 func (s *service) answerUse(_ context.Context, q useQuery) (imageUse, error) {
 	name := content.Ref(q.Name)
 	use := imageUse{Pullers: s.pullers.of(pulledImage{name.Registry, name.Repo, q.Digest.String()})}
 	if _, isPushed := s.Store.FindPin(cache.PushOwner, name); isPushed || s.InBucket(name.Registry) {
-		use.Pins = []string{cache.PushOwner}
+		use.Pins, use.Retention = []string{cache.PushOwner}, cache.RetainedPushed
 	}
 	if use.Pins != nil && s.Live().Hosted(name.Registry) { // other pins add nothing, and PinsIn would decode every tag of the repository
 		return use, nil
 	}
 	for _, p := range s.Store.PinsIn(name) {
-		if p.Ref == name && !p.IsUnused() {
+		use.Retention = max(use.Retention, cache.RetentionOf(p))
+		switch {
+		case p.Ref == name && !p.IsUnused():
 			use.Pins = append(use.Pins, p.Owner)
+		case p.Ref != name && p.Unused != cache.Deleted && len(use.KeptBy) < maxKeptBy:
+			use.KeptBy = append(use.KeptBy, p.Ref.String())
 		}
 	}
 	return use, nil
@@ -127,8 +135,10 @@ func (v *viewer) useOf(ctx context.Context, name content.Ref, d content.Digest) 
 	others, v.silent = askOthers[imageUse](ctx, v.service, v.silent, memberUsePath, q)
 	for _, other := range others {
 		all.Pins, all.Pullers = append(all.Pins, other.Pins...), append(all.Pullers, other.Pullers...)
+		all.Retention, all.KeptBy = max(all.Retention, other.Retention), append(all.KeptBy, other.KeptBy...)
 	}
-	all.Pins = append([]string{}, shared.Union(all.Pins)...)
+	all.Pins, all.KeptBy = append([]string{}, shared.Union(all.Pins)...), shared.Union(all.KeptBy)
+	all.ByHand = slices.Contains(all.Pins, feature.ManualOwner)
 	return all
 }
 

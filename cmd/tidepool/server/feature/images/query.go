@@ -3,14 +3,16 @@ package images
 import (
 	"cmp"
 	"fmt"
-	"net/url"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
 
 // listQuery selects the first rows of a list of tags or repositories. Members send it to each other.
@@ -19,6 +21,7 @@ type listQuery struct {
 	Repository   string `json:"repository,omitempty"`
 	Search       string `json:"search,omitempty"` // in lower case
 	Filter       string `json:"filter,omitempty"`
+	Untagged     bool   `json:"untagged,omitempty"` // images without a tag count too
 	Sort         string `json:"sort"`
 	Limit        int    `json:"limit"`
 
@@ -43,20 +46,23 @@ var filters = map[string]func(*row) bool{
 	"":       func(*row) bool { return true },
 	"cached": func(r *row) bool { return !r.Pushed },
 	"pushed": func(r *row) bool { return r.Pushed },
-	"pinned": func(r *row) bool { return r.Pinned && !r.Pushed },
+	"pinned": func(r *row) bool { return r.Pinned && !r.Pushed && (r.ByHand || r.Retention != cache.RetainedHeld) },
+	"held":   func(r *row) bool { return r.Retention == cache.RetainedHeld },
 }
 
 const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
 // parseListQuery reads the parameters of a request. The Limit of the query includes the rows before the offset.
-func parseListQuery(v url.Values, byRepository bool) (q listQuery, offset int, err error) {
+func parseListQuery(r *http.Request, byRepository bool) (q listQuery, offset int, err error) {
+	v := r.URL.Query()
 	q = listQuery{Repository: v.Get("repository"), Search: strings.ToLower(warm.Clean(v.Get("search"))), Filter: v.Get("filter"),
 		Sort: cmp.Or(v.Get("sort"), "name"), ByRepository: byRepository}
+	q.Untagged = v.Get("untagged") == "true" && !guard.IsReader(r.Context()) // they would reveal the history of tags
 	if orders[q.Sort] == nil && !(byRepository && q.Sort == bySize) {
 		return q, 0, fmt.Errorf("sort is %.40q: write name, -name, last_pull or tags, or size for repositories", q.Sort)
 	}
 	if filters[q.Filter] == nil {
-		return q, 0, fmt.Errorf("filter is %.40q: write cached, pushed or pinned", q.Filter)
+		return q, 0, fmt.Errorf("filter is %.40q: write cached, pushed, pinned or held", q.Filter)
 	}
 	number := func(key string, byDefault, least, most int) int {
 		n, invalid := strconv.Atoi(cmp.Or(v.Get(key), strconv.Itoa(byDefault)))
@@ -73,8 +79,8 @@ func parseListQuery(v url.Values, byRepository bool) (q listQuery, offset int, e
 // digestPrefix finds the beginning of a digest: after its algorithm, or six hex digits or more alone.
 var digestPrefix = regexp.MustCompile(`sha(?:256|512):([0-9a-f]+)…?$|^([0-9a-f]{6,})$`)
 
-// matcher returns the test for a search text. A tag matches by a part of its name, by the beginning of its digest, or by the complete
-// digest of a platform, a configuration or a layer, whose manifests parentsOf returns.
+// matcher returns the test for a search text. An image matches by a part of its name or former name, by the beginning of its digest, or
+// by the complete digest of a platform, a configuration or a layer, whose manifests parentsOf returns.
 func matcher(search string, parentsOf func(content.Digest) []content.Digest) func(*row) bool {
 	if search == "" {
 		return func(*row) bool { return true }
@@ -93,7 +99,7 @@ func matcher(search string, parentsOf func(content.Digest) []content.Digest) fun
 	}
 	spansBoth := strings.Contains(search, ":")
 	return func(r *row) bool {
-		tag := strings.ToLower(r.Tag)
+		tag := strings.ToLower(cmp.Or(r.Tag, r.FormerTag))
 		return strings.Contains(r.Repository, search) || strings.Contains(tag, search) ||
 			spansBoth && strings.Contains(r.Repository+":"+tag, search) ||
 			hex != "" && (strings.HasPrefix(r.Digest.Hex(), hex) || containing[r.Digest])
@@ -115,7 +121,7 @@ func (q listQuery) run(tags []*row, matches func(*row) bool, mayRead func(conten
 			repository = t.Repository
 			isWanted = (q.Repository == "" || q.Repository == repository) && mayRead(t.ref()) && (q.Only == nil || !q.ByRepository || only[repository])
 		}
-		if !isWanted || t.Stored == 0 && !wantsPulls || t.Stored > 0 && !passes(t) || !matches(t) {
+		if !isWanted || t.Tag == "" && !q.Untagged || t.Stored == 0 && !wantsPulls || t.Stored > 0 && !passes(t) || !matches(t) {
 			continue
 		}
 		switch last := len(rows) - 1; {
@@ -127,7 +133,8 @@ func (q listQuery) run(tags []*row, matches func(*row) bool, mayRead func(conten
 			rows[last].Stored += t.Stored
 			rows[last].include(t)
 		default:
-			rows = append(rows, &row{Repository: repository, Stored: t.Stored, Pinned: t.Pinned, Pushed: t.Pushed, Pulled: t.Pulled})
+			rows = append(rows, &row{Repository: repository, Stored: t.Stored})
+			rows[last+1].include(t)
 		}
 	}
 	q.sort(rows)

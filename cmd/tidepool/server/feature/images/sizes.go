@@ -3,18 +3,22 @@ package images
 import (
 	"cmp"
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
 
-const memberSizesPath = "/sizes" // POST: {} → bytes by repository
+const memberSizesPath = "/sizes" // POST: sizesQuery → bytes by repository, or by retention
+
+type sizesQuery struct {
+	Repository string `json:"repository,omitempty"` // its bytes are wanted by retention
+}
 
 // bySize is the order of repositories by their bytes on disk. Unlike the other orders, no member can apply it alone.
 const bySize = "size"
@@ -23,15 +27,15 @@ const bySize = "size"
 // always current, and browsing a huge one costs at most 1% of a CPU.
 type sizeCache struct {
 	mu      sync.Mutex
-	sizes   map[string]int64 // never changed
+	sizes   map[string]map[cache.Retention]int64 // never changed
 	expires time.Time
 }
 
-func (c *sizeCache) get(measure func() map[string]int64) map[string]int64 {
+func (c *sizeCache) get(store *cache.Cache) map[string]map[cache.Retention]int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if began := time.Now(); !began.Before(c.expires) {
-		c.sizes = measure()
+		c.sizes = store.RepositorySizes()
 		c.expires = time.Now().Add(100 * time.Since(began))
 	}
 	return c.sizes
@@ -43,17 +47,29 @@ func (c *sizeCache) forget() {
 	c.expires = time.Time{}
 }
 
-func (s *service) ownSizes(context.Context, struct{}) (map[string]int64, error) {
-	return s.sizes.get(s.Store.RepositorySizes), nil
+func (s *service) ownSizes(_ context.Context, q sizesQuery) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	for name, retained := range s.sizes.get(s.Store) {
+		for retention, size := range retained {
+			if q.Repository == "" {
+				sizes[name] += size
+			} else if q.Repository == name {
+				sizes[retention.String()] = size
+			}
+		}
+	}
+	return sizes, nil
 }
 
-// repositorySizes returns the bytes of each repository on the disks of all members, and the members that did not respond.
-func (s *service) repositorySizes(ctx context.Context, wereSilent []string) (sizes map[string]int64, silent []string) {
-	sizes = maps.Clone(s.sizes.get(s.Store.RepositorySizes))
-	answers, silent := askOthers[map[string]int64](ctx, s, wereSilent, memberSizesPath, struct{}{})
+// allSizes adds up the answers of all members, and returns those that did not respond.
+func (s *service) allSizes(ctx context.Context, q sizesQuery, wereSilent []string) (sizes map[string]int64, silent []string) {
+	sizes, _ = s.ownSizes(ctx, q) // it never fails
+	answers, silent := askOthers[map[string]int64](ctx, s, wereSilent, memberSizesPath, q)
 	for _, answer := range answers {
-		for name, size := range answer {
-			sizes[name] += size
+		for key, size := range answer {
+			if isRepository := strings.Contains(key, "/"); isRepository == (q.Repository == "") { // 1.6.0 always answers by repository
+				sizes[key] += size
+			}
 		}
 	}
 	return sizes, silent

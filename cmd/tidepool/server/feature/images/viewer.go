@@ -208,7 +208,7 @@ func (v *viewer) children(index content.Ref) (refs []content.Ref) {
 	return refs
 }
 
-// survey reports what a new node gets for each tag, and how much of that is stored. It leaves out tags that were removed since the index
+// survey reports what a new node gets for each row, and how much of that is stored. It leaves out images that were removed since the index
 // was built.
 func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage) {
 	var tags, served, children []content.Ref
@@ -233,8 +233,10 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		if !v.found[tags[n]].exists() && v.budget > 0 {
 			continue
 		}
-		i := memberImage{StoredImage: StoredImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled}}
+		i := memberImage{StoredImage: StoredImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled,
+			Retention: r.Retention, FormerTag: r.FormerTag}}
 		i.show(outcomes[n])
+		i.Actions = v.actions(ctx, tags[n], outcomes[n], keeping{Retention: r.Retention, ByHand: r.ByHand})
 		v.measure(&i, served[n])
 		images = append(images, i)
 	}

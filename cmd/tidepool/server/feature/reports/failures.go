@@ -59,7 +59,7 @@ func (f *failures) add(named config.Networks, x *feature.Use) {
 		Time: x.Began.UTC(), RequestID: x.ID, Method: x.Method, Status: x.Status, Reason: feature.Reason(x.Exchange),
 		Network: metrics.Network(x.Client), UserAgent: feature.Shorten(x.UserAgent), Seconds: x.Took.Seconds(),
 	}
-	one.Named, _ = namedNetwork(named, x.Client)
+	one.Named, _ = named.Of(x.Client)
 	if x.Ref.Registry != "" {
 		one.Image, one.Kind = x.Ref.String(), x.Ref.Kind.String()
 	} else {

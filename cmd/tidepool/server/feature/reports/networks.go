@@ -13,23 +13,10 @@ const unnamed = "no name"
 
 // countedAs returns what a client is counted under: its address, which stands for its /24 or /64, or a named network that is smaller.
 func countedAs(named config.Networks, client string) string {
-	if _, network := namedNetwork(named, client); network.IsValid() && network.Bits() > metrics.NetworkBits(network.Addr()) {
+	if _, network := named.Of(client); network.IsValid() && network.Bits() > metrics.NetworkBits(network.Addr()) {
 		return network.String()
 	}
 	return client
-}
-
-// namedNetwork returns the named network that a client's address is in, if there is one.
-func namedNetwork(named config.Networks, client string) (name string, network netip.Prefix) {
-	if len(named) == 0 {
-		return "", network
-	}
-	address, err := netip.ParseAddr(client)
-	if err != nil {
-		return "", network
-	}
-	address = address.Unmap().WithZone("")
-	return named.Around(netip.PrefixFrom(address, address.BitLen()))
 }
 
 // byName returns the sums of the named networks. They are added up for each report, so a new name also applies to earlier days.
