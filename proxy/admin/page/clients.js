@@ -1,6 +1,7 @@
 // Shows how to configure each kind of client. The console and the start page share it.
 
 import {h} from "./dom.js";
+import {shellWord} from "./format.js";
 import {hrefWith} from "./route.js";
 import {copyable, segments} from "./widgets.js";
 
@@ -22,22 +23,46 @@ function paragraphs(comment) {
 export function clientGuide({clients}, wanted, shortcut = () => "") {
   const order = Object.keys(titles), all = clients.toSorted((a, b) => order.indexOf(a.client) - order.indexOf(b.client));
   const {client, hints, config} = all.find(c => c.client === wanted) ?? all[0];
+  const [advice, ...files] = (hints + config).split(/^# (\/\S+\/hosts\.toml):\n(?!#)/m); // paths and texts alternate
   return [
     segments("Client", all.map(c => [titles[c.client] ?? c.client, hrefWith({client: c.client}), c.client === client])),
     shortcut(client),
-    hints && h("div.hints", {}, paragraphs(hints)),
-    config && copyable(config.trim(), "the configuration"),
+    hints && h("div.hints", {}, paragraphs(files.length > 0 ? advice : hints)),
+    files.length === 0 ? config && copyable(config.trim(), "the configuration")
+      : files.map((path, n) => n % 2 === 0 && h("div.file", {}, h("code", {}, path), copyable(files[n + 1].trim(), path))),
   ];
+}
+
+/** @param {string} url Returns its host for an image's name. Without a dot or a port, clients would take that for a user of Docker Hub. */
+function registryHost(url) {
+  const host = url.replace(/^\w+:\/\//, "");
+  return /[.:]|^localhost$/.test(host) ? host : `${host}:${url.startsWith("https:") ? 443 : 80}`;
+}
+
+/**
+ * @param {string} url of the server
+ * @param {string} repository
+ * @param {string} reference a tag or a digest
+ * @param {(string | undefined)[]} layerTypes they tell a chart from an image
+ */
+export function pullCommand(url, repository, reference, layerTypes) {
+  const name = `${registryHost(url)}/${repository.replace(/^([^/:]*):/, "$1.")}`; // a path cannot contain a registry's port
+  const isDigest = reference.includes(":");
+  if (!layerTypes.some(type => String(type).startsWith("application/vnd.cncf.helm.chart."))) {
+    return `docker pull ${shellWord(name + (isDigest ? "@" : ":") + reference)}`;
+  }
+  const chart = isDigest ? [`oci://${name}@${reference}`] : [`oci://${name}`, "--version", reference.replaceAll("_", "+")]; // tags have no +
+  return ["helm", "pull", ...chart.map(shellWord), ...url.startsWith("http:") ? ["--plain-http"] : []].join(" ");
 }
 
 /** @param {string} url of the server. Returns a pull command, and what Docker needs first if the server is remote and has no TLS. */
 export function pullExample(url) {
-  const host = url.replace(/^\w+:\/\//, "");
+  const host = registryHost(url);
   const isTrusted = url.startsWith("https:") || /^(localhost|127\.[\d.]+)(:|$)/.test(host);
   return [
     h("p", {}, "Put this server's address in front of an image's full name."),
-    copyable(`docker pull ${host}/docker.io/library/alpine`),
-    !isTrusted && h("p.muted", {}, "This server has no TLS, so first add ", h("code", {}, `"insecure-registries": ["${url}"]`),
+    copyable(`docker pull ${shellWord(host + "/docker.io/library/alpine")}`),
+    !isTrusted && h("p.muted", {}, "This server has no TLS, so first add ", h("code", {}, `"insecure-registries": ["http://${host}"]`),
       " to /etc/docker/daemon.json and restart Docker. Podman needs ", h("code", {}, "--tls-verify=false"), "."),
   ];
 }

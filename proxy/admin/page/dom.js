@@ -48,6 +48,15 @@ export function svg(tag, attributes, ...children) {
 /** @param {string} id of an element in the page's HTML file */
 export const byId = id => /** @type {HTMLElement} */ (document.getElementById(id));
 
+let scrolledTo = "";
+
+/** @param {string} id Scrolls to that element as soon as it exists, but not again with each refresh. */
+export function scrollOnce(id) {
+  const element = document.getElementById(id);
+  if (id !== scrolledTo) element?.scrollIntoView({block: "nearest"});
+  scrolledTo = element ? id : "";
+}
+
 /**
  * Gives an element new content. Nodes that still fit are kept, so that focus, selection and scroll positions survive a refresh.
  * @param {Element} parent
@@ -90,6 +99,6 @@ function patch(current, wanted) {
   for (const name of handlers) Reflect.set(current, name, Reflect.get(wanted, name));
   const value = wanted instanceof HTMLSelectElement ? wanted.value : wanted.getAttribute("value");
   patchChildren(current, wanted);
-  const isTyping = current instanceof HTMLInputElement && current === document.activeElement;
-  if ((current instanceof HTMLInputElement || current instanceof HTMLSelectElement) && value !== null && !isTyping) current.value = value;
+  const isField = current instanceof HTMLInputElement || current instanceof HTMLSelectElement;
+  if (isField && value !== null && current.value !== value) current.value = value;
 }

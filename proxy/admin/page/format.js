@@ -65,6 +65,9 @@ export const short = text => text.replace(/(sha(?:256|512):[0-9a-f]{12})[0-9a-f]
 /** @param {string} text Quotes it for a shell. */
 export const shellWord = text => /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
+/** @param {string} image with a tag or a digest */
+export const repositoryOf = image => image.replace(/(@.*|:[^:/]*)$/, "");
+
 /** @param {string} text */
 export const sentence = text => /[.!?]$/.test(text) ? text : text + ".";
 

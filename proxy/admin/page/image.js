@@ -1,47 +1,53 @@
 // The view of one image. Almost everything in it was written by whoever built the image, so none of it becomes a link.
 
-import {admit, pin, purge, recall, refresh, release, remove, rollBack, undoRecall, unpin} from "./actions.js";
+import {admit, offered, recall, rollBack, undoRecall} from "./actions.js";
 import {update, use} from "./api.js";
-import {clientsUrl, useStatus} from "./documents.js";
+import {pullCommand} from "./clients.js";
+import {clientsUrl, useRecalls, useSession, useStatus} from "./documents.js";
 import {h} from "./dom.js";
-import {count, plural, relative, sentence, shellWord, short, size, sum} from "./format.js";
-import {scanText, stateBadge, tagBadge} from "./images.js";
+import {count, plural, relative, repositoryOf, sentence, short, size, sum} from "./format.js";
+import {retentionBadge, scanText, stateBadge, tagBadge} from "./images.js";
 import {href, hrefWith, withQuery} from "./route.js";
-import {badge, card, copyable, digest, empty, facts, heading, incomplete, loaded, table, time} from "./widgets.js";
+import {badge, card, copyable, digest, empty, facts, heading, imageLink, incomplete, loaded, table, time} from "./widgets.js";
 
 /** @param {Api.Image} i */
 const nameOf = i => i.tag ? `${i.repository}:${i.tag}` : `${i.repository}@${i.digest}`;
 /** @param {Api.Image} i */
-const isPushed = i => i.pins.includes("push");
+const isPushed = i => ["pushed", "replaced", "deleted"].includes(i.retention ?? "");
 
 /**
- * @param {Api.Image} i the newest image of the name
- * @param {Api.Image} shown
+ * Returns the button that undoes the recall of a digest, or a link to all recalls if it is recalled with another image.
+ * @param {Api.Image} i
+ * @param {string} recalled
  */
-function actions(i, shown) {
-  const name = nameOf(i), exact = `${i.repository}@${i.digest}`, isHeld = i.pins.includes("held tag");
-  const isRecalled = i.serving.state === "recalled";
+function undoButton(i, recalled) {
+  const recalls = useRecalls().data?.images;
+  return recalls && (recalls.some(r => r.digest === recalled) ? undoRecall(`${i.repository}@${recalled}`)
+    : h("a.button", {href: href("recalled")}, "Show recalls"));
+}
+
+/** @param {Api.Image} i A tag whose pulls fail for another reason has that as its state. */
+const isRecalled = i => i.serving.state === "recalled" || i.history?.find(v => v.digest === i.digest)?.state === "recalled";
+
+/** @param {Api.Image} i the newest image of the name */
+function actions(i) {
+  const name = nameOf(i), {state, digest: served} = i.serving, offers = {...i, state};
+  const which = served && served !== i.digest ? `This is the earlier image that clients of ${name} get now, not the newer one (${short(i.digest)}).`
+    : i.tag && served ? `This is the image that clients of ${name} get now.` : "";
   return [
-    i.serving.state === "quarantined" && admit(exact),
-    isHeld && release(name),
-    i.tag && !isPushed(i) && !isHeld && refresh(name),
-    !isPushed(i) && (i.pins.includes("operator") ? unpin(name) : pin(name)),
-    isRecalled && undoRecall(exact),
-    h("div.controls.apart", {}, (shown !== i || !isRecalled) && recall(`${i.repository}@${shown.digest}`),
-      isPushed(i) ? remove(name) : purge(name)),
+    state === "quarantined" && admit(`${i.repository}@${i.digest}`),
+    offered(name, offers, ["release", "refresh", "pin", "unpin"]),
+    isRecalled(i) && undoButton(i, i.digest),
+    h("div.controls.apart", {}, (served || !isRecalled(i)) && recall(`${i.repository}@${served ?? i.digest}`, which),
+      offered(name, offers, ["purge", "delete"])),
   ];
 }
 
-/** @param {Api.Image} i */
-const isChart = i => i.platforms.some(p => p.layers.some(l => l.media_type.startsWith("application/vnd.cncf.helm.chart.")));
-
-/** @param {Api.Image} i */
-function pullCommand(i) {
-  const path = i.repository.replace(/^([^/:]*):/, "$1."); // a path cannot contain a registry's port
-  const repository = `${clientsUrl().replace(/^\w+:\/\//, "")}/${path}`;
-  if (!isChart(i)) return `docker pull ${shellWord(nameOf({...i, repository}))}`;
-  const chart = i.tag ? [`oci://${repository}`, "--version", i.tag.replaceAll("_", "+")] : [`oci://${repository}@${i.digest}`]; // tags have no +
-  return ["helm", "pull", ...chart.map(shellWord), ...clientsUrl().startsWith("http:") ? ["--plain-http"] : []].join(" ");
+/** @param {Api.Image} i Returns what an operator can do about a tag whose last image is stored, but not served. */
+function lastCopyAdvice(i) {
+  if (i.serving.digest || i.serving.state !== "deleted_upstream" || !i.actions || isRecalled(i)) return "";
+  return i.actions.includes("pin") ? " This may be the last copy. Pin it, and clients get it again."
+    : " No platform of it is stored completely, so it cannot be restored.";
 }
 
 /**
@@ -49,12 +55,14 @@ function pullCommand(i) {
  * @param {Api.Image} shown
  */
 function summary(i, shown) {
-  const served = i.serving.digest;
+  const {digest: served, state} = i.serving, types = shown.platforms.flatMap(p => p.layers.map(l => l.media_type));
   return h("section.card", {}, facts([
-    ["Pull", copyable(pullCommand(i), "the pull command")],
-    ["Clients get", served ? copyable(served, "the digest") : badge("An error: pulls fail", "warning")],
-  ]), served !== i.digest && h("p.note.warning", {}, "Clients do not get ", digest(i.digest),
-    shown === i ? ", which this page describes." : [", so this page describes the image that they get. ",
+    ["Pull", copyable(pullCommand(clientsUrl(), i.repository, i.tag ?? i.digest, types), "the pull command")],
+    ["Clients get", served ? copyable(served, "the digest") : state === "unresolved" ? "What its upstream reports at the next pull"
+      : badge("An error: pulls fail", "warning")],
+    ["Kept by", i.kept_by && h("div.controls", {}, i.kept_by.map(imageLink))],
+  ]), served !== i.digest && h("p.note.warning", {}, state === "unresolved" ? "The tag last pointed to " : "Clients do not get ", digest(i.digest),
+    shown === i ? [", which this page describes.", lastCopyAdvice(i)] : [", so this page describes the image that they get. ",
       h("a", {href: href("image", `${i.repository}@${i.digest}`)}, "Show the newer image")]));
 }
 
@@ -171,18 +179,21 @@ function attachments(i) {
 /** @param {Api.Image} i */
 function history(i) {
   const {tag, history: versions = []} = i;
-  return tag && versions.length > 0 && card("Tag history", "", table(["Digest|name", "Since", "Actions|actions"], versions.map(v => {
-    const exact = `${i.repository}@${v.digest}`;
-    return [[v.held ? h("a", {href: href("image", exact)}, digest(v.digest)) : digest(v.digest),
+  if (!tag || versions.length === 0) return false;
+  /** @param {Api.Version} v */
+  const standing = v => v.digest === i.serving.digest ? badge("Current", "good")
+    : v.state ? [stateBadge(v.state), v.state === "recalled" && v.digest !== i.digest && undoButton(i, v.digest)]
+      : !v.held ? badge("Not stored") : i.actions?.includes("tag") && rollBack(`${i.repository}@${v.digest}`, tag, isPushed(i));
+  return card("Tag history", "", table(["Digest|name", "Since", "Actions|actions"], versions.map(v =>
+    [[v.held ? h("a", {href: href("image", `${i.repository}@${v.digest}`)}, digest(v.digest)) : digest(v.digest),
       v.rejected ? h("p.note.warning", {}, "Still served although " + v.rejected) : v.admitted && h("p.muted", {}, "Admitted: " + v.admitted)],
-      time(v.since), v.digest === i.serving.digest ? badge("Current", "good") : v.digest === i.digest ? stateBadge(i.serving.state)
-        : v.held ? rollBack(exact, tag, isPushed(i)) : badge("Not stored")];
-  })));
+    time(v.since), v === versions.find(x => x.digest === v.digest) && h("div.controls", {}, standing(v))]))); // a rollback repeats a digest
 }
 
 /** @param {Api.Image} i */
 function pullers({pullers: all = []}) {
-  return card("Pulled by", "since the server started", all.length === 0 ? empty("Nobody has pulled this digest", "The audit log has earlier pulls.")
+  const earlier = useSession().data?.audit_log ? "The audit log has earlier pulls." : "To record pulls permanently, set access.audit.";
+  return card("Pulled by", "since the server started", all.length === 0 ? empty("Nobody has pulled this digest", earlier)
     : table(["Client|name", "Requests|number", "Last pull|number"],
       all.map(p => [p.user ? [p.user, " ", h("span.muted", {}, p.client)] : p.client, count(p.requests), time(p.last_pull)])));
 }
@@ -210,22 +221,22 @@ export function image({name, params}, isAdmin) {
   const isMissing = resource.error?.status === 404;
   const waiting = isAdmin && isMissing && useStatus().data?.waiting?.find(x => x.image === name && !x.served && !x.dry_run);
   if (waiting) {
-    return [heading([name, stateBadge("quarantined")], "", admit(`${name.replace(/:[^:/]*$/, "")}@${waiting.newest}`)),
+    return [heading([name, stateBadge("quarantined")], "", admit(`${repositoryOf(name)}@${waiting.newest}`)),
       empty("Its only version is in quarantine, so pulls fail", `It is released ${waiting.from ? relative(waiting.from) : "when admitted"}.`)];
   }
   if (!i) {
     return [heading(short(name)), resource.error?.status !== 404 ? loaded(resource, () => "") : empty(sentence(short(resource.error.message)),
-      "It may have been evicted, or never pulled. ", h("a", {href: href("images")}, "Browse the stored images"))];
+      "It may have been evicted or deleted, or never pulled. ",
+      h("a", {href: href("tags", "", {search: name})}, "Search the stored images"))];
   }
   const shown = useSubstitute(i) ?? i;
   const chosen = shown.platforms.find(p => p.digest === params.get("platform")) ?? shown.platforms.find(p => !p.missing);
-  const badges = [isPushed(i) ? badge("Pushed", "info") : i.pins.includes("held tag") ? badge("Held", "warning")
-    : i.pins.length > 0 && badge("Pinned", "good"),
+  const badges = [retentionBadge(i),
     tagBadge({state: i.serving.state, fails: !i.serving.digest || i.serving.digest === i.digest})];
   return [
     h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images"),
       h("a", {href: href("tags", i.repository)}, i.repository)),
-      heading([short(nameOf(i)), ...badges], "", isAdmin && actions(i, shown))),
+      heading([short(nameOf(i)), ...badges], "", isAdmin && actions(i))),
     incomplete(i.silent), summary(i, shown),
     h("div.grid.split", {},
       h("div.stack", {}, shown.unreadable ? card("Contents", "", empty("This image cannot be read", sentence(short(shown.unreadable))))

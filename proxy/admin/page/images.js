@@ -1,13 +1,13 @@
 // The lists of images: repositories, tags, and those that are quarantined, recalled or deleted upstream.
 
-import {admit, pin, purge, undoRecall, unpin} from "./actions.js";
+import {admit, deletionDelay, offered, pin, purgeDeleted, purgeRepository, undoRecall} from "./actions.js";
 import {use} from "./api.js";
 import {clientsUrl, useRecalls, useStatus} from "./documents.js";
 import {h} from "./dom.js";
-import {count, plural, relative, shellWord, size} from "./format.js";
+import {count, plural, relative, repositoryOf, shellWord, short, size, sum} from "./format.js";
 import {href, withQuery} from "./route.js";
-import {badge, copyable, digest, empty, heading, imageLink, incomplete, loaded, pageNumber, pager, searchBox, segments, select, table,
-  time} from "./widgets.js";
+import {badge, card, copyable, digest, empty, heading, imageLink, incomplete, loaded, pageNumber, pager, searchBox, segments, select,
+  table, time} from "./widgets.js";
 
 /** @typedef {import("./route.js").Route} Route */
 
@@ -16,13 +16,13 @@ const lastPullOf = x => x.last_pull ? [relative(x.last_pull), [x.login, x.client
   : "unknown";
 
 const pageSize = 50;
-const filters = {"": "All images", cached: "Cached", pushed: "Pushed", pinned: "Pinned"};
+const filters = {"": "All images", cached: "Cached", pushed: "Pushed", pinned: "Pinned", held: "Held"};
 const tagOrders = {"": "Name, A to Z", "-name": "Name, Z to A", last_pull: "Recently pulled"};
 
 /** @param {Api.ImageState | undefined} state */
 export function stateBadge(state) {
   const titles = {recalled: "Recalled", quarantined: "Quarantined", deleted_upstream: "Deleted upstream", unavailable: "Unavailable",
-    unsigned: "Unsigned", denied: "Denied upstream"};
+    unsigned: "Unsigned", denied: "Denied upstream", unresolved: "Unresolved"};
   return state && badge(titles[state], "warning");
 }
 
@@ -34,8 +34,13 @@ export function tagBadge({state, fails}) {
   return !state || fails || state === "deleted_upstream" ? stateBadge(state) : badge(`Newer image ${state}`, "warning");
 }
 
-/** @param {{pinned: boolean, pushed: boolean}} x */
-const originBadge = x => x.pushed ? badge("Pushed", "info") : x.pinned && badge("Pinned", "good");
+/** @param {{retention?: Api.Retention}} x */
+export function retentionBadge({retention}) {
+  /** @type {Record<string, [string, import("./widgets.js").Tone]>} */
+  const badges = {pushed: ["Pushed", "info"], pinned: ["Pinned", "good"], held: ["Held", "warning"], replaced: ["Replaced", ""],
+    deleted: ["Deleted", ""]};
+  return retention && retention in badges && badge(...badges[retention]);
+}
 
 /**
  * @param {Route} route
@@ -69,11 +74,12 @@ function pagedList(kind, {name, params}, orders, show) {
   const page = pageNumber(params), offset = (page - 1) * pageSize;
   const [search, filter, sort] = ["search", "filter", "sort"].map(key => params.get(key) ?? "");
   /** @type {import("./api.js").Resource<Api.Page>} */
-  const resource = use(withQuery("/api/v1/" + kind, {repository: name, search, filter, sort, offset, limit: pageSize}), 10);
+  const resource = use(withQuery("/api/v1/" + kind,
+    {repository: name, search, filter, sort, offset, limit: pageSize, untagged: "true"}), 10);
   if (resource.data) lastPage = {list: kind + name, data: resource.data};
   const nothing = page > 1 ? empty("This page is empty", "Go back to an earlier page.")
     : search || filter ? empty("No stored image matches", "Search for a part of a name or the beginning of a digest, or clear the filter.")
-      : empty("No images are stored here yet", "Images appear once a client has pulled or pushed them. ",
+      : name ? empty("This repository has no stored image") : empty("No images are stored here yet", "Images appear once a client has pulled or pushed them. ",
         h("a", {href: clientsUrl() + "/"}, "Set up a client"));
   return h("section.card", {},
     h("div.toolbar", {}, searchBox(search, "Search by name or digest"), select("filter", "Filter", filter, filters),
@@ -84,9 +90,6 @@ function pagedList(kind, {name, params}, orders, show) {
         pager(page, data.more, rows === 0 ? "" : data.total === undefined ? range : `${range} of ${count(data.total)}`)];
     }));
 }
-
-/** @param {string} image with a tag or a digest */
-const repositoryOf = image => image.replace(/(@.*|:[^:/]*)$/, "");
 
 /** @param {string} repository Returns a link for each list of images that need attention, if the repository has some in it. */
 function attentionBadges(repository) {
@@ -104,8 +107,7 @@ function attentionBadges(repository) {
  * @param {Api.Repository} r
  * @param {import("./route.js").Params} params of the list of its tags
  */
-export const repositoryLink = (r, params = {}) => r.tags > 0 ? h("a", {href: href("tags", r.repository, params)}, r.repository)
-  : h("span", {}, r.repository);
+export const repositoryLink = (r, params = {}) => h("a", {href: href("tags", r.repository, params)}, r.repository);
 
 /**
  * @param {Route} route
@@ -113,12 +115,12 @@ export const repositoryLink = (r, params = {}) => r.tags > 0 ? h("a", {href: hre
  */
 export function repositories(route, isAdmin) {
   const kept = {search: route.params.get("search") ?? "", filter: route.params.get("filter") ?? ""};
-  const columns = ["Repository|name", (kept.search || kept.filter ? "Matching tags" : "Tags") + "|number", "On disk|number", "Last pull|number"];
+  const columns = ["Repository|name", (kept.search || kept.filter ? "Matching images" : "Images") + "|number", "On disk|number", "Last pull|number"];
   /** @param {Api.Repository} r */
-  const row = r => [[repositoryLink(r, kept), originBadge(r), r.tags === 0 && badge("No tags"), isAdmin && attentionBadges(r.repository)],
+  const row = r => [[repositoryLink(r, kept), retentionBadge(r), isAdmin && attentionBadges(r.repository)],
     count(r.tags), size(r.size_bytes), time(r.last_pull)];
   return [listsHeading(route, isAdmin),
-    pagedList("repositories", route, {...tagOrders, tags: "Most tags", size: "Largest"}, page => table(columns, (page.repositories ?? []).map(row)))];
+    pagedList("repositories", route, {...tagOrders, tags: "Most images", size: "Largest"}, page => table(columns, (page.repositories ?? []).map(row)))];
 }
 
 /** @param {Api.Tag} tag */
@@ -128,23 +130,53 @@ function storedParts({whole, platforms = []}) {
 }
 
 /**
+ * Returns the buttons that free a repository's space, and a card that accounts for its size.
+ * @param {string} repository
+ */
+function space(repository) {
+  /** @type {import("./api.js").Resource<Api.Page>} */
+  const {data} = use(withQuery("/api/v1/repositories", {repository}), 10);
+  const sizes = data?.sizes ?? {}, isKept = sizes.pinned || sizes.pushed || sizes.held;
+  /** @type {[Api.Retention, string, string][]} */
+  const kinds = [
+    ["pushed", "Pushed", "Stays until you delete it."], ["held", "Held", "Stays until you release its tag."],
+    ["pinned", "Pinned", "Stays until you unpin it."],
+    ["replaced", "Replaced", "Earlier versions of pushed tags. They stay until you delete them, or push.replaced expires them."],
+    ["deleted", "Deleted", `Freed ${deletionDelay()} after the deletion, or when you purge it.`],
+    ["uploaded", "Uploaded", `Layers of unfinished pushes, freed after ${deletionDelay()}.`],
+    ["cached", "Cached", "Evicted when the space is needed. It may include layers of images that are no longer stored." +
+      (isKept ? " The repository can be purged as a whole once nothing else keeps it." : "")],
+  ];
+  const rows = kinds.filter(([kind]) => sizes[kind]).map(([kind, title, advice]) => [title, h("span.muted", {}, advice), size(sizes[kind] ?? 0)]);
+  return {
+    buttons: [Boolean(sizes.deleted) && purgeDeleted(repository), Boolean(sizes.cached) && !isKept && purgeRepository(repository)],
+    sizes: rows.length > 0 && card("On disk", size(sum(Object.values(sizes), n => n)), incomplete(data?.silent),
+      table(["Retention|name", "When it is freed|text", "Size|number"], rows)),
+  };
+}
+
+/**
  * @param {Route} route its name is a repository, or empty for the tags of all repositories
  * @param {boolean} isAdmin
  */
 export function tags(route, isAdmin) {
-  const {name} = route;
+  const {name} = route, {buttons, sizes} = name && isAdmin ? space(name) : {};
+  /** @param {Api.Tag} t */
+  const former = ({image, former_tag: tag, pushed}) =>
+    h("p.muted", {}, "Formerly ", pushed ? tag : h("a", {href: href("image", `${repositoryOf(image)}:${tag}`)}, tag));
   /** @param {Api.Tag} t */
   const row = t => [
-    [h("a", {href: href("image", t.image)}, t.image.slice(name ? name.length + 1 : 0)), originBadge(t), tagBadge(t),
-      t.rejected && badge("Rejected but served", "warning")],
-    digest(t.digest), storedParts(t), size(t.size_bytes), time(t.last_pull),
-    ...isAdmin ? [!t.pushed && h("div.controls", {"data-key": t.image}, t.pinned ? unpin(t.image) : pin(t.image), purge(t.image))] : [],
+    [h("a", {href: href("image", t.image)}, short(t.image.slice(name ? name.length + 1 : 0))), retentionBadge(t), tagBadge(t),
+      t.rejected && badge("Rejected but served", "warning"), t.former_tag && former(t)],
+    !t.image.includes("@") && digest(t.digest), storedParts(t), size(t.size_bytes), time(t.last_pull),
+    ...isAdmin ? [h("div.controls", {"data-key": t.image}, offered(t.image, t, ["release", "pin", "unpin", "purge", "delete"]))] : [],
   ];
   return [
-    name ? h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images")), heading(name))
+    name ? h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images")), heading(name, "", buttons))
       : listsHeading(route, isAdmin),
     pagedList("tags", route, tagOrders, page => table(
-      ["Tag|name", "Digest", "Stored|wrap", "Size|number", "Last pull|number", ...isAdmin ? ["Actions|actions"] : []], (page.tags ?? []).map(row))),
+      ["Image|name", "Digest", "Stored|wrap", "Size|number", "Last pull|number", ...isAdmin ? ["Actions|actions"] : []], (page.tags ?? []).map(row))),
+    sizes,
   ];
 }
 
@@ -156,7 +188,7 @@ export function quarantinedImages(route) {
   /** @param {Api.Waiting} x */
   const row = x => [imageLink(x.image), digest(x.newest), x.from ? relative(x.from) : "when admitted",
     x.dry_run ? "the new version (dry run)" : x.served ? "the previous version" : badge("an error", "warning"), scanText(x.scan), x.rule,
-    admit(`${x.image.replace(/:[^:/]*$/, "")}@${x.newest}`)];
+    admit(`${repositoryOf(x.image)}@${x.newest}`)];
   return [listsHeading(route, true), h("section.card", {}, loaded(useStatus(), ({waiting = []}) => waiting.length === 0
     ? empty("No image is in quarantine", "Rules under admit in the configuration can quarantine new versions.")
     : table(["Image|name", "New digest", "Released", "Clients get|wrap", "Scan|text", "Rule", "Actions|actions"],

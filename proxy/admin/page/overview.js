@@ -18,8 +18,11 @@ const timeFormat = new Intl.DateTimeFormat([], {weekday: "short", hour: "numeric
 /** @returns {import("./api.js").Resource<{days: Api.Day[]}>} */
 const useDays = () => use("/api/v1/days?here=false", 30);
 
-/** @param {Api.Status} status */
-export function readiness({outage, cluster}) {
+/**
+ * @param {Api.Status} status
+ * @param {boolean} showsRisks
+ */
+export function readiness({outage, cluster}, showsRisks = false) {
   if (!outage?.in_use) {
     return empty("No images are in use yet", "Once clients pull, this shows which of their images would survive an outage. ",
       h("a", {href: href("setup")}, "Set up a client"));
@@ -30,7 +33,7 @@ export function readiness({outage, cluster}) {
       " images in use would survive an outage of their upstreams", cluster && `, and ${count(outage.redundant ?? 0)} with one member down`),
     bar(outage.safe, outage.in_use, "Images that would survive an outage", unsafe > outage.in_use / 10 ? "warning" : ""),
     incomplete(outage.silent),
-    risks.length > 0 && h("details", {}, h("summary", {}, `${plural(unsafe, "image")} at risk`),
+    risks.length > 0 && h("details", {open: showsRisks}, h("summary", {}, `${plural(unsafe, "image")} at risk`),
       table(["Image|name", "Reason|text", "What to do|text", "Last use"],
         risks.map(r => [imageLink(r.image), [r.reason, r.detail].filter(Boolean).join(": "), r.advice, time(r.last_use)])),
       unsafe > risks.length && h("p.muted", {}, `These are the ${risks.length} most important ones.`)),
@@ -156,7 +159,7 @@ export function overview({params}, isAdmin) {
   return [
     heading("Overview"),
     h("ul.stack", {id: "problems"}, problems.map(problem)),
-    card("Outage readiness", "", loaded(status, readiness)),
+    h("div", {id: "readiness"}, card("Outage readiness", "", loaded(status, data => readiness(data, params.get("at") === "readiness")))),
     h("div.heading", {}, h("h2", {}, "Pulls"),
       segments("Period", Object.entries(periods).map(([name, title]) => [title, hrefWith({period: name}), name === period]))),
     loaded(traffic, data => metrics(data, period === "month" ? days.data?.days : undefined)),

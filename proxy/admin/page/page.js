@@ -4,7 +4,7 @@ import {activity} from "./activity.js";
 import {isLoading, start} from "./api.js";
 import {cluster} from "./cluster.js";
 import {useSession, useStatus} from "./documents.js";
-import {byId, h, render} from "./dom.js";
+import {byId, h, render, scrollOnce} from "./dom.js";
 import {plural, sentence, short} from "./format.js";
 import {image} from "./image.js";
 import {deletedImages, quarantinedImages, recalledImages, repositories, tags} from "./images.js";
@@ -111,6 +111,7 @@ start(() => {
     scrollTo(0, 0);
   }
   shownPath = path;
+  scrollOnce(route.params.get("at") ?? "");
 });
 
 addEventListener("keydown", event => {

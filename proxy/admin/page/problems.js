@@ -5,18 +5,30 @@ import {dateTime, relative, sentence, short} from "./format.js";
 import {href} from "./route.js";
 import {copyable} from "./widgets.js";
 
-/** @param {Api.Problem} problem Returns a link to the view that has more about it, if there is one. */
+/** @param {Api.Problem} problem Returns a link to the view that has more about it. */
 function link({parts: [part], subjects = []}) {
-  const [title, url] = /^(upstream|rate limit of|moved tags)/.test(part) ? ["Upstreams", href("upstreams")] : {
-    "cluster": ["Cluster", href("cluster")],
-    "pushed images": ["Cluster", href("cluster")],
-    "deleted images": ["Review", href("deleted")],
-    "rejected images": ["Review", href("image", subjects[0])],
-    "quarantine": ["Review", subjects.length > 1 ? href("quarantined") : href("image", subjects[0])],
-    "recalls": ["Review", href("recalled")],
-    "requests": ["Activity", href("activity", "", {show: "errors"})],
-  }[part] ?? [];
-  return url && h("a", {href: url}, title);
+  /** @param {string} list for several images */
+  const images = list => subjects.length === 1 ? href("image", subjects[0]) : list;
+  const readiness = href("", "", {at: "readiness"}), pushed = href("images", "", {filter: "pushed", sort: "size"});
+  /** @type {[parts: RegExp, title: string, url: string][]} */
+  const places = [
+    [/^(upstream|rate limit of|moved tags)/, "Upstreams", href("upstreams")],
+    [/^(configuration|users and tokens)$/, "Reload", href("upstreams")],
+    [/^(cluster|pushed images|settings)$/, "Cluster", href("cluster")],
+    [/^disk$/, "Largest repositories", href("images", "", {sort: "size"})],
+    [/^(pushes|retention|bucket)$/, "Pushed images", pushed],
+    [/^deleted images$/, "Review", href("deleted")],
+    [/^(rejected|lost) images$/, "Review", href("image", subjects[0])],
+    [/^quarantine$/, "Review", images(href("quarantined"))],
+    [/^blocked images$/, "Review", images(readiness)],
+    [/^recalls$/, "Review", href("recalled")],
+    [/^(outage readiness|new nodes)/, "Outage readiness", readiness],
+    [/^(nodes|pull secrets)/, "Set up a client", href("setup", "", {client: "containerd"})],
+    [/^certificate$/, "Set up a client", href("setup")],
+    [/^(credentials|private images)$/, "Rejected requests", href("activity", "", {show: "rejected"})],
+  ];
+  const [, title, url] = places.find(([parts]) => parts.test(part)) ?? [null, "Failed requests", href("activity", "", {show: "errors"})];
+  return h("a", {href: url}, title);
 }
 
 /** @param {string} text Shortens its digests, and converts its times to the reader's time zone. */

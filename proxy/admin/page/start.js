@@ -1,10 +1,10 @@
 // The start page of the client listener, for developers. It learns about images only from the registry API, as any client does.
 
 import {invalidate, isLoading, request, start, use} from "./api.js";
-import {clientGuide, pullExample} from "./clients.js";
-import {byId, h, render} from "./dom.js";
-import {count, sentence, shellWord} from "./format.js";
-import {currentRoute, href, withQuery} from "./route.js";
+import {clientGuide, pullCommand, pullExample} from "./clients.js";
+import {byId, h, render, scrollOnce} from "./dom.js";
+import {count, sentence} from "./format.js";
+import {currentRoute, href, hrefWith, withQuery} from "./route.js";
 import {brand, card, copyable, empty, heading, loaded, pageNumber, pager, searchBox, table} from "./widgets.js";
 
 const pageSize = 20, namesPerRequest = 1000, maxNames = 20000;
@@ -18,7 +18,7 @@ let headers = {};
  * @param {"repositories" | "tags"} field
  */
 function useNames(path, field) {
-  return use(path, Infinity, async () => {
+  return use(path, 60, async () => {
     /** @type {string[]} */
     const names = [];
     for (let more = true; more && names.length < maxNames;) {
@@ -28,6 +28,41 @@ function useNames(path, field) {
     }
     return names;
   });
+}
+
+/** @param {string} tag Signatures and the like belong to their images. */
+const isImageTag = tag => !/^sha256-[0-9a-f]{64}/.test(tag);
+
+/** @type {Set<string>} The catalog has a repository for as long as signatures or untagged images are left in it. */
+const emptied = new Set();
+
+/** @param {string} repository Finds out whether it has a tag to show. */
+function checkTags(repository) {
+  const path = `/v2/${repository}/tags/list?n=100`;
+  use(path, 60, async () => {
+    const response = await request(path, {headers}, [404]);
+    const {tags} = await response.json();
+    if (!tags?.some(isImageTag) && !response.headers.has("Link")) emptied.add(repository);
+    return true;
+  });
+}
+
+/**
+ * @param {string} repository
+ * @param {string} tag
+ */
+function commandFor(repository, tag) {
+  const path = `/v2/${repository}/manifests/${tag}`;
+  // Only the manifest tells a chart from an image. With these headers, reading it does not count as a pull for retention.
+  const options = {headers: {...headers, "Tidepool-Inspect": "free", "Range": "bytes=0-"}};
+  /** @type {import("./api.js").Resource<string[]>} */
+  const {data: types, error} = use(path, Infinity, async () => {
+    /** @type {{layers?: {mediaType: string}[]}} */
+    const {layers = []} = await (await request(path, options)).json();
+    return layers.map(layer => layer.mediaType);
+  });
+  return types ? copyable(pullCommand(location.origin, repository, tag, types), `the pull command for ${tag}`)
+    : h("span.muted", {}, error ? sentence(error.message) : "Loading…");
 }
 
 /** @param {Event} event */
@@ -40,6 +75,7 @@ function fieldsOf(event) {
 function logIn(event) {
   const fields = fieldsOf(event), bytes = new TextEncoder().encode(`${fields.get("username")}:${fields.get("password")}`);
   headers = {Authorization: "Basic " + btoa(String.fromCharCode(...bytes))};
+  emptied.clear();
   invalidate();
 }
 
@@ -76,35 +112,56 @@ function images({view, name, params}) {
   // Only repositories in the catalog are opened: listing the tags of any other one would send a request upstream.
   if (view === "tags" && catalog.data?.includes(name)) {
     return card(name, h("a", {href: href("")}, "All repositories"), loaded(useNames(`/v2/${name}/tags/list`, "tags"), tags =>
-      nameList(tags.filter(tag => !/^sha256-[0-9a-f]{64}/.test(tag)), params, ["Tag|name", "Pull command|text", "Explanation|actions"], tag =>
-        [tag, copyable(`docker pull ${shellWord(`${location.host}/${name}:${tag}`)}`, `the pull command for ${tag}`),
-          h("a", {href: withQuery("/why", {image: `${name}:${tag}`})}, "Which digest?")])));
+      nameList(tags.filter(isImageTag), params, ["Tag|name", "Pull command|text", "Explanation|actions"], tag =>
+        [tag, commandFor(name, tag), h("a", {href: hrefWith({why: `${name}:${tag}`})}, "Which digest?")])));
   }
   const none = empty("There are no pushed images to show", "Cached images of other registries are not listed. Pull them by their usual names.");
   const hasNoCatalog = error && error.status >= 400 && error.status < 500; // it hosts no registry
-  return card("Images", "pushed to this registry", hasNoCatalog ? none : loaded(catalog, names => [
-    names.length === 0 ? none : nameList(names, params, ["Repository|name"], repository => [h("a", {href: href("tags", repository)}, repository)]),
-    !headers.Authorization && h("details", {}, h("summary", {}, "Log in to see more"), loginForm())]));
+  /** @param {string} repository */
+  const row = repository => {
+    checkTags(repository);
+    return [h("a", {href: href("tags", repository)}, repository)];
+  };
+  return card("Images", "pushed to this registry", hasNoCatalog ? none : loaded(catalog, all => {
+    const names = all.filter(repository => !emptied.has(repository));
+    return [names.length === 0 ? none : nameList(names, params, ["Repository|name"], row),
+      !headers.Authorization && h("details", {}, h("summary", {}, "Log in to see more"), loginForm())];
+  }));
 }
 
-/** @param {Event} event */
-const explain = event => location.assign(withQuery("/why", {image: String(fieldsOf(event).get("image"))}));
+/** @param {string} image The form explains it in place, because leaving the page would end the login. */
+function why(image) {
+  /** @param {Event} event */
+  const onsubmit = event => {
+    location.assign(hrefWith({why: String(fieldsOf(event).get("image"))}));
+    invalidate();
+  };
+  const input = Object.assign(h("input", {name: "image", placeholder: "alpine:3", "aria-label": "Image", required: true}), {value: image});
+  const path = withQuery("/why", {image});
+  /** @type {false | import("./api.js").Resource<string>} */
+  const answer = image !== "" && use(path, 60, async () => {
+    const failures = [400, 401, 403, 404, 408, 429, 500, 502, 503, 504]; // the status is that of the pull
+    return (await request(path, {headers: {...headers, Accept: "text/plain"}}, failures)).text();
+  });
+  return card("Why did I get this image?", "", h("p", {}, "See which digest a pull gets, or why it fails."),
+    h("form.toolbar", {onsubmit, "data-key": image}, input, h("button", {}, "Explain")),
+    h("div", {id: "why-" + encodeURIComponent(image), role: "status"}, answer && loaded(answer, text => text.split("\n").map(line => h("p", {}, line)))));
+}
 
 render(byId("header"), h("div.bar", {}, brand()));
 
 start(() => {
-  const route = currentRoute();
+  const route = currentRoute(), image = route.params.get("why") ?? "";
   /** @type {import("./api.js").Resource<Api.ClientConfigs>} */
   const configs = use(withQuery("/page/clients.json", {url: location.origin}), Infinity);
   render(byId("main"), h("div.stack", {},
     heading(location.host, "A pull-through cache and registry for container images."),
     h("div.grid.two", {},
       card("Pull an image", "", pullExample(location.origin)),
-      card("Why did I get this image?", "", h("p", {}, "See which digest a pull gets, or why it fails."),
-        h("form.toolbar", {onsubmit: explain}, h("input", {name: "image", placeholder: "alpine:3", "aria-label": "Image", required: true}),
-          h("button", {}, "Explain")))),
+      why(image)),
     images(route),
     card("Configure a mirror", "so that image names stay as they are", loaded(configs, doc => clientGuide(doc, route.params.get("client"))))));
   byId("main").setAttribute("aria-busy", String(isLoading()));
+  scrollOnce(image && "why-" + encodeURIComponent(image));
   document.title = [route.name, location.host, "tidepool"].filter(Boolean).join(" · ");
 });

@@ -6,9 +6,11 @@ type Content = Node | string | number | false | null | undefined | Content[];
 /** The parts of the admin API's documents that the web UI reads. /api/openapi.yaml describes them in full. */
 declare namespace Api {
   type Texts = Record<string, string>;
-  type ImageState = "recalled" | "quarantined" | "deleted_upstream" | "unavailable" | "unsigned" | "denied";
+  type ImageState = "recalled" | "quarantined" | "deleted_upstream" | "unavailable" | "unsigned" | "denied" | "unresolved";
+  type Retention = "cached" | "uploaded" | "deleted" | "replaced" | "pinned" | "pushed" | "held";
+  type ActionName = "release" | "refresh" | "pin" | "unpin" | "purge" | "delete";
   interface Sum { pulls: number; bytes: number }
-  interface Session { user?: string; admin: boolean; version: string; url: string; sample_data?: boolean }
+  interface Session { user?: string; admin: boolean; version: string; url: string; sample_data?: boolean; audit_log?: boolean; push_untagged_s?: number }
 
   interface Status {
     now: string;
@@ -81,21 +83,23 @@ declare namespace Api {
     repositories: Usage[]; clients: Usage[]; networks?: Usage[]; users: Usage[] | null; groups: Usage[] | null;
   }
 
-  interface Page { total?: number; more: boolean; silent?: string[]; repositories?: Repository[]; tags?: Tag[] }
-  interface Repository { repository: string; tags: number; size_bytes: number; pinned: boolean; pushed: boolean; last_pull?: string }
+  interface Page { total?: number; more: boolean; silent?: string[]; repositories?: Repository[]; tags?: Tag[]; sizes?: {[r in Retention]?: number} }
+  interface Repository { repository: string; tags: number; size_bytes: number; retention?: Retention; last_pull?: string }
   interface Tag {
     image: string; digest: string; whole: boolean; platforms?: string[]; size_bytes: number; pinned: boolean; pushed: boolean; last_pull?: string;
     state?: ImageState;
     fails?: boolean;
     rejected?: string;
+    retention?: Retention; former_tag?: string; actions?: ActionName[];
   }
   interface Image {
     repository: string; tag?: string; digest: string; media_type: string; annotations?: Texts; platforms: Platform[]; attached: Attached[];
-    pins: string[]; unreadable?: string; silent?: string[];
+    retention?: Retention; kept_by?: string[]; actions?: (ActionName | "tag")[]; unreadable?: string; silent?: string[];
     serving: { state?: ImageState; digest?: string; reason: string; checked?: string; until?: string };
-    history?: { digest: string; since: string; held: boolean; admitted?: string; rejected?: string }[];
+    history?: Version[];
     pullers?: { client: string; user?: string; requests: number; last_pull: string }[];
   }
+  interface Version { digest: string; since: string; held: boolean; admitted?: string; rejected?: string; state?: ImageState }
   interface Platform {
     platform: string; digest: string; missing?: boolean; size_bytes: number; created?: string; labels?: Texts; annotations?: Texts;
     layers: { digest: string; media_type: string; size_bytes: number; stored: boolean; created_by?: string }[];
@@ -107,6 +111,7 @@ declare namespace Api {
   /** The fields of the responses to actions. */
   interface Result {
     error?: string; images?: Result[] | number; members?: Result[] | string[]; silent?: string[]; rules?: string[];
-    changed?: boolean; digest?: string; needs_restart?: string[];
+    changed?: boolean; digest?: string; needs_restart?: string[]; warning?: string; bytes?: number; have_bytes?: number;
+    total_bytes?: number; tags?: { image: string; now?: string }[];
   }
 }

@@ -1,18 +1,49 @@
 // The building blocks of all views.
 
-import {byId, h} from "./dom.js";
+import {byId, h, render} from "./dom.js";
 import {dateTime, list, relative, sentence, short} from "./format.js";
 import {href, hrefWith} from "./route.js";
 
 /** @typedef {"" | "good" | "warning" | "critical" | "info"} Tone */
 
-let toastTimer = 0;
+let toastTimer = 0, message = "";
+/** @type {Map<object, [title: string, progress: string]>} */
+const running = new Map();
+
+function drawToast() {
+  const lines = [...running.values()].map(([title, progress]) => h("p", {}, title, h("span", {"aria-hidden": "true"}, progress)));
+  render(byId("toast"), [lines, message && h("p", {}, message)]);
+}
 
 /** @param {string} text Shows it for a while, and has screen readers announce it. */
 export function toast(text) {
-  byId("toast").textContent = text;
+  message = text;
+  drawToast();
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(() => byId("toast").replaceChildren(), Math.max(4000, 80 * text.length));
+  if (text) toastTimer = setTimeout(() => toast(""), Math.max(4000, 80 * text.length));
+}
+
+/**
+ * Shows that some work is running, until it ends.
+ * @template T
+ * @param {string} title
+ * @param {(report: (progress: string) => void) => Promise<T>} work
+ */
+export async function withProgress(title, work) {
+  const key = {};
+  /** @param {string} progress */
+  const report = progress => {
+    running.set(key, [`${title}: working… `, progress]);
+    drawToast();
+  };
+  toast("");
+  report("");
+  try {
+    return await work(report);
+  } finally {
+    running.delete(key);
+    drawToast();
+  }
 }
 
 export const brand = () => h("a.brand", {href: "#/"}, h("img", {src: "/page/icon.svg", alt: "", width: 28, height: 28}), "tidepool");

@@ -22,14 +22,14 @@ func TestWebUIWithBucket(t *testing.T) {
 
 	b.open("http://" + viewer.admin + "/")
 	b.goTo("#/images", "apps.test/team/api", "Pushed")
-	b.goTo("#/tags/apps.test/team/api", "linux/amd64, linux/arm64", "1–2")
+	b.goTo("#/tags/apps.test/team/api", "linux/amd64, linux/arm64", "1–3", "Formerly 1")
 	b.goTo("#/image/apps.test/team/api:1", img.Top.Digest.String(), "origintest layer 0", "Complete")
 	b.press("SBOM")
 	b.sees("pre", "the packages")
 	b.confirm("Roll back", "", "now points to")
 	b.sees(".copyable", old.Top.Digest.String())
 	b.confirm("Delete", "", "was deleted")
-	b.sees("main", "1–1")
+	b.sees("main", "1–2", "Formerly 1")
 	viewer.serves(hosted+"/team/api", "1", "")
 
 	storage.Kill()

@@ -33,6 +33,9 @@ func TestWebUI(t *testing.T) {
 		{"without rules", func(t *testing.T, ctx context.Context) { usesEverything(t, ctx, false) }},
 		{"with rules", func(t *testing.T, ctx context.Context) { usesEverything(t, ctx, true) }},
 		{"readers", readersSeeTheirImages},
+		{"states", everyStateIsTrue},
+		{"dialogs and space", operatorIsToldWhatHappens},
+		{"copying", copiedTextWorks},
 		{"problems", problemsAreGroupedByCause},
 		{"views agree", viewsAgree},
 		{"demo", demoServes},
@@ -75,6 +78,14 @@ func hostileImage() *origintest.Image {
 	return &origintest.Image{Top: top, Manifests: []origintest.Item{manifest, top}, Blobs: []origintest.Item{config, first, second}}
 }
 
+const helmChartType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+
+func helmChart() *origintest.Image {
+	config, archive := jsonItem("application/vnd.cncf.helm.config.v1+json", `{"name":"web"}`), jsonItem(helmChartType, "files")
+	chart := jsonItem(origintest.OCIManifest, `{"schemaVersion":2,"config":%s,"layers":[%s]}`, quoted(config.Descriptor), quoted(archive.Descriptor))
+	return &origintest.Image{Top: chart, Manifests: []origintest.Item{chart}, Blobs: []origintest.Item{config, archive}}
+}
+
 // uiSite is a server with cached and pushed images. With rules, ann is an operator and bob may pull some images.
 type uiSite struct {
 	*tidepool
@@ -93,7 +104,8 @@ const uiRules = `access:
 func newUISite(t *testing.T, withRules bool) *uiSite {
 	s := &uiSite{registry: origintest.New()}
 	s.registry.RateLimit(100, 6*time.Hour, "192.0.2.7")
-	conf := "uplink: {price: 1000}\nnetworks: {lab: 127.0.0.0/8}\nadmit: {rules: [{on: docker.io/library/new, age: 3d, if_none: refuse}]}\n"
+	conf := "uplink: {price: 1000}\nnetworks: {lab: 127.0.0.0/8}\nadmit: {rules: [{on: 'docker.io/library/new*', age: 3d, if_none: refuse}]}\n" +
+		"push: {rules: [{on: 'apps.test/library/immutable*', immutable: true}]}\n"
 	if withRules {
 		hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 		must(t, err)
@@ -310,10 +322,12 @@ func carriesOutActions(s *uiSite, b tab) {
 	s.serves("library/new", "1", waiting)
 
 	b.goTo("#/tags/docker.io/library/db")
-	b.press("Purge ")
+	b.press("Purge docker.io")
 	b.press("Cancel")
-	b.confirm("Purge", "", "was purged")
-	b.sees("main", "No images are stored here")
+	b.press("Purge docker.io")
+	b.sees("dialog[open]", "Purge: docker.io/library/db:1")
+	b.press("Purge")
+	b.sees("main", "has no stored image")
 	b.goTo("#/image/apps.test/secret/plans:Stable")
 	b.confirm("Delete", "", "was deleted")
 	s.serves(hosted+"/secret/plans", "Stable", "")
@@ -331,13 +345,14 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 	b.goTo("#/image/docker.io/library/db:1", "is not stored here")
 	b.goTo("#/activity", "requires the admin permission")
 
-	const helmChartType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
-	config := jsonItem("application/vnd.cncf.helm.config.v1+json", `{"name":"web"}`)
-	archive := jsonItem(helmChartType, "files")
-	chart := jsonItem(origintest.OCIManifest, `{"schemaVersion":2,"config":%s,"layers":[%s]}`, quoted(config.Descriptor), quoted(archive.Descriptor))
-	s.push("team/web", "1.0.0_b7", &origintest.Image{Top: chart, Manifests: []origintest.Item{chart}, Blobs: []origintest.Item{config, archive}})
+	s.push("team/web", "1.0.0_b7", helmChart())
 	b.goTo("#/image/apps.test/team/web:1.0.0_b7", "helm pull oci://"+s.addr+"/apps.test/team/web --version 1.0.0+b7 --plain-http", helmChartType)
 	b.lacks("unspecified")
+
+	signed := origintest.Build(origintest.Spec{Seed: 6}) // its signature keeps the repository in the catalog
+	s.push("public/emptied", "1", signed)
+	s.push("public/emptied", "", origintest.BuildArtifact(signed.Top.Descriptor, "application/spdx+json", origintest.Bytes([]byte("packages"))))
+	s.request("DELETE", "/v2/"+hosted+"/public/emptied/manifests/1", "", nil)
 
 	shown := func(catalog string) {
 		t.Helper()
@@ -357,11 +372,16 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 	shown("apps.test/public/tool apps.test/team/api apps.test/team/web")
 	b.press("apps.test/team/api")
 	b.sees("main", "docker pull "+s.addr+"/apps.test/team/api:Stable")
+	b.press("Which digest?")
+	b.sees("[role=status]", "A pull gets sha256:", "apps.test/team/api:Stable was pushed")
 	b.isSound("start-tags")
-	// Together with TestStartPageRevealsNothing: the page has no source of information but the registry API.
-	b.until(`performance.getEntriesByType("resource").every(r => ["/page/", "/v2/"].some(dir => r.name.startsWith(location.origin + dir)))`)
-	b.enter("[name=image]", "apps.test/public/tool:Stable\r")
-	b.sees("p", "sha256:")
+	b.enter("[name=image]", "apps.test/secret/plans:Stable\r")
+	b.sees("[role=status]", "A pull fails")
+	b.eval(`history.back(), ""`)
+	b.sees("main", "A pull gets sha256:", "docker pull "+s.addr+"/apps.test/team/api:Stable")
+	b.until(`document.querySelector("[name=image]").value === "apps.test/team/api:Stable"`)
+	// Together with TestStartPageRevealsNothing: the page has no source of information but the registry API and /why.
+	b.until(`performance.getEntriesByType("resource").every(r => ["/page/", "/v2/", "/why?"].some(dir => r.name.startsWith(location.origin + dir)))`)
 }
 
 // demoServes opens the address that tidepool demo --serve prints.

@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -62,6 +63,7 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 	verdicts := map[string]struct{ status, page string }{
 		health.Critical: {"Health failing", "1 problem"}, health.Warning: {"Health degraded", "1 warning"}, health.Info: {"Health ok", "Healthy"},
 	}
+	tried := map[string]bool{}
 	for _, k := range health.Definitions {
 		t.Run(string(k.Kind), func(t *testing.T) {
 			s := healthy
@@ -79,6 +81,19 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 			b.open(admin.URL + "/?" + string(k.Kind))
 			b.sees("#problems ."+k.Level+":only-child", p.Title, p.Remedy[1:], p.Command) // the page capitalizes the remedy
 			b.sees("header", verdicts[k.Level].page)
+			if p.Command != "" && !tried[p.Command] { // --help has it parsed, but not run
+				run(t, []string{"BINARY=" + binary}, "sh", "-c", `tidepool() { "$BINARY" "$@" --help; }; `+b.copies("the command"))
+			}
+			place := b.eval(`document.querySelector(".problem-head a")?.hash ?? ""`)
+			isAboutRequests := slices.Contains([]health.Kind{health.RequestsFailed, health.CheckFailed, health.CheckWarning}, k.Kind)
+			if place == "" || strings.Contains(place, "show=errors") != isAboutRequests {
+				t.Errorf("it links to %q, want a place of its own", place)
+			}
+			if !tried[place] {
+				b.goTo(place)
+				b.lacks("Page not found")
+			}
+			tried[p.Command], tried[place] = true, true
 		})
 	}
 }
