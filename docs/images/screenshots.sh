@@ -21,7 +21,7 @@ demo=$!
 url=$(head -n 1 "$work/addresses" | jq -er .web_ui)
 
 flags=(--headless --hide-scrollbars --lang=en-US --virtual-time-budget=900 --user-data-dir="$work/profile"
-  --host-resolver-rules='MAP * ~NOTFOUND , EXCLUDE 127.0.0.1')
+  --disable-background-networking --host-resolver-rules='MAP * ~NOTFOUND , EXCLUDE 127.0.0.1')
 [ "$(id -u)" != 0 ] || flags+=(--no-sandbox) # chromium does not start as root otherwise
 
 # shoot NAME VIEW HEIGHT

@@ -79,8 +79,9 @@ function pagedList(kind, {name, params}, orders, show) {
   if (resource.data) lastPage = {list: kind + name, data: resource.data};
   const nothing = page > 1 ? empty("This page is empty", "Go back to an earlier page.")
     : search || filter ? empty("No stored image matches", "Search for a part of a name or the beginning of a digest, or clear the filter.")
-      : name ? empty("This repository has no stored image") : empty("No images are stored here yet", "Images appear once a client has pulled or pushed them. ",
-        h("a", {href: clientsUrl() + "/"}, "Set up a client"));
+      : name ? empty("This repository has no stored image")
+        : empty("No images are stored here yet", "Images appear once a client has pulled or pushed them. ",
+          h("a", {href: clientsUrl() + "/"}, "Set up a client"));
   return h("section.card", {},
     h("div.toolbar", {}, searchBox(search, "Search by name or digest"), select("filter", "Filter", filter, filters),
       select("sort", "Sort by", sort, orders)),
@@ -120,7 +121,8 @@ export function repositories(route, isAdmin) {
   const row = r => [[repositoryLink(r, kept), retentionBadge(r), isAdmin && attentionBadges(r.repository)],
     count(r.tags), size(r.size_bytes), time(r.last_pull)];
   return [listsHeading(route, isAdmin),
-    pagedList("repositories", route, {...tagOrders, tags: "Most images", size: "Largest"}, page => table(columns, (page.repositories ?? []).map(row)))];
+    pagedList("repositories", route, {...tagOrders, tags: "Most images", size: "Largest"},
+      page => table(columns, (page.repositories ?? []).map(row)))];
 }
 
 /** @param {Api.Tag} tag */

@@ -145,7 +145,8 @@ function why(image) {
   });
   return card("Why did I get this image?", "", h("p", {}, "See which digest a pull gets, or why it fails."),
     h("form.toolbar", {onsubmit, "data-key": image}, input, h("button", {}, "Explain")),
-    h("div", {id: "why-" + encodeURIComponent(image), role: "status"}, answer && loaded(answer, text => text.split("\n").map(line => h("p", {}, line)))));
+    h("div", {id: "why-" + encodeURIComponent(image), role: "status"},
+      answer && loaded(answer, text => text.split("\n").map(line => h("p", {}, line)))));
 }
 
 render(byId("header"), h("div.bar", {}, brand()));

@@ -10,7 +10,9 @@ declare namespace Api {
   type Retention = "cached" | "uploaded" | "deleted" | "replaced" | "pinned" | "pushed" | "held";
   type ActionName = "release" | "refresh" | "pin" | "unpin" | "purge" | "delete";
   interface Sum { pulls: number; bytes: number }
-  interface Session { user?: string; admin: boolean; version: string; url: string; sample_data?: boolean; audit_log?: boolean; push_untagged_s?: number }
+  interface Session {
+    user?: string; admin: boolean; version: string; url: string; sample_data?: boolean; audit_log?: boolean; push_untagged_s?: number;
+  }
 
   interface Status {
     now: string;
