@@ -50,6 +50,13 @@ function lastCopyAdvice(i) {
     : " No platform of it is stored completely, so it cannot be restored.";
 }
 
+/** @param {Api.Image} i Returns why it cannot be removed here, if no button shows that. */
+function keptBy(i) {
+  if (i.kept_by) return h("div.controls", {}, i.kept_by.map(imageLink));
+  if (i.pins.includes("rules")) return "A rule under warm in the configuration";
+  return i.tag && i.actions && !i.actions.includes("tag") && "A rule under push that makes the tag immutable";
+}
+
 /**
  * @param {Api.Image} i
  * @param {Api.Image} shown
@@ -60,7 +67,7 @@ function summary(i, shown) {
     ["Pull", copyable(pullCommand(clientsUrl(), i.repository, i.tag ?? i.digest, types), "the pull command")],
     ["Clients get", served ? copyable(served, "the digest") : state === "unresolved" ? "What its upstream reports at the next pull"
       : badge("An error: pulls fail", "warning")],
-    ["Kept by", i.kept_by && h("div.controls", {}, i.kept_by.map(imageLink))],
+    ["Kept by", keptBy(i)],
   ]), served !== i.digest && h("p.note.warning", {}, state === "unresolved" ? "The tag last pointed to " : "Clients do not get ", digest(i.digest),
     shown === i ? [", which this page describes.", lastCopyAdvice(i)] : [", so this page describes the image that they get. ",
       h("a", {href: href("image", `${i.repository}@${i.digest}`)}, "Show the newer image")]));

@@ -96,7 +96,7 @@ declare namespace Api {
   }
   interface Image {
     repository: string; tag?: string; digest: string; media_type: string; annotations?: Texts; platforms: Platform[]; attached: Attached[];
-    retention?: Retention; kept_by?: string[]; actions?: (ActionName | "tag")[]; unreadable?: string; silent?: string[];
+    pins: string[]; retention?: Retention; kept_by?: string[]; actions?: (ActionName | "tag")[]; unreadable?: string; silent?: string[];
     serving: { state?: ImageState; digest?: string; reason: string; checked?: string; until?: string };
     history?: Version[];
     pullers?: { client: string; user?: string; requests: number; last_pull: string }[];

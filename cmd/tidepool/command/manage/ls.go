@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
@@ -80,7 +79,7 @@ func showImages(out, notes io.Writer, list images.Images) error {
 			stored = strings.Join(i.Platforms, ", ")
 		}
 		switch {
-		case i.Retention == cache.RetainedHeld:
+		case i.Retention.String() == "held":
 			kept = "held"
 		case i.Pushed:
 			kept = "pushed"

@@ -235,6 +235,9 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 
 	x = specimen{s, t, "library/held", &seed}
 	image := x.held()
+	if _, out := s.tells(t, "ls", image); !strings.Contains(out, " held ") {
+		t.Errorf("ls does not show the tag as held: %s", out)
+	}
 	b.goTo("#/tags?filter=held", "1–1 of 1", "Held")
 	b.goTo("#/tags?filter=pinned", "No stored image matches")
 	b.enter("#search", "typed")
@@ -262,6 +265,9 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	for _, tag := range []string{"1", "1", "2"} {
 		x.pushNew(tag)
 	}
+	b.goTo("#/image/"+x.pushNew("3"), "Kept by", x.pushed()+":3")
+	b.lacks("Delete")
+	x.request("DELETE", "/v2/"+x.pushed()+"/manifests/3", "", nil)
 	b.goTo("#/image/"+x.pushed()+":2", "To record pulls permanently")
 	b.confirm("Delete", "", "is freed after 24 h")
 	b.sees(".card", "On disk", "Pushed", "Replaced", "Freed 24 h after the deletion")
