@@ -1,5 +1,5 @@
 // Package commands measures what the commands and the admin API's lists cost in a small and a large store. It needs Linux, and versitygw
-// for the bucket. The temporary directory must be on a disk, because writes to tmpfs are not counted.
+// for the bucket. With TMPDIR=/dev/shm it is quicker, but does not count the bytes written.
 //
 //	go run ./bench/scale commands
 //	go run ./bench/scale commands -sites server -jobs 'purge|pin' -images 200,2000 -stores /var/tmp/stores
@@ -20,13 +20,18 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // The kinds of sites.
 const oneServer, threeMembers, withBucket = "server", "cluster", "bucket"
+
+// startupPerImage keeps the background work of a start, which has pauses, out of the first job.
+const startupPerImage = 1500 * time.Microsecond
 
 type options struct {
 	binary, stores string
@@ -101,6 +106,7 @@ func (o options) measureSite(ctx context.Context, dir, kind string, images int) 
 	if err := s.open(ctx, o.stores); err != nil {
 		return nil, fmt.Errorf("%s with %d images: %w", kind, images, err)
 	}
+	_ = system.Sleep(ctx, time.Duration(images)*startupPerImage) // an interrupt fails the first job
 	s.awaitIdle(ctx, new(figures))
 	isSelected := func(j job) bool { return o.jobs.MatchString(j.name) && (kind == oneServer || j.isRepeated) }
 	for _, j := range jobs {
