@@ -5,17 +5,15 @@ import (
 	"context"
 	"crypto"
 	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rsa"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
 
+	"github.com/go-jose/go-jose/v4"
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
@@ -109,54 +107,16 @@ func usable(public crypto.PublicKey) bool {
 	return false
 }
 
-// jwk is a JSON Web Key (RFC 7517, RFC 7518).
-type jwk struct {
-	Kty, Kid, Use, Alg, Crv string
-	N, E, X, Y              octets
-}
-
-// octets are decoded from base64url without padding.
-type octets []byte
-
-func (o *octets) UnmarshalText(b []byte) (err error) {
-	*o, err = base64.RawURLEncoding.AppendDecode(nil, b)
-	return err
-}
-
 func parseJWKS(text []byte) (keys []key, err error) {
 	var doc struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(text, &doc); err != nil {
 		return nil, fmt.Errorf("it is not a JWKS: %w", err)
 	}
-	for _, raw := range doc.Keys {
-		var j jwk
-		if json.Unmarshal(raw, &j) != nil || j.Use != "" && j.Use != "sig" {
-			continue
-		}
-		if public, ok := j.public(); ok && usable(public) {
-			keys = append(keys, key{j.Kid, j.Alg, public})
+	for _, raw := range doc.Keys { // one by one, so that a key of an unknown type does not spoil the others
+		var k jose.JSONWebKey
+		if k.UnmarshalJSON(raw) == nil && (k.Use == "" || k.Use == "sig") && usable(k.Public().Key) {
+			keys = append(keys, key{k.KeyID, k.Algorithm, k.Public().Key})
 		}
 	}
 	return keys, nil
-}
-
-var curves = map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}
-
-func (j jwk) public() (crypto.PublicKey, bool) {
-	switch j.Kty {
-	case "RSA":
-		e := new(big.Int).SetBytes(j.E)
-		if !e.IsInt64() || e.Int64() < 3 || e.Int64() >= 1<<31 || e.Bit(0) == 0 {
-			return nil, false
-		}
-		return &rsa.PublicKey{N: new(big.Int).SetBytes(j.N), E: int(e.Int64())}, true
-	case "EC":
-		curve, ok := curves[j.Crv]
-		if !ok || len(j.X) != len(j.Y) {
-			return nil, false
-		}
-		k, err := ecdsa.ParseUncompressedPublicKey(curve, slices.Concat([]byte{4}, j.X, j.Y)) // checks the point
-		return k, err == nil
-	}
-	return nil, false
 }
