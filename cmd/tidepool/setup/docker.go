@@ -56,16 +56,15 @@ func (c client) filesFor(to deploy.Server) []deploy.File {
 // withDaemonSettings adds the other mirrors of daemon.json to Docker Hub's hosts.toml, and marks the hosts that it names as insecure.
 // Docker ignores both settings once that file exists.
 func withDaemonSettings(hosts, daemon string) string {
-	_, _, mirrors, _ := readList(daemon, mirrorsKey)
-	_, _, insecure, _ := readList(daemon, insecureKey)
+	mirrors := daemonList(daemon, mirrorsKey)
+	insecure := daemonList(daemon, insecureKey)
 	isInsecure := func(url string) bool {
-		return insecure.index(url) >= 0 || insecure.index(strings.TrimPrefix(url, "https://")) >= 0
+		return slices.Contains(insecure, url) || slices.Contains(insecure, strings.TrimPrefix(url, "https://"))
 	}
 	if isInsecure("https://registry-1.docker.io") {
 		hosts = "skip_verify = true\n" + hosts
 	}
-	for _, m := range mirrors.members {
-		url := strings.TrimSuffix(m.name, "/")
+	for _, url := range mirrors {
 		if table := fmt.Sprintf("[host.%q]\n", url); !strings.Contains(hosts, table) {
 			hosts += table + "  capabilities = [\"pull\", \"resolve\"]\n"
 			if isInsecure(url) {
@@ -142,9 +141,9 @@ func (c client) buildsBypass(to deploy.Server) string {
 	}
 	daemon := read(c.find(dockerConfig))
 	_, ours := deploy.Client("docker", deploy.Server{Address: to.Address})
-	_, _, insecure, _ := readList(daemon, insecureKey) // the caller reports a file that cannot be parsed
-	_, _, mirrors, _ := readList(daemon, mirrorsKey)
-	if mirrors.index(to.URL()) >= 0 && strings.Contains(ours, insecureKey) && insecure.index(to.URL()) < 0 {
+	insecure := daemonList(daemon, insecureKey) // the caller reports a file that cannot be parsed
+	mirrors := daemonList(daemon, mirrorsKey)
+	if slices.Contains(mirrors, to.URL()) && strings.Contains(ours, insecureKey) && !slices.Contains(insecure, to.URL()) {
 		return fmt.Sprintf("docker build may bypass tidepool unless %s has %s, with the scheme: run tidepool setup docker --write", insecureKey, to.URL())
 	}
 	started, err := os.Stat("/var/run/docker.pid")

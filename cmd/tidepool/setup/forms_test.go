@@ -57,15 +57,15 @@ func TestDaemonJSON(t *testing.T) {
 		{"other mirrors, a line each", "{\n\t\"registry-mirrors\": [\n\t\t\"https://a\",\n\t\t\"https://b\"\n\t]\n}",
 			"{\n\t\"registry-mirrors\": [\n\t\t\"http://127.0.0.1:5000\",\n\t\t\"https://a\",\n\t\t\"https://b\"\n\t]\n}",
 			"{\n\t\"registry-mirrors\": [\n\t\t\"https://a\",\n\t\t\"https://b\"\n\t]\n}", ""},
-		{"an empty list", "{\"registry-mirrors\": [ ],\n\"a\": 1}", "{\"registry-mirrors\": [\"http://127.0.0.1:5000\"],\n\"a\": 1}", "{\"a\": 1}", ""},
+		{"an empty list", "{\"registry-mirrors\": [ ],\n\"a\": 1}", "{\"registry-mirrors\": [\"http://127.0.0.1:5000\"],\n\"a\": 1}", "{\n\"a\": 1}", ""},
 		{"there already, with a slash", `{"registry-mirrors": ["http:\/\/127.0.0.1:5000/"]}`, `{"registry-mirrors": ["http:\/\/127.0.0.1:5000/"]}`, "{}", ""},
 		{"CRLF and a byte order mark", bom + "{\r\n  \"debug\": true\r\n}\r\n",
-			bom + "{\r\n  \"debug\": true,\r\n  \"registry-mirrors\": [\"http://127.0.0.1:5000\"]\r\n}\r\n", bom + "{\r\n  \"debug\": true\r\n}\r\n", ""},
+			"{\r\n  \"debug\": true,\r\n  \"registry-mirrors\": [\"http://127.0.0.1:5000\"]\r\n}\r\n", "{\r\n  \"debug\": true\r\n}\r\n", ""},
 		{"a key written with escapes", `{"registry\u002dmirrors": []}`, `{"registry\u002dmirrors": ["http://127.0.0.1:5000"]}`, `{}`, ""},
 		{name: "comments", text: "{\n  // here\n  \"a\": 1\n}", why: "not valid JSON, at line 2"},
 		{name: "a comma too many", text: "{\n\"a\": 1,\n}", why: "not valid JSON, at line 3"},
 		{name: "cut off", text: "{\n\"a\": [\n", why: "not valid JSON, at line 3"},
-		{name: "two", text: "{}{}", why: "there is trailing data"},
+		{name: "two", text: "{}{}", why: "after top-level value"},
 		{name: "no object", text: "[1]", why: "not an object"},
 		{name: "null", text: "null", why: "not an object"},
 		{name: "UTF-16", text: "\xff\xfe{\x00}\x00", why: "not valid JSON, at line 1"},
@@ -95,32 +95,33 @@ const newMirrors = "mirrors:\n  \"*\":\n    endpoint:\n      - \"http://127.0.0.
 
 func TestRegistriesYAML(t *testing.T) {
 	const login = "configs:\n  a.test: {auth: {username: me}} # mine\n"
+	const oldValues = "configs:\n  a.test:\n    auth: {username: no, password: 0123}\n    tls:\n      insecure_skip_verify: yes\n"
+	const nearMirror = "mirrors:\n  # near\n  docker.io:\n    endpoint: [\"https://a\"]\n"
+	forAll := strings.TrimPrefix(newMirrors, "mirrors:\n")
 	for _, m := range []merges{
 		{"no file", "", newMirrors, "", ""},
 		{"comments", "# mine", "# mine\n" + newMirrors, "# mine\n", ""},
-		{"an empty document", "---\n", "---\n" + newMirrors, "---\n", ""},
+		{"an empty document", "---\n", "---\n" + newMirrors, "", ""},
 		{"other keys and comments", "# mine\n\n" + login, "# mine\n\n" + login + newMirrors, "# mine\n\n" + login, ""},
+		{"values that YAML 1.1 reads differently", oldValues, oldValues + newMirrors, oldValues, ""},
 		{"no last newline, CRLF, a byte order mark", bom + "a: 1\r\nb: 2",
-			bom + "a: 1\r\nb: 2\r\n" + strings.ReplaceAll(newMirrors, "\n", "\r\n"), bom + "a: 1\r\nb: 2\r\n", ""},
-		{"empty mirrors", "mirrors: # none\n" + login, "mirrors: # none\n" + strings.TrimPrefix(newMirrors, "mirrors:\n") + login, login, ""},
+			"a: 1\r\nb: 2\r\n" + strings.ReplaceAll(newMirrors, "\n", "\r\n"), "a: 1\r\nb: 2\r\n", ""},
+		{"empty mirrors", "mirrors: # none\n" + login, "mirrors: # none\n" + forAll + login, login + "\n# none\n", ""},
 		{"another registry's mirror", "mirrors:\n    # near\n    docker.io:\n        endpoint: [\"https://a\"]\n\n" + login,
-			"mirrors:\n    \"*\":\n      endpoint:\n        - \"http://127.0.0.1:5000\"\n    # near\n    docker.io:\n        endpoint: [\"https://a\"]\n\n" + login,
-			"mirrors:\n    # near\n    docker.io:\n        endpoint: [\"https://a\"]\n\n" + login, ""},
+			nearMirror + forAll + login, nearMirror + login, ""},
 		{"another one for all", "mirrors:\n  '*':\n    endpoint:\n    # far\n    -   https://a\n    rewrite: {a: b}\n",
-			"mirrors:\n  '*':\n    endpoint:\n    # far\n    - \"http://127.0.0.1:5000\"\n    -   https://a\n    rewrite: {a: b}\n",
-			"mirrors:\n  '*':\n    endpoint:\n    # far\n    -   https://a\n    rewrite: {a: b}\n", ""},
+			"mirrors:\n  '*':\n    endpoint:\n      - \"http://127.0.0.1:5000\"\n      # far\n      - https://a\n    rewrite: {a: b}\n",
+			"mirrors:\n  '*':\n    endpoint:\n      # far\n      - https://a\n    rewrite: {a: b}\n", ""},
 		{"a list in brackets", "mirrors: {\"*\": {endpoint: [ \"https://ä\" ]}}\n",
-			"mirrors: {\"*\": {endpoint: [\"http://127.0.0.1:5000\",  \"https://ä\" ]}}\n", "mirrors: {\"*\": {endpoint: [\"https://ä\" ]}}\n", ""},
-		{"only what else there is to say of all", "mirrors:\n  \"*\":\n    rewrite: {a: b}\n",
-			"mirrors:\n  \"*\":\n    endpoint:\n      - \"http://127.0.0.1:5000\"\n    rewrite: {a: b}\n", "mirrors:\n  \"*\":\n    rewrite: {a: b}\n", ""},
+			"mirrors: {\"*\": {endpoint: [\"http://127.0.0.1:5000\", \"https://ä\"]}}\n", "mirrors: {\"*\": {endpoint: [\"https://ä\"]}}\n", ""},
+		{"only other settings for all", "mirrors:\n  \"*\":\n    rewrite: {a: b}\n",
+			"mirrors:\n  \"*\":\n    rewrite: {a: b}\n    endpoint:\n      - \"http://127.0.0.1:5000\"\n", "mirrors:\n  \"*\":\n    rewrite: {a: b}\n", ""},
+		{"in brackets", "{a: 1}\n", "{a: 1, mirrors: {\"*\": {endpoint: [\"http://127.0.0.1:5000\"]}}}\n", "{a: 1}\n", ""},
 		{"no endpoint said", "mirrors:\n  \"*\":\n    endpoint:\n", newMirrors, "", ""},
 		{"there already", "mirrors:\n  \"*\": {endpoint: ['http://127.0.0.1:5000/']}\na: 1\n",
 			"mirrors:\n  \"*\": {endpoint: ['http://127.0.0.1:5000/']}\na: 1\n", "a: 1\n", ""},
-		{name: "in brackets", text: "{a: 1}\n", why: "cannot be changed safely"},
-		{name: "mirrors in brackets", text: "mirrors: {a: {endpoint: [b]}}\n", why: "cannot be changed safely"},
 		{name: "an alias", text: "x: &x {endpoint: [a]}\nmirrors:\n  \"*\": *x\n", why: "cannot be changed safely"},
-		{name: "an end mark", text: "a: 1\n...\n", why: "cannot be changed safely"},
-		{name: "lines of old Macs", text: "a: 1\rb: 2\r", why: "line breaks"},
+		{name: "an anchor", text: "mirrors:\n  \"*\": &x {endpoint: [a]}\n  docker.io: *x\n", why: "cannot be changed safely"},
 		{name: "tabs", text: "a:\n\tb: 1\n", why: "valid YAML"},
 		{name: "a key twice", text: "a: 1\na: 2\n", why: "valid YAML"},
 		{name: "a list", text: "- a\n", why: "valid YAML"},
@@ -136,9 +137,9 @@ func TestRegistriesYAML(t *testing.T) {
 func TestRemoveFromBrackets(t *testing.T) {
 	for text, want := range map[string]string{
 		`[a, "http://127.0.0.1:5000"]`:           `[a]`,
-		`[a , "http://127.0.0.1:5000" , b]`:      `[a , b]`,
+		`[a , "http://127.0.0.1:5000" , b]`:      `[a, b]`,
 		`["http://127.0.0.1:5000" ,b]`:           `[b]`,
-		`[ 'http://127.0.0.1:5000/', "b,]", c ]`: `[ "b,]", c ]`,
+		`[ 'http://127.0.0.1:5000/', "b,]", c ]`: `["b,]", c]`,
 	} {
 		got, err := registriesYAML{}.remove("mirrors: {\"*\": {endpoint: "+text+"}}\n", address)
 		if err != nil || got != "mirrors: {\"*\": {endpoint: "+want+"}}\n" {

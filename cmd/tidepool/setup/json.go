@@ -1,19 +1,19 @@
 package setup
 
 import (
-	"cmp"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/tailscale/hujson"
 
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
-// daemonJSON is docker's file: one object, in which the mirrors are a list, and the registries without TLS another. It is
-// changed in place, not decoded and encoded again, so that the order of the keys, the numbers and the layout stay.
+// daemonJSON is Docker's daemon.json. It is edited as a syntax tree, so that the order of its keys, its numbers and its layout stay.
 type daemonJSON struct{ to deploy.Server }
 
 const mirrorsKey, insecureKey = "registry-mirrors", "insecure-registries"
@@ -24,12 +24,12 @@ func (f daemonJSON) merge(text string) (string, error) {
 	if blank(text) { // docker takes an empty file too
 		return ours, nil
 	}
-	o, err := readObject(text)
+	d, err := readDaemon(text, mirrorsKey)
 	if err != nil {
 		return "", err
 	}
-	if len(o.members) == 0 {
-		return text[:o.start] + strings.TrimSuffix(ours, "\n") + text[o.end:], nil
+	if len(d.object.Members) == 0 {
+		return ours, nil
 	}
 	if text, err = addItem(text, mirrorsKey, urlOf(f.to.Address)); err != nil || !strings.Contains(ours, insecureKey) {
 		return text, err
@@ -58,7 +58,7 @@ func (daemonJSON) remove(text, address string) (string, error) {
 // for pulls by its own name too, and not by tidepool alone.
 func (daemonJSON) insecureAgain(text, before, address string) (string, error) {
 	for _, item := range []string{address, urlOf(address)} {
-		if _, _, list, err := readList(before, insecureKey); err == nil && list.index(item) >= 0 {
+		if slices.Contains(daemonList(before, insecureKey), item) {
 			return addItem(text, insecureKey, item)
 		}
 	}
@@ -67,143 +67,100 @@ func (daemonJSON) insecureAgain(text, before, address string) (string, error) {
 
 func blank(text string) bool { return strings.TrimSpace(strings.TrimPrefix(text, bom)) == "" }
 
-// addItem puts item first into the list that key has in the object that text is, and is text where it is there already.
+// addItem puts item first in the list under key, unless it is there already.
 func addItem(text, key, item string) (string, error) {
-	o, i, list, err := readList(text, key)
-	ours := strconv.Quote(item)
-	switch {
-	case err != nil:
-		return "", err
-	case len(o.members) == 0:
-		return text[:o.start] + "{" + strconv.Quote(key) + ": [" + ours + "]}" + text[o.end:], nil
-	case i < 0:
-		last := o.members[len(o.members)-1]
-		return text[:last.end] + "," + o.indent(text) + strconv.Quote(key) + ": [" + ours + "]" + text[last.end:], nil
-	case list.index(item) >= 0:
-		return text, nil
-	case len(list.members) == 0:
-		return text[:list.start] + "[" + ours + "]" + text[list.end:], nil
+	d, err := readDaemon(text, key)
+	if err != nil || slices.Contains(d.items, item) {
+		return text, err
 	}
-	indent := cmp.Or(list.indent(text), " ")
-	first := list.members[0].start
-	return text[:first] + ours + "," + indent + text[first:], nil
+	ours := hujson.Value{Value: hujson.String(item)}
+	switch members := d.object.Members; {
+	case d.list == nil:
+		m := hujson.ObjectMember{Name: hujson.Value{Value: hujson.String(key)},
+			Value: hujson.Value{BeforeExtra: hujson.Extra(" "), Value: &hujson.Array{Elements: []hujson.Value{ours}}}}
+		if len(members) > 0 {
+			m.Name.BeforeExtra = members[0].Name.BeforeExtra
+		}
+		d.object.Members = append(members, m)
+	case len(d.items) == 0:
+		*d.list = hujson.Array{Elements: []hujson.Value{ours}}
+	default:
+		first := &d.list.Elements[0]
+		if ours.BeforeExtra = first.BeforeExtra; len(first.BeforeExtra) == 0 {
+			first.BeforeExtra = hujson.Extra(" ")
+		}
+		d.list.Elements = slices.Insert(d.list.Elements, 0, ours)
+	}
+	return d.String(), nil
 }
 
-// removeItem takes item out of that list, and the key too where it is all that the list has.
+// removeItem takes item out of the list under key, and removes the key if nothing is left.
 func removeItem(text, key, item string) (string, error) {
-	o, i, list, err := readList(text, key)
-	if err != nil {
-		return "", err
+	d, err := readDaemon(text, key)
+	i := slices.Index(d.items, item)
+	if err != nil || i < 0 {
+		return text, err
 	}
-	switch k := list.index(item); {
-	case k < 0:
-		return text, nil
-	case len(list.members) > 1:
-		return list.without(text, k), nil
+	if list := d.list.Elements; len(list) > 1 {
+		if i == 0 {
+			list[1].BeforeExtra = list[0].BeforeExtra
+		}
+		d.list.Elements = slices.Delete(list, i, i+1)
+	} else if d.object.Members = slices.DeleteFunc(d.object.Members, hasName(key)); len(d.object.Members) == 0 {
+		d.object.AfterExtra = nil
 	}
-	return o.without(text, i), nil
+	return d.String(), nil
 }
 
-// urlOf is the URL of the server at address, which has https:// before it where that speaks TLS.
+// urlOf returns the URL of the server at address, which begins with https:// if that has TLS.
 func urlOf(address string) string { return deploy.Server{Address: address}.URL() }
 
-// index is where a list has item, with a slash behind it or without; negative: nowhere.
-func (c compound) index(item string) int {
-	return slices.IndexFunc(c.members, func(m span) bool { return strings.TrimSuffix(m.name, "/") == item })
+// daemonFile is a parsed daemon.json, and one of its lists.
+type daemonFile struct {
+	root   hujson.Value
+	object *hujson.Object
+	list   *hujson.Array // nil: the key is missing
+	items  []string      // without trailing slashes
 }
 
-// compound is an object or a list, and where in the text it and its members stand.
-type compound struct {
-	start, end int // of it, brackets included
-	members    []span
+func (d daemonFile) String() string {
+	d.root.Standardize() // no trailing commas
+	return d.root.String()
 }
 
-// span is a member: an item of a list with its text as its name, or a key of an object with its value.
-type span struct {
-	name       string
-	start, end int
-	value      int // where the value starts
+func hasName(key string) func(hujson.ObjectMember) bool {
+	return func(m hujson.ObjectMember) bool { return m.Name.Value.(hujson.Literal).String() == key }
 }
 
-// indent is what stands between members, as far as it can be told: the space before the first.
-func (c compound) indent(text string) string { return text[c.start+1 : c.members[0].start] }
+// daemonList returns the addresses under a key of daemon.json, and none if the file is invalid.
+func daemonList(text, key string) []string {
+	d, _ := readDaemon(text, key)
+	return d.items
+}
 
-// without is text without the member i and one comma beside it.
-func (c compound) without(text string, i int) string {
-	switch {
-	case i+1 < len(c.members):
-		return text[:c.members[i].start] + text[c.members[i+1].start:]
-	case i > 0:
-		return text[:c.members[i-1].end] + text[c.members[i].end:]
+func readDaemon(text, key string) (d daemonFile, err error) {
+	body := []byte(strings.TrimPrefix(text, bom))
+	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(body, new(json.RawMessage))); ok { // Docker takes no comments
+		return d, fmt.Errorf("it is not valid JSON, at line %d: %w. Fix it first", 1+bytes.Count(body[:syntax.Offset], []byte("\n")), syntax)
 	}
-	return text[:c.start+1] + text[c.end-1:]
-}
-
-// readObject reads the one object that a file is.
-func readObject(text string) (compound, error) {
-	body := strings.TrimPrefix(text, bom)
-	d := json.NewDecoder(strings.NewReader(body))
-	var said map[string]json.RawMessage
-	err := d.Decode(&said)
-	var other *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &other) || err == nil && said == nil:
-		return compound{}, errors.New("it is JSON but not an object, which docker rejects: fix it first")
-	case err != nil:
-		good := body
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			good = body[:min(int(syntax.Offset), len(body))]
-		}
-		return compound{}, fmt.Errorf("it is not valid JSON, at line %d: %w. Fix it first", 1+strings.Count(good, "\n"), err)
-	case strings.TrimSpace(body[d.InputOffset():]) != "":
-		return compound{}, errors.New("it is not valid JSON: there is trailing data. Fix it first")
+	d.root, err = hujson.Parse(body)
+	if d.object, _ = d.root.Value.(*hujson.Object); err != nil || d.object == nil {
+		return d, errors.New("it is JSON but not an object, which docker rejects: fix it first")
 	}
-	return findMembers(text, len(text)-len(body)+strings.IndexByte(body, '{')), nil
-}
-
-// readList reads the object that text is, and the list that it has under key, as its member i; negative: it has none.
-func readList(text, key string) (o compound, i int, list compound, err error) {
-	if o, err = readObject(text); err != nil {
-		return o, -1, list, err
+	i := slices.IndexFunc(d.object.Members, hasName(key))
+	if i < 0 {
+		return d, nil
 	}
-	named := func(m span) bool { return m.name == key }
-	if i = slices.IndexFunc(o.members, named); i < 0 {
-		return o, i, list, nil
-	}
-	m := o.members[i]
-	if slices.ContainsFunc(o.members[i+1:], named) {
-		return o, i, list, fmt.Errorf("it contains %s twice: remove one of them", key)
+	if slices.ContainsFunc(d.object.Members[i+1:], hasName(key)) {
+		return d, fmt.Errorf("it contains %s twice: remove one of them", key)
 	}
 	var items []string
-	if err := json.Unmarshal([]byte(text[m.value:m.end]), &items); err != nil || text[m.value] != '[' {
-		return o, i, list, fmt.Errorf("its %s is not a list of addresses: fix it first", key)
+	value := d.object.Members[i].Value
+	if d.list, _ = value.Value.(*hujson.Array); d.list == nil || json.Unmarshal(value.Pack(), &items) != nil {
+		return d, fmt.Errorf("its %s is not a list of addresses: fix it first", key)
 	}
-	list = findMembers(text, m.value)
-	for k := range list.members {
-		list.members[k].name = items[k]
+	for _, item := range items {
+		d.items = append(d.items, strings.TrimSuffix(item, "/"))
 	}
-	return o, i, list, nil
-}
-
-// findMembers returns the valid object or list that starts at a place.
-func findMembers(text string, start int) compound {
-	d := json.NewDecoder(strings.NewReader(text[start:]))
-	at := func() int { return start + int(d.InputOffset()) }
-	c := compound{start: start}
-	_, _ = d.Token() // the bracket
-	for d.More() {
-		m := span{start: len(text) - len(strings.TrimLeft(text[at():], ", \t\r\n"))}
-		if text[start] == '{' {
-			key, _ := d.Token()
-			m.name, _ = key.(string)
-		}
-		var value json.RawMessage
-		_ = d.Decode(&value)
-		m.end = at()
-		m.value = m.end - len(value)
-		c.members = append(c.members, m)
-	}
-	_, _ = d.Token()
-	c.end = at()
-	return c
+	return d, nil
 }

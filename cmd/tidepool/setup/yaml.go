@@ -12,7 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
-// registriesYAML is k3s's file. Lines are put in and taken out, so that comments and layout stay.
+// registriesYAML is k3s's file. It is edited as a syntax tree, so that its comments and the order of its keys stay.
 type registriesYAML struct{ to deploy.Server }
 
 // merge puts the server before others: k3s asks them in their order.
@@ -23,12 +23,12 @@ func (r registriesYAML) merge(text string) (string, error) {
 		return "", err
 	}
 	f := newYAML(text, r.to.Address)
-	if f.root == nil {
+	if f.doc == nil {
 		f.become(ended(text)+strings.ReplaceAll(ours, "\n", newline(text)), want)
 		return f.text, f.err
 	}
 	f.prune(want)
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(at(want, []string{"mirrors"})))) {
+	for _, name := range slices.Sorted(maps.Keys(at(want, []string{"mirrors"}))) {
 		path := []string{"mirrors", name, "endpoint"}
 		urls, _ := listAt(want, path)
 		f.add(path, urls[0].(string), true)
@@ -60,14 +60,14 @@ func caPath(address string) []string {
 type yamlFile struct {
 	text    string
 	said    map[string]any // what text says
-	root    *yaml.Node     // nil: it says nothing
+	doc     *yaml.Node     // nil: it says nothing
 	address string         // of the server
 	err     error
 }
 
 func newYAML(text, address string) *yamlFile {
 	f := &yamlFile{text: text, address: address}
-	f.said, f.root, f.err = readYAML(text)
+	f.said, f.doc, f.err = readYAML(text)
 	return f
 }
 
@@ -76,13 +76,30 @@ func (f *yamlFile) become(text string, want map[string]any) {
 	if f.err != nil {
 		return
 	}
-	said, root, err := readYAML(text)
+	said, doc, err := readYAML(text)
 	if err != nil || len(said)+len(want) > 0 && !reflect.DeepEqual(said, want) {
 		f.err = fmt.Errorf("its formatting cannot be changed safely: manually add or remove %s in its mirrors, as `tidepool setup k3s` shows",
 			urlOf(f.address))
 		return
 	}
-	f.text, f.said, f.root = text, said, root
+	f.text, f.said, f.doc = text, said, doc
+}
+
+// save makes the edited tree the file's text, if it says want. Through an anchor, an edit could have changed other values too.
+func (f *yamlFile) save(want map[string]any) {
+	text, _ := yaml.Dump(f.doc, yaml.WithIndent(2), yaml.WithCompactSeqIndent(false), yaml.WithLineWidth(-1)) // become checks the result
+	if len(want) == 0 {
+		text = []byte(commentsOf(f.doc))
+	}
+	f.become(strings.ReplaceAll(string(text), "\n", newline(f.text)), want)
+}
+
+// drop removes n entries from a mapping or a list. Their comments move to the end of the file.
+func (f *yamlFile) drop(from *yaml.Node, i, n int) {
+	if i >= 0 && i+n <= len(from.Content) {
+		f.doc.FootComment = strings.TrimSpace(commentsOf(from.Content[i:i+n]...) + f.doc.FootComment)
+		from.Content = slices.Delete(from.Content, i, i+n)
+	}
 }
 
 // prune takes the server out of the mirrors, but where keep has it too.
@@ -117,9 +134,16 @@ func (f *yamlFile) add(path []string, value string, inList bool) {
 	} else if at(f.said, path[:len(path)-1])[path[len(path)-1]] != nil {
 		return
 	}
-	if f.err == nil {
-		f.become(insert(f.text, f.root, path, value, inList), with(f.said, path, want))
+	if f.err != nil {
+		return
 	}
+	item := yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: value}
+	if n := descend(f.doc, path, yaml.SequenceNode); inList {
+		n.Content = slices.Insert(n.Content, 0, &item)
+	} else {
+		*n = item
+	}
+	f.save(with(f.said, path, want))
 }
 
 func indexURL(urls []any, url string) int {
@@ -133,11 +157,9 @@ func (f *yamlFile) removeURL(path []string, url string) {
 		f.removeKey(path)
 		return
 	}
-	i, text := indexURL(urls, url), f.text
-	if _, list := descend(f.root, path); list != nil && list.Kind == yaml.SequenceNode {
-		text = withoutItem(text, list, list.Content[i])
-	}
-	f.become(text, with(f.said, path, slices.Delete(slices.Clone(urls), i, i+1)))
+	i := indexURL(urls, url)
+	f.drop(descend(f.doc, path, yaml.SequenceNode), i, 1)
+	f.save(with(f.said, path, slices.Delete(slices.Clone(urls), i, i+1)))
 }
 
 // removeKey takes out the key at path, and those above it that have nothing else.
@@ -145,9 +167,7 @@ func (f *yamlFile) removeKey(path []string) {
 	for n := len(path) - 1; n > 0 && len(at(f.said, path[:n])) == 1; n-- {
 		path = path[:n]
 	}
-	text := f.text
-	if key, val := descend(f.root, path); key != nil {
-		text = cut(text, key.Line, lastLine(val))
-	}
-	f.become(text, with(f.said, path, nil))
+	parent := descend(f.doc, path[:len(path)-1], yaml.MappingNode)
+	f.drop(parent, keyIndex(parent, path[len(path)-1]), 2)
+	f.save(with(f.said, path, nil))
 }

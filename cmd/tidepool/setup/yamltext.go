@@ -4,18 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
 
-// readYAML is what text says, and its tree; nil and nil where it says nothing.
+// readYAML returns the values of a YAML mapping, and its document node. Both are nil if the text has none.
 func readYAML(text string) (map[string]any, *yaml.Node, error) {
-	if strings.ContainsAny(strings.ReplaceAll(text, "\r\n", ""), "\r\u0085\u2028\u2029") {
-		return nil, nil, errors.New("it has YAML-specific line breaks: replace them with newlines first")
-	}
 	var docs []yaml.Node
 	if err := yaml.Load([]byte(text), &docs, yaml.WithAllDocuments()); err != nil {
 		return nil, nil, fmt.Errorf("it is not valid YAML: %w. Fix it first", err)
@@ -30,14 +25,10 @@ func readYAML(text string) (map[string]any, *yaml.Node, error) {
 	if err := docs[0].Decode(&said); err != nil {
 		return nil, nil, fmt.Errorf("it is not a valid YAML mapping: %w. Fix it first", err)
 	}
-	root := &docs[0]
-	if root.Kind == yaml.DocumentNode {
-		root = root.Content[0]
+	if doc := &docs[0]; len(doc.Content) == 1 && doc.Content[0].Kind == yaml.MappingNode {
+		return said, doc, nil
 	}
-	if root.Kind != yaml.MappingNode {
-		return nil, nil, nil
-	}
-	return said, root, nil
+	return nil, nil, nil
 }
 
 // listAt is the list at path; nil: there is none.
@@ -83,138 +74,41 @@ func with(said map[string]any, path []string, value any) map[string]any {
 	return said
 }
 
-// descend is the last key on path and its value; nil where they are not there.
-func descend(n *yaml.Node, path []string) (key, val *yaml.Node) {
-	for _, name := range path {
-		if key, val = child(n, name); key == nil {
-			return nil, nil
-		}
-		n = val
-	}
-	return key, val
-}
-
-func child(n *yaml.Node, name string) (key, val *yaml.Node) {
-	if n == nil || n.Kind != yaml.MappingNode {
-		return nil, nil
-	}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == name {
-			return n.Content[i], n.Content[i+1]
-		}
-	}
-	return nil, nil
-}
-
-// insert writes value behind the key at path, or first into the list there, with those keys on the way that are missing.
-func insert(text string, root *yaml.Node, path []string, value string, inList bool) string {
-	value = strconv.Quote(value)
-	var above *yaml.Node // the key whose value is n
-	n := root
-	for i, name := range path {
-		key, val := child(n, name)
-		if key == nil {
-			before := " "
-			if inList {
-				before = "- "
+// descend returns the node at path. It adds the keys that are missing, and gives empty values the kind that the path needs.
+func descend(doc *yaml.Node, path []string, kind yaml.Kind) *yaml.Node {
+	n := doc.Content[0]
+	for depth, name := range path {
+		i := keyIndex(n, name)
+		if i < 0 {
+			key := &yaml.Node{Kind: yaml.ScalarNode, Value: name}
+			if strings.ContainsAny(name, ".:*") { // as in a new file
+				key.Style = yaml.DoubleQuotedStyle
 			}
-			return insertKeys(text, n, above, path[i:], before+value)
+			i, n.Content = len(n.Content), append(n.Content, key, &yaml.Node{Tag: "!!null"})
 		}
-		above, n = key, val
-	}
-	switch {
-	case n.Kind == yaml.SequenceNode && n.Style&yaml.FlowStyle != 0:
-		i := offset(text, n) + 1
-		if len(n.Content) > 0 {
-			value += ", "
+		if n = n.Content[i+1]; n.Tag == "!!null" {
+			n.Kind, n.Tag, n.Value = yaml.MappingNode, "", ""
+			if depth == len(path)-1 {
+				n.Kind = kind
+			}
 		}
-		return text[:i] + value + text[i:]
-	case n.Kind == yaml.SequenceNode:
-		return insertLines(text, n.Line-1, []string{spaces(n.Column-1) + "- " + value})
-	default: // empty
-		return insertLines(text, above.Line, []string{spaces(above.Column+1) + "- " + value})
 	}
+	return n
 }
 
-// insertKeys writes the keys, each below the one before, and the last one's value: behind it where that begins with a
-// space, else below it. They become the first of those below the key above, or the end of the file where that is nil.
-func insertKeys(text string, n, above *yaml.Node, keys []string, value string) string {
-	indent, line := 0, strings.Count(ended(text), "\n")
-	switch {
-	case above != nil && n.Kind == yaml.MappingNode && len(n.Content) > 0:
-		indent, line = n.Content[0].Column-1, above.Line
-	case above != nil:
-		indent, line = above.Column+1, above.Line
-	case n != nil && len(n.Content) > 0:
-		indent = n.Content[0].Column - 1
-	}
-	var lines []string
-	for _, key := range keys {
-		if strings.ContainsAny(key, ".:*") {
-			key = strconv.Quote(key) // * would be an alias
+func keyIndex(mapping *yaml.Node, name string) int {
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		if mapping.Content[i].Value == name {
+			return i
 		}
-		lines = append(lines, spaces(indent)+key+":")
-		indent += 2
 	}
-	if strings.HasPrefix(value, " ") {
-		lines[len(lines)-1] += value
-	} else {
-		lines = append(lines, spaces(indent)+value)
-	}
-	return insertLines(text, line, lines)
+	return -1
 }
 
-func spaces(n int) string { return strings.Repeat(" ", max(n, 0)) }
-
-// insertLines puts lines behind the first n of text.
-func insertLines(text string, n int, lines []string) string {
-	all := strings.SplitAfter(ended(text), "\n")
-	n = min(n, len(all)-1) // the last is empty, behind the last line's end
-	end := newline(text)
-	return strings.Join(all[:n], "") + strings.Join(lines, end) + end + strings.Join(all[n:], "")
-}
-
-// cut is text without the lines from first to last, counted from 1.
-func cut(text string, first, last int) string {
-	all := strings.SplitAfter(text, "\n")
-	return strings.Join(slices.Delete(all, first-1, min(last, len(all))), "")
-}
-
-// withoutItem is text without one item of several.
-func withoutItem(text string, list, item *yaml.Node) string {
-	if list.Style&yaml.FlowStyle == 0 {
-		return cut(text, item.Line, lastLine(item))
+// commentsOf returns all comments in and around some nodes.
+func commentsOf(nodes ...*yaml.Node) (text string) {
+	for _, n := range nodes {
+		text += ended(n.HeadComment) + ended(n.LineComment) + commentsOf(n.Content...) + ended(n.FootComment)
 	}
-	start := offset(text, item)
-	if before := strings.TrimRight(text[:start], " "); item != list.Content[0] && strings.HasSuffix(before, ",") {
-		start = len(before) - 1
-		return text[:start] + text[start+1+strings.IndexAny(text[start+1:]+"]", ",]"):]
-	}
-	_, after, _ := strings.Cut(text[start:], ",")
-	return text[:start] + strings.TrimLeft(after, " ")
-}
-
-// lastLine is the last line on which a part of n begins.
-func lastLine(n *yaml.Node) int {
-	last := n.Line
-	for _, c := range n.Content {
-		last = max(last, lastLine(c))
-	}
-	return last
-}
-
-// offset is where n begins in text.
-func offset(text string, n *yaml.Node) int {
-	begin := 0
-	for range n.Line - 1 {
-		begin += strings.IndexByte(text[begin:], '\n') + 1
-	}
-	column := 1
-	for i := range text[begin:] { // columns are characters
-		if column == n.Column {
-			return begin + i
-		}
-		column++
-	}
-	return len(text)
+	return text
 }
