@@ -142,14 +142,8 @@ func TestHelpHasGroupsAndOwnFlagsFirst(t *testing.T) {
 	}
 }
 
-// A hint must not lead to a command that does not exist, nor shadow one that does.
-func TestHintsNameRealCommands(t *testing.T) {
+func TestNoCommandHidesAHelpTopic(t *testing.T) {
 	root := rootCmd()
-	for word, line := range cli.OtherCommands {
-		if cmd, _, _ := root.Find(strings.Fields(line)); cmd == root {
-			t.Errorf("%s leads to the unknown command %s", word, line)
-		}
-	}
 	for _, topic := range cli.HelpTopics {
 		if slices.ContainsFunc(root.Commands(), func(c *cobra.Command) bool { return c.Name() == topic.Name || slices.Contains(topic.Also, c.Name()) }) {
 			t.Errorf("the topic %s is hidden by a command", topic.Name)

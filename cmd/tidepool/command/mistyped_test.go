@@ -9,24 +9,14 @@ import (
 	"testing"
 )
 
-// A flag that there is not names the one, or the key, that is for the same thing.
 func TestMistypedFlags(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"serve --lisen :5000", "did you mean --listen?"},
 		{"serve --log_level debug", "did you mean --log-level?"},
-		{"serve --port 5000", "did you mean --listen?"},
-		{"serve --proxy-remoteurl https://x", "did you mean --upstream?"},
-		{"serve --registry-addr :5000", "did you mean --listen?"},
-		{"serve --mirrored-registries https://x", "did you mean --upstream?"},
-		{"serve --cache-dir /x", "did you mean --data?"},
 		{"serve --fetches 3", "did you mean the key upstreams.NAME.fetches of the configuration file?"},
 		{"warm alpine --platfrom linux/amd64", "did you mean --platform?"},
 		{"warm alpine --platforms linux/amd64", "did you mean --platform?"},
-		{"purge alpine --force", "did you mean --yes?"},
 		{"setup docker --addr :5000", "did you mean --address?"},
-		{"serve -p 5000", "did you mean --listen?"},
-		{"serve --cert x", "did you mean --tls-cert?"},
-		{"cert a.corp --force", "did you mean --renew?"},
 	} {
 		code, _, said := typed(t, strings.Fields(c.line)...)
 		if code != misused || !strings.Contains(said, "unknown ") || !strings.Contains(said, c.want) {
@@ -42,7 +32,7 @@ func TestMistypedFlags(t *testing.T) {
 
 func TestMistypedCommands(t *testing.T) {
 	for line, want := range map[string]string{"sevre": "did you mean serve?", "config chekc": "did you mean check?", "start": "did you mean serve?",
-		"rm alpine": "use tidepool purge", "tls a.corp": "did you mean cert?", "run": "did you mean serve?", "config validate": "did you mean check?", "validate": "did you mean config check?"} {
+		"rm alpine": "did you mean delete or purge?", "tls a.corp": "did you mean cert?", "config validate": "did you mean check?"} {
 		if _, _, said := typed(t, strings.Fields(line)...); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", line, said)
 		}

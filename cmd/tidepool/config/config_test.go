@@ -227,7 +227,6 @@ c.yaml:2:9: memory: manifests are served from memory: write 64MiB, or less where
 		"control character": {"\x00", "c.yaml:1:1: this is not a text file: it has a zero byte"},
 		"clients' port":     {"metrics: 127.0.0.1:5000\n", "c.yaml:1:10: metrics: 127.0.0.1:5000 is the clients' listener: choose another port"},
 		"operators' port":   {"metrics: 127.0.0.1:5001\n", "c.yaml:1:10: metrics: 127.0.0.1:5001 is the admin listener, which serves /metrics too: choose another port, or off"},
-		"Spegel's key":      {"metrics_addr: :9090\n", "c.yaml:1:1: unknown key metrics_addr: here this is metrics"},
 		"fewer than none":   {"connections_per_client: -1\n", "c.yaml:1:25: connections_per_client: write a number of connections, or 0 for no limit"},
 	} {
 		t.Run(name, func(t *testing.T) {

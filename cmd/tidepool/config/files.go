@@ -51,8 +51,7 @@ var errUnseen = errors.New("the password begins or ends with a space, or has a l
 
 // unseen reports whether a password has characters that an editor does not show.
 func unseen(password string) bool {
-	return strings.TrimSpace(password) != password ||
-		strings.ContainsFunc(password, func(r rune) bool { return unicode.IsControl(r) || invisible(r) != "" })
+	return strings.TrimSpace(password) != password || strings.ContainsFunc(password, unicode.IsControl) || invisible.MatchString(password)
 }
 
 func (l *loader) warn(key string, err error) {

@@ -56,7 +56,7 @@ func TestProxyRefused(t *testing.T) {
 		"http://wpad.corp/proxy.pac": "PAC file", "${HTTPS_PROXY}": "variables are not replaced",
 		"http://ann:s3cret%@proxy:3128": "%25", "http://***@proxy:3128": "the real one",
 		"“http://ann:s3cret@proxy:3128”": "typographic quotation marks", "{url: 'http://ann:s3cret@proxy:3128'}": "expected one value",
-		"off\n    https_proxy: http://ann:s3cret@proxy:3128":            "did you mean proxy?",
+		"off\n    proxi: http://ann:s3cret@proxy:3128":                  "did you mean proxy?",
 		"off\nproxy: http://ann:s3cret@proxy:3128":                      "upstreams.NAME.proxy",
 		"off\n  a.corp: {type: hosted, proxy: 'ann:s3cret@proxy:3128'}": "leave this out",
 	} {

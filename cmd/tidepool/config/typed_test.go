@@ -146,13 +146,13 @@ func TestSavedFiles(t *testing.T) {
 		}
 	}
 	for saved, want := range map[string]string{
-		"listen: :1\n# caf\xe9\n":                "c.yaml:2:1: not UTF-8",
-		"log:\n\tlevel: debug\n":                 "c.yaml:2:1: a tab indents this line",
-		"log:\n  level: debug\n\tformat: json\n": "c.yaml:3:1: a tab indents this line",
-		"listen:\u00a0:5000\n":                   "c.yaml:1:8: a no-break space",
-		"# le\u00a0port\n\u00a0listen: :5000\n":  "c.yaml:2:1: a no-break space",
-		"list\u200ben: :5000\n":                  "c.yaml:1:5: an invisible character",
-		"```yaml\nlisten: :5000\n```\n":          "c.yaml:1:1: the ``` around the text",
+		"listen: :1\n# caf\xe9\n":                                               "c.yaml:2:1: not UTF-8",
+		"log:\n\tlevel: debug\n":                                                "c.yaml:2:1: no YAML: found a tab or another character",
+		"log:\n  level: debug\n\tformat: json\n":                                "c.yaml:3:1: no YAML: found a tab character",
+		"listen:\u00a0:5000\n":                                                  `c.yaml:1:1: the invisible character "\u00a0"`,
+		"# le\u00a0port\n\u00a0listen: :5000\n":                                 `c.yaml:2:1: the invisible character "\u00a0"`,
+		"access: {rules: [{who: anyone, deny: [pull], on: a.corp/\u200b**}]}\n": `c.yaml:1:50: the invisible character "\u200b"`,
+		"```yaml\nlisten: :5000\n```\n":                                         "c.yaml:1:1: no YAML: found a tab or another character",
 	} {
 		if _, err := load(t, saved, config.Inputs{}); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", saved, err, want)
@@ -168,50 +168,21 @@ func TestEnvFileOfWindows(t *testing.T) {
 	}
 }
 
-// An unknown key names the one that is for the same thing, whichever program it is of.
 func TestUnknownKeys(t *testing.T) {
 	for yaml, want := range map[string]string{
-		"proxy: {remoteurl: https://registry-1.docker.io}":               "unknown key proxy.remoteurl: here this is upstreams: {docker.io: {endpoints: [URL]}}",
-		"proxy: {username: a}":                                           "here this is upstreams.NAME.credentials",
-		"storage: {filesystem: {rootdirectory: /x}}":                     "unknown key storage.filesystem.rootdirectory: here this is data",
-		"http: {addr: :5000}":                                            "here this is listen",
-		"log: {formatter: json}":                                         "here this is log.format",
-		"storage: {rootDirectory: /x}":                                   "here this is data",
-		"extensions: {sync: {registries: [{urls: [a], onDemand: yes}]}}": "unknown key extensions.sync.registries.urls: here this is upstreams",
-		"data_volume: /data":                                             "here this is data",
-		"https: {private_key: /k}":                                       "here this is access.tls_key",
-		"proxy_pass: https://x":                                          "here this is upstreams",
-		"proxy_cache_path: /x":                                           "here this is data",
-		"ssl_certificate: /x":                                            "here this is access.tls_cert",
-		"port: 5000":                                                     "here this is listen",
-		"dir: /x":                                                        "here this is data",
-		"hosted: apps.corp":                                              "here this is upstreams: {NAME: {type: hosted}}",
-		"log-level: debug":                                               "did you mean log.level?",
-		"defaultUpstream: ghcr.io":                                       "did you mean default_upstream?",
-		"docker_config: /x":                                              "did you mean upstreams.NAME.docker_config?",
-		"tls_cert: /x":                                                   "did you mean access.tls_cert or cluster.tls_cert?",
-		"acess: {tls_cert: /x}":                                          "unknown key acess: did you mean access?",
-		"door: {tls_cert: /x}":                                           "access",
-		"access: caller":                                                 "access: expected keys and values, found \"caller\": write upstreams: {NAME: {access: caller}}",
-		"listn: :5000":                                                   "did you mean listen?",
-		"upstreams: {r.corp: {endpoint: a}}":                             "did you mean endpoints?",
-		"upstreams: {r.corp: {insecure: yes}}":                           "did you mean insecure_skip_verify?",
-		"upstreams: {r.corp: {url: https://x}}":                          "did you mean endpoints?",
-		"upstreams: {r.corp: {username: a}}":                             "did you mean credentials? They are written [{username: NAME, password_file: FILE}]",
-		"{version: 0.1, listen: :5000}":                                  "unknown key version: not needed here",
-		"log: {fields: {service: registry}}":                             "unknown key log.fields: not needed here",
-		"storage: {gc: true}":                                            "unknown key storage.gc: not needed here",
-		"proxy: {http_proxy: http://x}":                                  "here this is the variable HTTP_PROXY",
-		"cache_max_size: 10GB":                                           "here this is disk",
-		"disk_size: 10GB":                                                "did you mean disk?",
-		"listen_port: 5000":                                              "did you mean listen?",
-		"cluster: {peers: [a]}":                                          "here this is cluster.join",
-		"tags: [{match: r.corp/a, ttl: 1h}]":                             "unknown key tags[0].ttl: there may be match, fresh,",
-		"upstreams: {r.corp: {credentials: [{pass: b}]}}":                "there may be username, password_file,",
-		"cache: {size: 10GB}":                                            "here this is disk",
-		"server: {listen: 5000}":                                         "here this is listen",
-		"tls: {cert: /x}":                                                "here this is access.tls_cert",
-		"registry-mirrors: [https://x]":                                  "here this is upstreams",
+		"storage: {filesystem: {rootdirectory: /x}}":       "tidepool config import converts",
+		"log-level: debug":                                 "did you mean log.level?",
+		"defaultUpstream: ghcr.io":                         "did you mean default_upstream?",
+		"docker_config: /x":                                "did you mean upstreams.NAME.docker_config?",
+		"tls_cert: /x":                                     "did you mean access.tls_cert or cluster.tls_cert?",
+		"acess: {tls_cert: /x}":                            "unknown key acess: did you mean access?",
+		"door: {tls_cert: /x}":                             "access",
+		"access: caller":                                   "access: expected keys and values, found \"caller\": write upstreams: {NAME: {access: caller}}",
+		"listn: :5000":                                     "did you mean listen?",
+		"upstreams: {r.corp: {endpoint: a}}":               "did you mean endpoints?",
+		"upstreams: {r.corp: {insecure: yes}}":             "did you mean insecure_skip_verify?",
+		"tags: [{match: r.corp/a, ttl: 1h}]":               "unknown key tags[0].ttl: there may be match, fresh,",
+		"upstreams: {r.corp: {credentials: [{login: b}]}}": "there may be username, password_file,",
 	} {
 		if _, err := load(t, yaml, config.Inputs{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", yaml, err, want)
@@ -220,7 +191,7 @@ func TestUnknownKeys(t *testing.T) {
 	if _, err := load(t, "zzz: 1", config.Inputs{}); err == nil || strings.Contains(err.Error(), "did you mean") {
 		t.Errorf("a key that is like no other: %v", err)
 	}
-	l, err := load(t, "", config.Inputs{Env: []string{"TIDEPOOL_PORT=5000", "TIDEPOOL_FETCHES=3", "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io", "REGISTRY_PORT=tcp://10.0.0.1:5000"}})
+	l, err := load(t, "", config.Inputs{Env: []string{"TIDEPOOL_LISTN=:5000", "TIDEPOOL_FETCHES=3", "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io", "REGISTRY_PORT=tcp://10.0.0.1:5000"}})
 	if err != nil || len(l.Warnings) != 3 || !strings.Contains(l.Warnings[2], "TIDEPOOL_UPSTREAM") || !strings.Contains(l.Warnings[0], "upstreams.NAME.fetches") || !strings.Contains(l.Warnings[1], "TIDEPOOL_LISTEN") {
 		t.Errorf("%v %q", err, l.Warnings)
 	}

@@ -12,8 +12,9 @@ import (
 
 func deleteCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "delete IMAGE[:TAG|@DIGEST|:PATTERN]… | -f FILE",
-		Short: "Delete pushed images, with their signatures and SBOMs",
+		Use:        "delete IMAGE[:TAG|@DIGEST|:PATTERN]… | -f FILE",
+		SuggestFor: []string{"rm", "rmi", "remove"},
+		Short:      "Delete pushed images, with their signatures and SBOMs",
 		Long: `Delete images that were pushed or imported, with their signatures, attestations and SBOMs. If an image has tags other than those you
 specify, only the specified tags are deleted. An image specified by digest is deleted with all its tags. REPOSITORY:* also deletes
 untagged and overwritten images, which it finds through the admin listener.

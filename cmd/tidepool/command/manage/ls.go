@@ -22,9 +22,10 @@ var imageOrders = map[string]func(a, b images.StoredImage) int{
 
 func lsCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "ls [TEXT]",
-		Aliases: []string{"list", "images"},
-		Short:   "List cached and pushed images",
+		Use:        "ls [TEXT]",
+		SuggestFor: []string{"search", "tags", "catalog"},
+		Aliases:    []string{"list", "images"},
+		Short:      "List cached and pushed images",
 		Long: `List the tags that a running server and the other members of its cluster have stored, or only those whose names contain TEXT. STORED
 shows whether an image is complete, or else which of its platforms are. RETENTION shows whether it is cached (and may be evicted), pinned,
 pushed, or held by tidepool tag. LAST PULL is when the tag was last requested, in UTC or on a terminal how long ago. DIGEST is what a new node

@@ -17,8 +17,9 @@ import (
 
 func refreshCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "refresh IMAGE… | -f FILE",
-		Short: "Revalidate a tag with its upstream now, regardless of its TTL",
+		Use:        "refresh IMAGE… | -f FILE",
+		SuggestFor: []string{"update", "invalidate", "revalidate"},
+		Short:      "Revalidate a tag with its upstream now, regardless of its TTL",
 		Long: `Revalidate a tag with its upstream now instead of waiting for its TTL (fresh) to expire. If the tag has moved, clients of all cluster
 members get the new image from then on. Quarantine rules and recalls still apply.
 

@@ -20,9 +20,10 @@ import (
 
 func showCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "show IMAGE",
-		Aliases: []string{"inspect"},
-		Short:   "Show an image's platforms, size, signatures and who pulled it",
+		Use:        "show IMAGE",
+		SuggestFor: []string{"manifest", "describe"},
+		Aliases:    []string{"inspect"},
+		Short:      "Show an image's platforms, size, signatures and who pulled it",
 		Long: `Show the platforms, sizes and layers of an image, its signatures, SBOMs and attestations, and who has pulled it or an earlier image
 of its tag. Inspecting an image is not recorded as a pull.
 

@@ -21,8 +21,9 @@ import (
 
 func warmCmd() *cobra.Command {
 	return warmLike(&cobra.Command{
-		Use:   "warm IMAGE… | -f FILE",
-		Short: "Prefetch images into the cache",
+		Use:        "warm IMAGE… | -f FILE",
+		SuggestFor: []string{"pull", "fetch", "prefetch", "preload"},
+		Short:      "Prefetch images into the cache",
 		Long: `Prefetch images into a running server. Cached content is not fetched again: an unchanged image costs one HEAD request, and a second
 run resumes an interrupted one. Client pulls take priority, and the reserve of a pull rate limit is left to them. For a registry with such a
 limit, the command first shows how many pulls it will spend: one for each platform of an image.

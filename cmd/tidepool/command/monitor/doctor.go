@@ -21,8 +21,9 @@ import (
 
 func doctorCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "doctor [IMAGE]",
-		Short: "Diagnose the setup, or a pull that fails or is slow",
+		Use:        "doctor [IMAGE]",
+		SuggestFor: []string{"trace", "diagnose"},
+		Short:      "Diagnose the setup, or a pull that fails or is slow",
 		Long: `Diagnose tidepool: check the configuration, the disk, the clock, certificates, the running server, each upstream with its credentials
 and rate limits, and the client configuration files on this host. It connects as a client does: at access.url, with the certificate's name
 checked, and with a token from the URL that the server names. The command changes nothing, and spends no pull except for IMAGE.

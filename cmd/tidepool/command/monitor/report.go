@@ -20,8 +20,9 @@ import (
 
 func reportCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "report",
-		Short: "Show the upstream pulls and bandwidth saved, and by whom",
+		Use:        "report",
+		SuggestFor: []string{"savings", "saved"},
+		Short:      "Show the upstream pulls and bandwidth saved, and by whom",
 		Long: `Show how many upstream pulls and bytes the cache has saved in recent days, and how much longer clients would have waited without it,
 broken down by registry, repository, group, user and network. Pulls are counted as Docker Hub counts them: one for each platform of an image. A
 pull is saved if its manifest came from the cache. What tidepool has spent on its own behalf, for example for prefetching, is listed under the

@@ -23,9 +23,10 @@ const watchEvery = 2 * time.Second
 
 func statusCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "status",
-		Aliases: []string{"stats"},
-		Short:   "Show hit rates, savings, disk usage, upstreams and rate limits",
+		Use:        "status",
+		SuggestFor: []string{"info", "top", "ps", "df"},
+		Aliases:    []string{"stats"},
+		Short:      "Show hit rates, savings, disk usage, upstreams and rate limits",
 		Long: "Show the status of a running server: where responses came from, what the cache has saved at upstreams, disk and memory usage, the " +
 			"health of upstreams, what remains of their rate limits, and who has spent them. The command queries the admin listener.\n\n" +
 			"On a terminal, it begins with the server's health, the hit rate and the outage readiness, followed by what needs attention. A pipe gets " +

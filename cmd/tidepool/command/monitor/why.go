@@ -15,8 +15,9 @@ import (
 
 func whyCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "why IMAGE",
-		Short: "Explain which digest clients get for an image, or why their pulls are denied",
+		Use:        "why IMAGE",
+		SuggestFor: []string{"explain"},
+		Short:      "Explain which digest clients get for an image, or why their pulls are denied",
 		Long: `Explain which digest a pull of IMAGE gets, and why: the tag's TTL, an upstream outage, a rate limit, quarantine, a recall, an alias, or a
 tag that was set here. It is a dry run, which spends no upstream pull. It does not check a client's permissions; tidepool access check does.
 

@@ -21,17 +21,19 @@ import (
 )
 
 func configCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "config", Short: "Validate, show and convert the configuration", Args: cli.NoArguments, RunE: cli.ChooseOne}
+	cmd := &cobra.Command{Use: "config", SuggestFor: []string{"check", "validate", "init"},
+		Short: "Validate, show and convert the configuration", Args: cli.NoArguments, RunE: cli.ChooseOne}
 	cmd.AddCommand(configCheckCmd(), configShowCmd(), configImportCmd(), configExampleCmd(), configSchemaCmd())
 	return cmd
 }
 
 func configCheckCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "check [FILE]",
-		Short: "Validate the configuration and report every error",
-		Long:  "Validate the configuration and report every error. FILE is the same as --config FILE.",
-		Args:  cobra.MaximumNArgs(1),
+		Use:        "check [FILE]",
+		SuggestFor: []string{"validate", "test", "lint", "verify"},
+		Short:      "Validate the configuration and report every error",
+		Long:       "Validate the configuration and report every error. FILE is the same as --config FILE.",
+		Args:       cobra.MaximumNArgs(1),
 	}
 	load := cli.ConfigFlags(cmd)
 	asJSON := cli.OutputFlags(cmd)

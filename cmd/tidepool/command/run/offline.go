@@ -18,8 +18,9 @@ import (
 
 func offlineCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "offline [on|off] [UPSTREAM]",
-		Short: "Stop or resume all requests to upstreams, or to one",
+		Use:        "offline [on|off] [UPSTREAM]",
+		SuggestFor: []string{"online"},
+		Short:      "Stop or resume all requests to upstreams, or to one",
 		Long: `Switch offline mode on or off, for all upstreams or for one, on all cluster members. Without an argument, show the current state.
 
 In offline mode tidepool opens no connection to an upstream. It serves what is cached, and responds to everything else with 404. A restart ends

@@ -14,8 +14,9 @@ import (
 
 func reloadCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "reload",
-		Short: "Make a running server reload its configuration",
+		Use:        "reload",
+		SuggestFor: []string{"restart"},
+		Short:      "Make a running server reload its configuration",
 		Long: `Make a running server reload its configuration, as SIGHUP does, and report the result. Pulls in progress are not interrupted. If the new
 configuration is invalid, the server keeps the previous one. Some keys, such as listen and data, take effect only after a restart; the
 command lists them.

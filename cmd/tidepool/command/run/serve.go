@@ -28,8 +28,9 @@ import (
 
 func serveCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "serve",
-		Short: "Run the server",
+		Use:        "serve",
+		SuggestFor: []string{"run", "start", "server", "up"},
+		Short:      "Run the server",
 		Long: "Run the server until it receives SIGTERM or SIGINT. SIGHUP and tidepool reload make it reload its configuration.\n\nEvery flag is " +
 			"also a key of the configuration file and a TIDEPOOL_ environment variable. Flags override environment variables, which override the file. " +
 			"tidepool config example explains the file.",

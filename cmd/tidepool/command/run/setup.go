@@ -20,8 +20,9 @@ import (
 
 func setupCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "setup " + strings.Join(deploy.Clients(), "|"),
-		Short: "Configure a client such as docker or containerd to use tidepool",
+		Use:        "setup " + strings.Join(deploy.Clients(), "|"),
+		SuggestFor: []string{"install", "configure"},
+		Short:      "Configure a client such as docker or containerd to use tidepool",
 		Long: `Print the configuration that makes a client pull through this server. Instructions go to stderr, so you can redirect stdout to a
 file.
 

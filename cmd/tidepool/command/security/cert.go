@@ -20,8 +20,9 @@ const expiresSoon = 30 * 24 * time.Hour
 
 func certCmd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "cert HOST…",
-		Short: "Create a TLS certificate and a private CA that signs it",
+		Use:        "cert HOST…",
+		SuggestFor: []string{"tls", "certificate", "mkcert"},
+		Short:      "Create a TLS certificate and a private CA that signs it",
 		Long: `Create a TLS certificate for this server, and print how to start the server with it and how to make clients trust it. HOST is a name
 (tidepool.corp), a wildcard name (*.tidepool.corp) or an IP address that clients use to reach the server.
 
