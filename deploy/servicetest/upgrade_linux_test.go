@@ -1,6 +1,9 @@
 package servicetest
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 // survivesUpgrades takes a running 1.5.0 through an upgrade, a reboot and a reinstallation, and pushes after each installation.
 func (m *machine) survivesUpgrades(dir string) {
@@ -250,7 +253,11 @@ func TestOldSiteGetsAGroupForSecrets(t *testing.T) {
 	for _, dir := range []string{privateDir, "/srv/tidepool"} {
 		t.Run(dir, func(t *testing.T) {
 			fromOldInstallation(t, []installer{site}, func(m *machine) {
-				notes := manualSection(m.T, "upgrade.md", "To 1.6.0")
+				changelog, err := os.ReadFile("../../CHANGELOG.md")
+				if err != nil {
+					m.Fatal(err)
+				}
+				notes := section{m.T, "CHANGELOG.md", string(changelog)}
 				m.installNew()
 				if dir != privateDir {
 					m.follow("Use another path")
