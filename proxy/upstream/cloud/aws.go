@@ -1,26 +1,23 @@
 package cloud
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/service/ecr"
+	"github.com/aws/aws-sdk-go-v2/service/ecr/types"
+	"github.com/aws/aws-sdk-go-v2/service/ecrpublic"
+	"github.com/aws/smithy-go"
 
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -36,25 +33,68 @@ type AWS struct {
 // public and publicDual are the names of the public registry, publicRegion the region of its API.
 const public, publicDual, publicRegion = "public.ecr.aws", "ecr-public.aws.com", "us-east-1"
 
-// privateHost matches a private registry's host: its account, kind, region and partition.
-var privateHost = regexp.MustCompile(`^\d{12}\.dkr([.-])ecr(-fips)?\.([a-z0-9-]+)\.([a-z0-9.-]+)$`)
+// privateHost matches a private registry's host: whether it is dual-stack, whether it is FIPS, and its region.
+var privateHost = regexp.MustCompile(`^\d{12}\.dkr([.-])ecr(-fips)?\.([a-z0-9-]+)\.[a-z0-9.-]+$`)
 
 // Make requests an authorization token, which is valid for twelve hours. It is an upstream.Maker.
 func (a AWS) Make(ctx context.Context, host string) (upstream.Made, error) {
-	api := a.api(host)
-	cfg, err := a.load(ctx, api.region)
+	isPublic := host == public || host == publicDual || a.Registry == public
+	region, endpoint := a.api(host)
+	if isPublic {
+		region = publicRegion
+	}
+	cfg, err := a.load(ctx, region)
 	if err != nil {
 		return upstream.Made{}, err
 	}
-	api.region = cmp.Or(api.region, cfg.Region)
-	if api.region == "" {
+	if cfg.Region == "" {
 		return upstream.Made{}, fmt.Errorf("the AWS region of %s is not known; set region under aws", host)
 	}
 	who, err := retrieve(ctx, cfg)
 	if err != nil {
 		return upstream.Made{}, err
 	}
-	return api.token(ctx, cfg.HTTPClient, who)
+	cfg.Retryer = func() aws.Retryer { return aws.NopRetryer{} } // the caller has its own backoff
+	var token types.AuthorizationData
+	if isPublic {
+		var out *ecrpublic.GetAuthorizationTokenOutput
+		if out, err = ecrpublic.NewFromConfig(cfg).GetAuthorizationToken(ctx, nil); err == nil && out.AuthorizationData != nil {
+			token.AuthorizationToken, token.ExpiresAt = out.AuthorizationData.AuthorizationToken, out.AuthorizationData.ExpiresAt
+		}
+	} else {
+		var out *ecr.GetAuthorizationTokenOutput
+		if out, err = ecr.NewFromConfig(cfg, endpoint).GetAuthorizationToken(ctx, nil); err == nil && len(out.AuthorizationData) > 0 {
+			token = out.AuthorizationData[0]
+		}
+	}
+	if err != nil {
+		return upstream.Made{}, fmt.Errorf("ECR in %s returned no credentials: %w", cfg.Region, refusal(err, who.SecretAccessKey, who.SessionToken))
+	}
+	text, err := base64.StdEncoding.DecodeString(aws.ToString(token.AuthorizationToken))
+	username, password, _ := strings.Cut(string(text), ":")
+	if err != nil || password == "" {
+		return upstream.Made{}, fmt.Errorf("ECR in %s returned no credentials: the response contains no token", cfg.Region)
+	}
+	return upstream.Made{Username: username, Password: upstream.Secret(password), Until: aws.ToTime(token.ExpiresAt)}, nil
+}
+
+// api returns the region of the private registry on a host, if that is known, and selects an API endpoint of the same kind as the host.
+func (a AWS) api(host string) (region string, endpoint func(*ecr.Options)) {
+	at := privateHost.FindStringSubmatch(host)
+	if at == nil {
+		at = privateHost.FindStringSubmatch(a.Registry)
+	}
+	if at == nil {
+		return a.Region, func(*ecr.Options) {}
+	}
+	return cmp.Or(a.Region, at[3]), func(o *ecr.Options) {
+		if at[1] == "-" && o.BaseEndpoint == nil {
+			o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
+		}
+		if at[2] != "" && o.BaseEndpoint == nil {
+			o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
+		}
+	}
 }
 
 func (a AWS) load(ctx context.Context, region string) (aws.Config, error) {
@@ -111,135 +151,18 @@ func harmless(err error) error {
 	return errors.New(text)
 }
 
-// ecrAPI is an API that issues authorization tokens.
-type ecrAPI struct{ url, service, region, target string }
-
-// api returns the API for the registry on a host.
-func (a AWS) api(host string) ecrAPI {
-	if host == public || host == publicDual || a.Registry == public {
-		return ecrAPI{
-			url:     cmp.Or(endpoint("ECR_PUBLIC"), "https://api.ecr-public."+publicRegion+".amazonaws.com/"),
-			service: "ecr-public", region: publicRegion, target: "SpencerFrontendService",
-		}
+// refusal reduces an API's error to the name of the exception and the first line of its message. Further lines may repeat the request
+// with the session's token.
+func refusal(err error, secrets ...string) error {
+	api, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
+		return err
 	}
-	at := privateHost.FindStringSubmatch(host)
-	if at == nil {
-		at = privateHost.FindStringSubmatch(a.Registry)
-	}
-	if at == nil {
-		at = []string{"", ".", "", "", ""}
-	}
-	region := cmp.Or(a.Region, at[3])
-	return ecrAPI{
-		url:     cmp.Or(endpoint("ECR"), apiURL(region, at[1] == "-", at[2], at[4])),
-		service: "ecr", region: region, target: "AmazonEC2ContainerRegistry_V20150921",
-	}
-}
-
-// apiURL returns the URL of a region's API; empty if the region is unknown.
-func apiURL(region string, dual bool, fips, partition string) string {
-	switch china := strings.HasPrefix(region, "cn-"); {
-	case region == "":
-		return ""
-	case dual && china:
-		return "https://ecr" + fips + "." + region + ".api.amazonwebservices.com.cn/"
-	case dual:
-		return "https://ecr" + fips + "." + region + ".api.aws/"
-	case china:
-		partition = "amazonaws.com.cn"
-	}
-	name := "api.ecr."
-	if fips != "" {
-		name = "ecr-fips."
-	}
-	return "https://" + name + region + "." + cmp.Or(partition, "amazonaws.com") + "/"
-}
-
-// endpoint returns the address of a service that the SDK's variables set.
-func endpoint(service string) string {
-	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+service), os.Getenv("AWS_ENDPOINT_URL"))
-}
-
-// maxAnswer is the largest accepted answer, in bytes. A token has about two thousand.
-const maxAnswer = 64 << 10
-
-// token requests a token from the API. This one call is signed and read here, because the client of the whole service
-// would add a third to what all of AWS adds to the program's size.
-func (api ecrAPI) token(ctx context.Context, client aws.HTTPClient, who aws.Credentials) (upstream.Made, error) {
-	if api.url == "" { // the region came from the AWS configuration
-		api.url = apiURL(api.region, false, "", "")
-	}
-	body := []byte("{}")
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, api.url, bytes.NewReader(body))
-	if err != nil {
-		return upstream.Made{}, errors.New("the endpoint of AWS in the environment is not a URL")
-	}
-	req.Header.Set("Content-Type", "application/x-amz-json-1.1")
-	req.Header.Set("X-Amz-Target", api.target+".GetAuthorizationToken")
-	sum := sha256.Sum256(body)
-	if err := v4.NewSigner().SignHTTP(ctx, who, req, hex.EncodeToString(sum[:]), api.service, api.region, time.Now()); err != nil {
-		return upstream.Made{}, fmt.Errorf("a request to %s cannot be signed: %w", req.URL.Host, err)
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return upstream.Made{}, fmt.Errorf("%s returned no credentials: %w", req.URL.Host, err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
-		return upstream.Made{}, fmt.Errorf("%s returned no credentials: %w", req.URL.Host, err)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return upstream.Made{}, fmt.Errorf("%s returned no credentials: %s", req.URL.Host, refusal(resp.Status, b, who.SecretAccessKey, who.SessionToken))
-	}
-	made, err := parseToken(b)
-	if err != nil {
-		return upstream.Made{}, fmt.Errorf("%s returned no credentials: %w", req.URL.Host, err)
-	}
-	return made, nil
-}
-
-// refusal returns the reason of a refusal: the name of the exception and the first line of its message. Further lines
-// may repeat the request with the session's token.
-func refusal(status string, body []byte, secrets ...string) string {
-	var doc struct {
-		Type    string `json:"__type"`
-		Message string
-	}
-	if json.Unmarshal(body, &doc) != nil || doc.Type == "" {
-		return status
-	}
-	message, _, _ := strings.Cut(doc.Message, "\n")
+	message, _, _ := strings.Cut(api.ErrorMessage(), "\n")
 	for _, secret := range secrets {
 		if secret != "" {
 			message = strings.ReplaceAll(message, secret, "***")
 		}
 	}
-	return strings.TrimSuffix(doc.Type[strings.LastIndexByte(doc.Type, '#')+1:]+": "+message, ": ")
-}
-
-type authorization struct {
-	Token string  `json:"authorizationToken"`
-	Until float64 `json:"expiresAt"` // seconds since 1970
-}
-
-// parseToken reads an answer: a list from a private registry, one token from the public one.
-func parseToken(b []byte) (upstream.Made, error) {
-	var doc struct{ AuthorizationData json.RawMessage }
-	var one authorization
-	var list []authorization
-	if err := json.Unmarshal(b, &doc); err != nil {
-		return upstream.Made{}, errors.New("the response is not a JSON document")
-	}
-	if json.Unmarshal(doc.AuthorizationData, &list) == nil && len(list) > 0 {
-		one = list[0]
-	} else if json.Unmarshal(doc.AuthorizationData, &one) != nil {
-		return upstream.Made{}, errors.New("the response contains no authorization")
-	}
-	text, err := base64.StdEncoding.DecodeString(one.Token)
-	username, password, ok := strings.Cut(string(text), ":")
-	if err != nil || !ok || password == "" {
-		return upstream.Made{}, errors.New("the response contains no token")
-	}
-	return upstream.Made{Username: username, Password: upstream.Secret(password), Until: time.Unix(int64(one.Until), 0)}, nil
+	return errors.New(api.ErrorCode() + ": " + message)
 }
