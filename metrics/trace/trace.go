@@ -1,74 +1,42 @@
-// Package trace records how long requests take, as spans for OpenTelemetry. Requests to upstreams and members carry the
-// context of their trace (W3C Trace Context), so that all spans of a pull are found together.
+// Package trace records requests as OpenTelemetry spans. Requests to upstreams and members carry the context of their trace, so that all
+// spans of a pull are found together. Without a Recorder, nothing is allocated.
 package trace
 
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
-	"math"
-	mathrand "math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 )
 
-// Kind says which side of a request a span is about. The values are those of OpenTelemetry.
-type Kind int
+const scope = "tidepool"
 
-// The kinds of spans.
-const (
-	Server Kind = 2
-	Client Kind = 3
-)
-
-// Span is the time of one request. A nil Span records nothing.
-type Span struct {
-	Name string
-
-	recorder   *Recorder
-	kind       Kind
-	trace      string // 32 hexadecimal digits
-	id, parent string // 16; parent may be empty
-	began      time.Time
-	took       time.Duration
-	attributes map[string]any
-	failure    string
-}
-
-type key struct{}
-
-// header is where a trace's context stands in requests.
-const header = "Traceparent"
-
-// Start begins the span of a request that came in, as a part of the trace that its sender names. The returned context is for all
-// that is done for the request. The span is nil if the request is not to be recorded.
-func (r *Recorder) Start(req *http.Request, name string) (context.Context, *Span) {
-	ctx := req.Context()
+// Start begins the span of an incoming request, as a part of its sender's trace. If that is recorded, the returned request has it in its
+// context. A nil Recorder records nothing.
+func (r *Recorder) Start(req *http.Request, name string) (*http.Request, trace.Span) {
 	if r == nil {
-		return ctx, nil
+		return req, trace.SpanFromContext(req.Context())
 	}
-	s := &Span{Name: name, recorder: r, kind: Server, began: time.Now(), id: random(8)}
-	trace, parent, sampled, ok := parse(req.Header.Get(header))
-	switch {
-	case ok && !sampled, !ok && mathrand.Float64() >= r.Share:
-		return ctx, nil
-	case ok:
-		s.trace, s.parent = trace, parent
-	default:
-		s.trace = random(16)
+	ctx := propagation.TraceContext{}.Extract(req.Context(), propagation.HeaderCarrier{"Traceparent": req.Header["Traceparent"]})
+	ctx, span := r.provider().Tracer(scope).Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer))
+	if !span.IsRecording() {
+		return req, span
 	}
-	return context.WithValue(ctx, key{}, s), s
+	return req.WithContext(ctx), span
 }
 
-// Of returns the span of the request that ctx is for; nil: it is not recorded.
-func Of(ctx context.Context) *Span {
-	s, _ := ctx.Value(key{}).(*Span)
-	return s
+// Of returns the span of the request that ctx is for, and whether it is recorded.
+func Of(ctx context.Context) (trace.Span, bool) {
+	span := trace.SpanFromContext(ctx)
+	return span, span.SpanContext().IsSampled()
 }
 
 // RoundTrip sends a request by do, and records it as a part of the trace that the request's context belongs to. A challenge to a
@@ -79,99 +47,54 @@ func RoundTrip(req *http.Request, name string, do func(*http.Request) (*http.Res
 
 // RoundTripExpecting is RoundTrip for a protocol in which some error statuses are routine responses.
 func RoundTripExpecting(req *http.Request, name string, do func(*http.Request) (*http.Response, error), routine ...int) (*http.Response, error) {
-	parent := Of(req.Context())
-	if parent == nil {
+	parent, isRecorded := Of(req.Context())
+	if !isRecorded {
 		return do(req)
 	}
-	s := &Span{Name: name, recorder: parent.recorder, kind: Client, trace: parent.trace, parent: parent.id, id: random(8), began: time.Now()}
-	req.Header.Set(header, "00-"+s.trace+"-"+s.id+"-01")
-	s.Set("http.request.method", req.Method)
-	s.Set("server.address", req.URL.Hostname())
-	s.Set("url.path", req.URL.Path)
+	ctx, span := parent.TracerProvider().Tracer(scope).Start(req.Context(), name, trace.WithSpanKind(trace.SpanKindClient))
+	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(req.Header))
+	Set(span, map[string]string{"http.request.method": req.Method, "server.address": req.URL.Hostname(), "url.path": req.URL.Path})
 	res, err := do(req)
 	status := 0
 	if err == nil {
 		status = res.StatusCode
 	}
 	isChallenge := status == http.StatusUnauthorized && req.Header.Get("Authorization") == ""
-	if isChallenge || slices.Contains(routine, status) {
-		s.Set("http.response.status_code", status)
-		s.End(nil)
-	} else {
-		s.EndHTTP(status, err)
-	}
+	end(span, status, err, status >= http.StatusBadRequest && !isChallenge && !slices.Contains(routine, status))
 	return res, err
 }
 
-// Set adds an attribute: a text or an integer. Zero values are left out.
-func (s *Span) Set(name string, value any) {
-	if s == nil || value == "" || value == 0 || value == int64(0) {
-		return
-	}
-	if s.attributes == nil {
-		s.attributes = map[string]any{}
-	}
-	s.attributes[name] = value
-}
-
-// End records the span. err is why the request failed.
-func (s *Span) End(err error) {
-	if s == nil {
-		return
-	}
-	s.took = time.Since(s.began)
-	if err != nil {
-		s.failure = err.Error()
-	}
-	s.recorder.add(s)
-}
-
-// EndHTTP records the span of an HTTP request, by OpenTelemetry's conventions: a 5xx is an error, and a 4xx only to who sent the request.
-// status is 0 if there was no answer. err is why the request failed.
-func (s *Span) EndHTTP(status int, err error) {
-	if s == nil {
-		return
-	}
-	s.Set("http.response.status_code", status)
-	if err != nil {
-		s.Set("tidepool.reason", err.Error())
-	}
-	switch {
-	case status >= http.StatusInternalServerError, status >= http.StatusBadRequest && s.kind == Client:
-		s.Set("error.type", strconv.Itoa(status))
-		err = cmp.Or(err, errors.New(strconv.Itoa(status)+" "+http.StatusText(status)))
-	case status >= http.StatusBadRequest:
-		err = nil
-	case err != nil:
-		s.Set("error.type", "_OTHER")
-	}
-	s.End(err)
-}
-
-func random(n int) string {
-	b := make([]byte, n)
-	_, _ = rand.Read(b) // it never fails
-	return hex.EncodeToString(b)
-}
-
-// parse reads a traceparent header. Later versions begin as version 00 does.
-func parse(text string) (trace, parent string, sampled, ok bool) {
-	parts := strings.Split(text, "-")
-	if len(parts) < 4 || len(parts[0]) != 2 || len(parts[1]) != 32 || len(parts[2]) != 16 || len(parts[3]) != 2 ||
-		parts[0] == "ff" || parts[0] == "00" && len(parts) != 4 {
-		return "", "", false, false
-	}
-	for _, part := range parts[:4] {
-		if strings.Trim(part, "0123456789abcdef") != "" {
-			return "", "", false, false
+// Set adds the attributes that are not empty. Invalid UTF-8 from one client would make a whole batch unsendable.
+func Set(span trace.Span, attributes map[string]string) {
+	for name, value := range attributes {
+		if value != "" {
+			span.SetAttributes(attribute.String(name, strings.ToValidUTF8(value, "?")))
 		}
 	}
-	flags, err := strconv.ParseUint(parts[3], 16, 8)
-	nothing := strings.Trim(parts[1], "0") == "" || strings.Trim(parts[2], "0") == ""
-	return parts[1], parts[2], flags&1 == 1, err == nil && !nothing
 }
 
-// nanos returns a time as OpenTelemetry writes it.
-func nanos(t time.Time) string {
-	return strconv.FormatInt(max(0, min(t.UnixNano(), math.MaxInt64)), 10)
+// End ends the span of an incoming request. By OpenTelemetry's conventions, a 4xx is an error only to the sender.
+func End(span trace.Span, status int, sent int64, err error) {
+	span.SetAttributes(attribute.Int64("http.response.body.size", sent))
+	end(span, status, err, status >= http.StatusInternalServerError)
+}
+
+// end records the result of a request. status is 0 if there was no response.
+func end(span trace.Span, status int, err error, isErrorStatus bool) {
+	defer span.End()
+	if status != 0 {
+		span.SetAttributes(attribute.Int("http.response.status_code", status))
+	}
+	if err != nil {
+		Set(span, map[string]string{"tidepool.reason": err.Error()})
+	}
+	kind := "_OTHER"
+	if isErrorStatus {
+		kind = strconv.Itoa(status)
+		err = cmp.Or(err, errors.New(kind+" "+http.StatusText(status)))
+	} else if err == nil || status >= http.StatusBadRequest {
+		return
+	}
+	span.SetAttributes(attribute.String("error.type", kind))
+	span.SetStatus(codes.Error, strings.ToValidUTF8(err.Error(), "?"))
 }

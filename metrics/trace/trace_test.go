@@ -1,95 +1,112 @@
 package trace
 
 import (
+	"context"
+	"encoding/hex"
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
+
+	otlp "go.opentelemetry.io/proto/otlp/trace/v1"
+	"go.uber.org/zap/zaptest"
+	"google.golang.org/protobuf/proto"
 )
 
-// TestContext checks which traceparent headers a request's span continues.
-func TestContext(t *testing.T) {
-	const trace, parent = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
-	for header, continues := range map[string]bool{
-		"00-" + trace + "-" + parent + "-01":      true,
-		"01-" + trace + "-" + parent + "-03-more": true,
-		"": false,
-		"00-" + trace + "-" + parent + "-01-more":                  false,
-		"ff-" + trace + "-" + parent + "-01":                       false,
-		"00-" + strings.ToUpper(trace) + "-" + parent + "-01":      false,
-		"00-" + strings.Repeat("0", 32) + "-" + parent + "-01":     false,
-		"00-" + trace + "-" + strings.Repeat("0", 16) + "-01":      false,
-		"00-" + trace[1:] + "-" + parent + "-01":                   false,
-		"00-" + trace + "-" + parent + "-0x":                       false,
-		"00-\r\nX: 1aaaaaaaaaaaaaaaaaaaaaaaaaaa-" + parent + "-01": false,
-	} {
-		req := httptest.NewRequest(http.MethodGet, "/", nil)
-		req.Header["Traceparent"] = []string{header}
-		_, s := New(Options{Share: 1}).Start(req, "")
-		if s == nil || (s.trace == trace && s.parent == parent) != continues || len(s.trace) != 32 || s.trace != trace && s.parent != "" {
-			t.Errorf("%q: %+v", header, s)
+// recorded returns the spans that a collector gets from some work.
+func recorded(t *testing.T, share float64, work func(*Recorder)) (spans []*otlp.Span) {
+	t.Helper()
+	r := New(Options{Share: share, Log: zaptest.NewLogger(t), Post: func(_ context.Context, body []byte) error {
+		var data otlp.TracesData
+		err := proto.Unmarshal(body, &data)
+		spans = append(spans, data.GetResourceSpans()[0].ScopeSpans[0].Spans...)
+		return err
+	}})
+	work(r)
+	if err := r.provider().Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return spans
+}
+
+func request(header, value string) *http.Request {
+	req := httptest.NewRequest(http.MethodGet, "/", nil)
+	req.Header.Set(header, value)
+	return req
+}
+
+func errorType(span *otlp.Span) string {
+	for _, a := range span.Attributes {
+		if a.Key == "error.type" && span.Status.GetCode() == otlp.Status_STATUS_CODE_ERROR {
+			return a.Value.GetStringValue()
 		}
 	}
-	req := httptest.NewRequest(http.MethodGet, "/", nil)
-	if _, s := New(Options{}).Start(req, ""); s != nil {
-		t.Error("recorded with a share of 0")
-	}
-	req.Header.Set("Traceparent", "00-"+trace+"-"+parent+"-00")
-	if _, s := New(Options{Share: 1}).Start(req, ""); s != nil {
-		t.Error("recorded although the sender does not record")
+	return ""
+}
+
+func TestTheSenderDecidesWhetherARequestIsRecorded(t *testing.T) {
+	const id = "4bf92f3577b34da6a3ce929d0e0e4736"
+	for _, c := range []struct {
+		header string
+		share  float64
+		spans  int
+	}{{"00-" + id + "-00f067aa0ba902b7-01", 0, 1}, {"00-" + id + "-00f067aa0ba902b7-00", 1, 0}, {"", 0, 0}, {"invalid", 1, 1}} {
+		spans := recorded(t, c.share, func(r *Recorder) {
+			_, span := r.Start(request("Traceparent", c.header), "GET")
+			span.End()
+		})
+		if len(spans) != c.spans || c.spans > 0 && (hex.EncodeToString(spans[0].TraceId) == id) != (c.share == 0) {
+			t.Errorf("%+v: got %v", c, spans)
+		}
 	}
 }
 
-// TestErrors checks which answers are errors, by OpenTelemetry's conventions for HTTP.
-func TestErrors(t *testing.T) {
-	r := New(Options{Share: 1})
-	cut := errors.New("cut off")
+func TestOnlyTheServersOwnFailuresAreItsErrors(t *testing.T) {
+	failure := errors.New("truncated \xff")
 	for _, c := range []struct {
-		kind   Kind
 		status int
 		err    error
-		fails  bool
-		kindOf any // of the error
-	}{
-		{Server, 200, nil, false, nil},
-		{Server, 404, cut, false, nil},
-		{Server, 502, cut, true, "502"},
-		{Server, 200, cut, true, "_OTHER"},
-		{Client, 304, nil, false, nil},
-		{Client, 404, nil, true, "404"},
-		{Client, 502, nil, true, "502"},
-		{Client, 0, cut, true, "_OTHER"},
-	} {
-		s := &Span{recorder: r, kind: c.kind}
-		s.EndHTTP(c.status, c.err)
-		if got := <-r.spans; (got.failure != "") != c.fails || got.attributes["error.type"] != c.kindOf {
-			t.Errorf("%+v: %q, %v", c, got.failure, got.attributes)
+		want   string
+	}{{200, nil, ""}, {404, failure, ""}, {502, failure, "502"}, {200, failure, "_OTHER"}} {
+		spans := recorded(t, 1, func(r *Recorder) {
+			_, span := r.Start(request("Accept", ""), "GET")
+			End(span, c.status, 0, c.err)
+		})
+		if len(spans) != 1 || errorType(spans[0]) != c.want {
+			t.Errorf("%+v: got %v", c, spans)
 		}
 	}
 }
 
 func TestOnlyRoutineResponsesAreNoErrors(t *testing.T) {
-	r := New(Options{Share: 1})
 	for _, c := range []struct {
-		status        int
-		authorization string
-		fails         bool
-	}{
-		{http.StatusUnauthorized, "", false},
-		{http.StatusUnauthorized, "Bearer expired", true},
-		{http.StatusNotFound, "", false},
-		{http.StatusForbidden, "", true},
-	} {
-		req := httptest.NewRequest(http.MethodGet, "/", nil)
-		req.Header.Set("Authorization", c.authorization)
-		ctx, _ := r.Start(req, "client")
-		respond := func(*http.Request) (*http.Response, error) { return &http.Response{StatusCode: c.status}, nil }
-		if _, err := RoundTripExpecting(req.WithContext(ctx), "lookup", respond, http.StatusNotFound); err != nil {
-			t.Fatal(err)
+		status              int
+		authorization, want string
+	}{{304, "", ""}, {401, "", ""}, {401, "Bearer expired", "401"}, {404, "", ""}, {403, "", "403"}, {502, "", "502"}, {0, "", "_OTHER"}} {
+		spans := recorded(t, 1, func(r *Recorder) {
+			req, parent := r.Start(request("Authorization", c.authorization), "client")
+			parent.End() // a download may outlast its client
+			_, _ = RoundTripExpecting(req, "lookup", func(*http.Request) (*http.Response, error) {
+				if c.status == 0 {
+					return nil, errors.New("refused")
+				}
+				return &http.Response{StatusCode: c.status}, nil
+			}, http.StatusNotFound)
+		})
+		if len(spans) != 2 || errorType(spans[1]) != c.want {
+			t.Errorf("%+v: got %v", c, spans)
 		}
-		if got := <-r.spans; (got.failure != "") != c.fails || got.attributes["http.response.status_code"] != c.status {
-			t.Errorf("want %+v, got the failure %q and %v", c, got.failure, got.attributes)
-		}
+	}
+}
+
+func TestNothingIsAllocatedWhileTracingIsOff(t *testing.T) {
+	req, res := request("Traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"), &http.Response{}
+	respond := func(*http.Request) (*http.Response, error) { return res, nil }
+	if n := testing.AllocsPerRun(10, func() {
+		req, span := (*Recorder)(nil).Start(req, "member")
+		_, _ = RoundTripExpecting(req, "lookup", respond, http.StatusNotFound)
+		span.End()
+	}); n > 0 {
+		t.Errorf("got %v allocations", n)
 	}
 }

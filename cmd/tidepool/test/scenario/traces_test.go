@@ -1,8 +1,9 @@
 package scenario
 
 import (
-	"encoding/json"
+	"encoding/hex"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,38 +12,18 @@ import (
 	"testing"
 	"time"
 
+	otlp "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// exported is what a collector gets.
-type exported struct {
-	ResourceSpans []struct {
-		Resource struct {
-			Attributes []struct {
-				Key   string
-				Value struct{ StringValue string }
-			}
-		}
-		ScopeSpans []struct {
-			Spans []struct {
-				TraceID, SpanID, ParentSpanID, Name string
-				Kind                                int
-				StartTimeUnixNano, EndTimeUnixNano  string
-				Status                              struct {
-					Code    int
-					Message string
-				}
-			}
-		}
-	}
-}
-
 // traceCollector receives the spans that are sent to collector.test.
 type traceCollector struct {
 	mu  sync.Mutex
-	got exported
+	got []*otlp.ResourceSpans
 }
 
 func collectTraces(t *testing.T, n *origintest.Net) *traceCollector {
@@ -53,20 +34,21 @@ func collectTraces(t *testing.T, n *origintest.Net) *traceCollector {
 	}
 	c := new(traceCollector)
 	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		var one exported
-		if err := json.NewDecoder(r.Body).Decode(&one); err != nil || r.URL.Path != "/v1/traces" {
+		var one otlp.TracesData
+		body, _ := io.ReadAll(r.Body) // a truncated one cannot be decoded
+		if err := proto.Unmarshal(body, &one); err != nil || r.Header.Get("Content-Type") != "application/x-protobuf" || r.URL.Path != "/v1/traces" {
 			t.Errorf("%s: %v", r.URL, err)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.got.ResourceSpans = append(c.got.ResourceSpans, one.ResourceSpans...)
+		c.got = append(c.got, one.ResourceSpans...)
 	})}
 	go func() { _ = server.Serve(l) }() // until it is closed
 	t.Cleanup(func() { _ = server.Close() })
 	return c
 }
 
-func (c *traceCollector) received() exported {
+func (c *traceCollector) received() []*otlp.ResourceSpans {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.got
@@ -88,19 +70,19 @@ func TestTraces(t *testing.T) {
 		got := collector.received()
 		var client, upstream string // the span of the client's request, and of what the registry was asked
 		failed := false
-		for _, r := range got.ResourceSpans {
+		for _, r := range got {
 			for _, s := range r.ScopeSpans[0].Spans {
 				switch {
-				case s.TraceID != trace && s.Kind == 2:
-					if s.Status.Code != 0 {
+				case hex.EncodeToString(s.TraceId) != trace && s.Kind == 2:
+					if s.Status.GetCode() != 0 {
 						t.Errorf("that an image is missing is an error of this server: %+v", s)
 					}
-				case s.TraceID != trace:
-					failed = failed || s.Status.Code == 2 && strings.Contains(s.Status.Message, "404")
-				case s.Kind == 2 && s.ParentSpanID == parent && s.Name == "GET manifest" && s.EndTimeUnixNano >= s.StartTimeUnixNano:
-					client = s.SpanID
+				case hex.EncodeToString(s.TraceId) != trace:
+					failed = failed || s.Status.GetCode() == 2 && strings.Contains(s.Status.GetMessage(), "404")
+				case s.Kind == 2 && hex.EncodeToString(s.ParentSpanId) == parent && s.Name == "GET manifest":
+					client = hex.EncodeToString(s.SpanId)
 				case s.Kind == 3:
-					upstream = s.ParentSpanID + " " + s.SpanID
+					upstream = hex.EncodeToString(s.ParentSpanId) + " " + hex.EncodeToString(s.SpanId)
 				}
 			}
 		}
@@ -139,16 +121,16 @@ func TestTracesOfAHealthyClusterNameItsMembersAndHaveNoErrors(t *testing.T) {
 		}
 		instances := map[string]bool{}
 		spans := map[string]int{}
-		for _, r := range collector.received().ResourceSpans {
+		for _, r := range collector.received() {
 			for _, a := range r.Resource.Attributes {
 				if a.Key == "service.instance.id" {
-					instances[a.Value.StringValue] = true
+					instances[a.Value.GetStringValue()] = true
 				}
 			}
 			for _, s := range r.ScopeSpans[0].Spans {
 				spans[s.Name]++
-				if s.Status.Code != 0 {
-					t.Errorf("want no error, got %q in a span %q", s.Status.Message, s.Name)
+				if s.Status.GetCode() != 0 {
+					t.Errorf("want no error, got %q in a span %q", s.Status.GetMessage(), s.Name)
 				}
 			}
 		}

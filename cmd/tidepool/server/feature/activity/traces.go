@@ -46,9 +46,7 @@ func (s *traceService) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Observe(endSpan)
 	r.Forwarded.Observe(endSpan)
 	r.Clients = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if ctx, span := recorder.Start(req, req.Method); span != nil {
-			req = req.WithContext(ctx)
-		}
+		req, _ = recorder.Start(req, req.Method) // endSpan ends it
 		next.ServeHTTP(w, req)
 	})
 	return nil
@@ -62,7 +60,7 @@ func (s *traceService) newRecorder(cfg config.Config) *trace.Recorder {
 	}
 	client := webhook.NewClient(s.Transport())
 	post := func(ctx context.Context, body []byte) error {
-		return webhook.Post(ctx, client, t.URL.String(), t.TokenFile, "application/json", body)
+		return webhook.Post(ctx, client, t.URL.String(), t.TokenFile, "application/x-protobuf", body)
 	}
 	return trace.New(trace.Options{Post: post, Share: t.Part(), Instance: s.instance(), Version: s.Build.Version,
 		Log: s.Log.Named("trace").With(zap.String("url", t.URL.Scheme+"://"+t.URL.Host))})
@@ -85,32 +83,28 @@ func (s *traceService) tracedMember(h http.Handler) http.Handler {
 			h.ServeHTTP(w, req)
 			return
 		}
-		ctx, span := s.recorder.Load().Start(req, "member")
-		defer span.End(nil)
-		h.ServeHTTP(w, req.WithContext(ctx))
+		req, span := s.recorder.Load().Start(req, "member")
+		defer span.End()
+		h.ServeHTTP(w, req)
 	})
 }
 
 // endSpan ends the span of a client's request.
 func endSpan(x proxy.Exchange) {
-	s := trace.Of(x.Request.Context())
-	if s == nil {
+	span, isRecorded := trace.Of(x.Request.Context())
+	if !isRecorded {
 		return
 	}
-	s.Name = x.Method
 	if x.Ref.Registry != "" {
-		s.Name += " " + x.Ref.Kind.String()
+		span.SetName(x.Method + " " + x.Ref.Kind.String())
+	} else {
+		span.SetName(x.Method)
 	}
-	s.Set("http.request.method", x.Method)
-	s.Set("http.response.body.size", x.Sent)
-	s.Set("user_agent.original", feature.Shorten(x.UserAgent))
-	s.Set("tidepool.registry", x.Ref.Registry)
-	s.Set("tidepool.repository", x.Ref.Repo)
-	s.Set("tidepool.from", x.Tier)
-	s.Set("tidepool.request_id", x.ID)
+	trace.Set(span, map[string]string{"http.request.method": x.Method, "user_agent.original": feature.Shorten(x.UserAgent),
+		"tidepool.registry": x.Ref.Registry, "tidepool.repository": x.Ref.Repo, "tidepool.from": x.Tier, "tidepool.request_id": x.ID})
 	err := x.Err
 	if err != nil {
 		err = errors.New(feature.Reason(x))
 	}
-	s.EndHTTP(x.Status, err)
+	trace.End(span, x.Status, x.Sent, err)
 }
