@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/base/compressed"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -149,7 +151,7 @@ func (a *Foreign) readSaved(f *files, images []dockerImage) error {
 	return nil
 }
 
-// layerEnds are the ends of the media types of compressed layers, by the names in packings.
+// layerEnds are the ends of the media types of compressed layers, by their compressed.Format.
 var layerEnds = map[string]string{"gzip": "+gzip", "zstd": "+zstd"}
 
 // savedLayer adds a layer. Of one that is not compressed, the config has the digest.
@@ -161,12 +163,10 @@ func (a *Foreign) savedLayer(r *io.SectionReader, diff content.Digest) (content.
 		return content.Descriptor{MediaType: typeLayer, Digest: diff}, nil
 	}
 	d := content.Descriptor{MediaType: typeLayer, Digest: diff, Size: r.Size()}
-	first := make([]byte, 8)
-	n, _ := r.ReadAt(first, 0) // a short layer is not compressed
-	if i := packing(first[:n]); i >= 0 {
-		end := layerEnds[packings[i].name]
+	if format := compressed.Format(bufio.NewReaderSize(io.NewSectionReader(r, 0, r.Size()), 16)); format != "" {
+		end := layerEnds[format]
 		if end == "" {
-			return d, fmt.Errorf("it is compressed with %s, which registries do not support", packings[i].name)
+			return d, fmt.Errorf("it is compressed with %s, which registries do not support", format)
 		}
 		sum := content.Sum(nil).Hash()
 		if _, err := io.Copy(sum, io.NewSectionReader(r, 0, r.Size())); err != nil {

@@ -3,8 +3,6 @@ package bundle
 import (
 	"bufio"
 	"cmp"
-	"compress/bzip2"
-	"compress/gzip"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -13,47 +11,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
-	"github.com/klauspost/compress/zstd"
-
+	"github.com/tidepool-oci/tidepool/cache/base/compressed"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/scratch"
 )
-
-type decompressor func(io.Reader) (io.Reader, error)
-
-// packings are the beginnings of compressed files, and what reads them.
-var packings = []struct {
-	magic, name string
-	open        decompressor // nil: it cannot be read here
-}{
-	{"\x1f\x8b", "gzip", func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) }},
-	{"\x28\xb5\x2f\xfd", "zstd", openZstd},
-	{"\x50\x2a\x4d\x18", "zstd", openZstd}, // pzstd begins with a skippable frame
-	{"BZh", "bzip2", func(r io.Reader) (io.Reader, error) { return bzip2.NewReader(r), nil }},
-	{"\xfd7zXZ", "xz", nil},
-	{"\x04\x22\x4d\x18", "lz4", nil},
-	{"\x02\x21\x4c\x18", "lz4", nil},
-	{"PK\x03\x04", "zip", nil},
-}
-
-// maxWindow is the memory that a zstd archive may ask for, in bytes: that of zstd --long=31.
-const maxWindow = 2 << 30
-
-func openZstd(r io.Reader) (io.Reader, error) {
-	return zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxWindow), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderConcurrency(1))
-}
-
-// packing returns the index in packings for a file that begins so; -1: it is not compressed.
-func packing(first []byte) int {
-	for i, p := range packings {
-		if strings.HasPrefix(string(first), p.magic) {
-			return i
-		}
-	}
-	return -1
-}
 
 // stdinName is the name of the archive on standard input.
 const stdinName = "-"
@@ -77,25 +39,12 @@ func unpack(ctx context.Context, name string, trusted []ed25519.PublicKey) (*scr
 		return nil, errors.New("nothing is piped to standard input: specify a file, or use docker save IMAGE | tidepool import -")
 	}
 	buffered := bufio.NewReader(f)
-	first, _ := buffered.Peek(8) // a short file is not compressed
-	switch i := packing(first); {
-	case i < 0 && name != stdinName && fi.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0:
+	if compressed.Format(buffered) == "" && name != stdinName && fi.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
 		return nil, nil
-	case i < 0:
-		return copyOf(ctx, buffered, trusted)
-	case packings[i].open == nil:
-		return nil, fmt.Errorf("it is compressed with %s, which import cannot read: run un%[1]s first", packings[i].name)
-	default:
-		return decompress(ctx, buffered, packings[i].open, trusted)
 	}
-}
-
-func decompress(ctx context.Context, packed io.Reader, open decompressor, trusted []ed25519.PublicKey) (copied *scratch.File, err error) {
-	r, err := open(packed)
+	var copied *scratch.File
+	r, err := compressed.Open(buffered)
 	if err == nil {
-		if closer, ok := r.(interface{ Close() }); ok { // that of zstd
-			defer closer.Close()
-		}
 		copied, err = copyOf(ctx, r, trusted)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {

@@ -3,8 +3,6 @@ package recalls
 import (
 	"bufio"
 	"bytes"
-	"compress/bzip2"
-	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,8 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
+	"github.com/tidepool-oci/tidepool/cache/base/compressed"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
@@ -69,11 +66,14 @@ func (s *pullSearch) read(ctx context.Context, path string) error {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return errors.Join(err, fmt.Errorf("%s is not a searchable file", path))
 	}
-	in, err := decompressed(f)
+	in, err := compressed.Open(bufio.NewReader(f))
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	lines := bufio.NewReaderSize(in, 1<<20) // an event is much shorter
+	if head, _ := lines.Peek(1); len(head) > 0 && head[0] != '{' {
+		return fmt.Errorf("%s: it is not an audit log, or uses an unknown compression format: decompress it next to the others", path)
+	}
 	for first := true; ctx.Err() == nil; {
 		line, err := lines.ReadSlice('\n')
 		if err == nil || len(line) > 0 {
@@ -88,23 +88,6 @@ func (s *pullSearch) read(ctx context.Context, path string) error {
 		}
 	}
 	return fmt.Errorf("%s: it takes too long to read: %w", path, ctx.Err())
-}
-
-// decompressed returns the text of a file that may be compressed.
-func decompressed(f *os.File) (io.Reader, error) {
-	in := bufio.NewReader(f)
-	head, _ := in.Peek(6) // an empty file has none
-	switch {
-	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
-		return gzip.NewReader(in)
-	case bytes.HasPrefix(head, []byte("BZh")):
-		return bzip2.NewReader(in), nil
-	case bytes.HasPrefix(head, []byte{0x28, 0xb5, 0x2f, 0xfd}):
-		return zstd.NewReader(in, zstd.WithDecoderConcurrency(1))
-	case len(head) > 0 && head[0] != '{':
-		return nil, errors.New("it is not an audit log, or uses an unknown compression format: decompress it next to the others")
-	}
-	return in, nil
 }
 
 var (
