@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -82,7 +83,7 @@ func (s clockState) doubt() error {
 // ancient once the clock is corrected.
 func (c *clock) stamp() time.Time {
 	s := c.read()
-	return later(s.Seen, s.Trusted)
+	return system.Later(s.Seen, s.Trusted)
 }
 
 // acceptJumpForward is for the first pin of an empty store. Nothing can expire early because of such a jump, which was most likely a long

@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
@@ -166,7 +167,7 @@ func compare(t *testing.T, s *Pins, m model, about Pin) {
 		var needed time.Time
 		unused := true
 		for _, key := range having {
-			needed, unused = later(needed, m[key].At), unused && m[key].Owner == UnusedOwner
+			needed, unused = system.Later(needed, m[key].At), unused && m[key].Owner == UnusedOwner
 		}
 		if last, used := s.LastNeeded(x.Ref); used == unused || unused && !last.Equal(needed) {
 			t.Errorf("%s was needed at %v (used: %v), want %v", x.Ref, last, used, needed)
@@ -343,7 +344,7 @@ func deletedImages(n int) (s *Pins, layer content.Ref, newest time.Time) {
 	layer = repo.Blob(content.Sum([]byte("layer")))
 	for i := range n {
 		p := Pin{Ref: repo.At(content.Sum(fmt.Append(nil, i))), Owner: UnusedOwner, Unused: Deleted, At: time.Unix(int64(min(i, n-i)), 0)}
-		newest = later(newest, p.At)
+		newest = system.Later(newest, p.At)
 		p.Parts = []Part{{Ref: p.Ref, Desc: content.Desc{Digest: p.Ref.Digest}}, {Ref: layer, Desc: content.Desc{Digest: layer.Digest}}}
 		s.index.set(newStored(p))
 	}

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
@@ -86,7 +87,7 @@ func (r *removals) removedAt(p Pin) time.Time {
 	last := r.Removed(p.Owner, p.Ref)
 	needs := map[string][]content.Digest{PushOwner: {p.Manifest()}, UnusedOwner: p.Digests()}
 	for _, d := range needs[p.Owner] {
-		last = later(last, r.Removed(PushOwner, p.Ref.At(d)))
+		last = system.Later(last, r.Removed(PushOwner, p.Ref.At(d)))
 	}
 	return last
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -56,7 +57,7 @@ func (s *Store) checkRestore(p Push, tag content.Ref, d content.Digest) error {
 		return nil
 	}
 	override, _ := s.Override(tag)
-	return CheckRestore(tag, later(old.tag().At, override.At), p.At)
+	return CheckRestore(tag, system.Later(old.tag().At, override.At), p.At)
 }
 
 // stamp returns the time of a new pin, and that of its push. now is the time of the change.

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
@@ -197,19 +198,19 @@ func (r *Replica) withoutKnown(repo content.Ref, e Entries) (news Entries) {
 	sealed := map[name]time.Time{}
 	for _, c := range r.s.sealedIn(repo) {
 		for _, p := range c.Pins {
-			sealed[name{p.Owner, p.Ref, false}] = later(sealed[name{p.Owner, p.Ref, false}], p.At)
+			sealed[name{p.Owner, p.Ref, false}] = system.Later(sealed[name{p.Owner, p.Ref, false}], p.At)
 		}
 		for _, x := range c.Removals {
-			sealed[name{x.Owner, x.Ref, true}] = later(sealed[name{x.Owner, x.Ref, true}], x.At)
+			sealed[name{x.Owner, x.Ref, true}] = system.Later(sealed[name{x.Owner, x.Ref, true}], x.At)
 		}
 	}
 	for _, p := range e.Pins {
-		if own, _ := r.s.Find(p.Owner, p.Ref); p.At.After(later(own.At, sealed[name{p.Owner, p.Ref, false}])) {
+		if own, _ := r.s.Find(p.Owner, p.Ref); p.At.After(system.Later(own.At, sealed[name{p.Owner, p.Ref, false}])) {
 			news.Pins = append(news.Pins, p)
 		}
 	}
 	for _, x := range e.Removals {
-		if x.At.After(later(r.s.Removed(x.Owner, x.Ref), sealed[name{x.Owner, x.Ref, true}])) {
+		if x.At.After(system.Later(r.s.Removed(x.Owner, x.Ref), sealed[name{x.Owner, x.Ref, true}])) {
 			news.Removals = append(news.Removals, x)
 		}
 	}

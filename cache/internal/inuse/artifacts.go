@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -83,6 +84,6 @@ func (o *observer) recordArtifact(name Ref, a store.Found, parts state, isBulk b
 	}
 	parts.manifests = append(parts.manifests, Entry{Digest: a.Digest, Size: a.Size})
 	stored := x.Stored.with(parts)
-	stored.At = later(o.now(), stored.At.Add(1)).UTC()
+	stored.At = system.Later(o.now(), stored.At.Add(1)).UTC()
 	o.records.amend(x, func(next *Record) { next.Stored = stored })
 }

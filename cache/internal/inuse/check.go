@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // imagesAtOnce limits the memory of a check.
@@ -70,7 +72,7 @@ func (t *Tracker) recordCheck(ctx context.Context, image subject, found state) {
 		isComplete = isComplete && next.isComplete()
 	}
 	if !stored.saysSame(x.Stored) {
-		stored.At = later(t.now(), x.Stored.At.Add(1)).UTC()
+		stored.At = system.Later(t.now(), x.Stored.At.Add(1)).UTC()
 		t.records.amend(x, func(record *Record) { record.Stored = stored })
 	}
 	if isComplete {

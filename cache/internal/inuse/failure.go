@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -56,7 +57,7 @@ func (f Failure) Current(now time.Time) []content.Digest {
 func (f Failure) With(part content.Digest, now time.Time) Failure {
 	others := slices.DeleteFunc(slices.Clone(f.Current(now)), func(d content.Digest) bool { return d == part })
 	f.Parts = slices.Insert(others[:min(len(others), maxFailedParts-1)], 0, part)
-	f.At = later(now, f.At.Add(1))
+	f.At = system.Later(now, f.At.Add(1))
 	return f
 }
 

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -103,8 +104,8 @@ func (l *List) index(r *Record) change {
 		c.hasPlatforms = !slices.Equal(before, currentPlatforms(repo.platforms))
 	}
 	c.hasPlatforms = c.hasPlatforms || r.Attested.Sub(repo.attested) > Period
-	repo.attested = later(repo.attested, r.Attested)
-	l.attested = later(l.attested, r.Attested)
+	repo.attested = system.Later(repo.attested, r.Attested)
+	l.attested = system.Later(l.attested, r.Attested)
 	if last := r.Confirmed; last.At.After(repo.confirmed.At) || last.At.Equal(repo.confirmed.At) && !last.Public {
 		repo.confirmed = last
 	}
@@ -235,7 +236,7 @@ func (l *List) amend(was *Record, change func(*Record)) {
 func (l *List) retire(x *Record, now time.Time) {
 	if x.class(now) == ordinary {
 		l.amend(x, func(next *Record) {
-			next.Stored = Stored{At: later(later(now.UTC(), x.Used), x.Stored.At.Add(1)), Named: x.Stored.Named}
+			next.Stored = Stored{At: system.Later(system.Later(now.UTC(), x.Used), x.Stored.At.Add(1)), Named: x.Stored.Named}
 		})
 	}
 }
@@ -258,7 +259,7 @@ func Obsolete(records []*Record, now time.Time) (obsolete []*Record) {
 	for _, r := range records {
 		switch {
 		case r.class(now) > ordinary:
-		case now.Sub(later(r.Used, r.Ended)) > Period:
+		case now.Sub(system.Later(r.Used, r.Ended)) > Period:
 			obsolete = append(obsolete, r)
 		case len(records) > maxOrdinary:
 			history = append(history, &claim{rank: r.rank(now), record: r})

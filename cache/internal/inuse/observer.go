@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
@@ -139,17 +140,17 @@ func (o *observer) recordUse(req Request, a store.Found, guess string, isBulk bo
 		v.Used = now
 		v.OnlyBuilt = v.OnlyBuilt && req.Builder
 	case v.Chosen || newest.Chosen || v.Named.IsZero(): // the registry's times do not order what a rule has chosen
-		v.Named = later(now, newest.Named.Add(1))
+		v.Named = system.Later(now, newest.Named.Add(1))
 	case i != 0 && v.Named.Equal(newest.Named):
 		v.Named = v.Named.Add(1)
 	}
 	next := Of(name)
 	next.First, next.Used, next.Versions = now, now, []Version{v}
 	if was != nil {
-		next.Used = later(now, was.Ended.Add(1))
+		next.Used = system.Later(now, was.Ended.Add(1))
 	}
 	if was.isRetired() {
-		next.Used = later(next.Used, was.Stored.At.Add(1))
+		next.Used = system.Later(next.Used, was.Stored.At.Add(1))
 	}
 	if isBulk {
 		next.First = BulkFirst(now)

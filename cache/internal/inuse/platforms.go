@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // defaultPlatform is assumed until a runtime has fetched any.
@@ -30,7 +32,7 @@ func (l *List) platformsOf(r *Record) string {
 func currentPlatforms(all []Platform) (names []string) {
 	var last time.Time
 	for _, p := range all {
-		last = later(last, p.Used)
+		last = system.Later(last, p.Used)
 	}
 	for _, p := range all {
 		if last.Sub(p.Used) <= Period {

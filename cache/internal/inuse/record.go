@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -98,7 +99,7 @@ func (r *Record) Check() error {
 // Merge returns what two records of one name say together.
 func (r *Record) Merge(other *Record) *Record {
 	m := Of(r.Ref())
-	m.Ended = later(r.Ended, other.Ended)
+	m.Ended = system.Later(r.Ended, other.Ended)
 	for _, x := range []*Record{r, other} {
 		if !x.Used.After(m.Ended) {
 			continue
@@ -109,15 +110,15 @@ func (r *Record) Merge(other *Record) *Record {
 		if m.Guess == "" || x.Guess != "" && x.Guess < m.Guess {
 			m.Guess = x.Guess
 		}
-		m.Built = later(m.Built, x.Built)
-		m.Attested = later(m.Attested, x.Attested)
+		m.Built = system.Later(m.Built, x.Built)
+		m.Attested = system.Later(m.Attested, x.Attested)
 		if x.Stored.supersedes(m.Stored) {
 			m.Stored = x.Stored
 		}
 		if x.Confirmed.At.After(m.Confirmed.At) {
 			m.Confirmed = x.Confirmed
 		}
-		m.Used, m.Versions, m.Platforms = later(m.Used, x.Used), append(m.Versions, x.Versions...), append(m.Platforms, x.Platforms...)
+		m.Used, m.Versions, m.Platforms = system.Later(m.Used, x.Used), append(m.Versions, x.Versions...), append(m.Platforms, x.Platforms...)
 		m.Listings, m.Uses = append(m.Listings, x.Listings...), max(m.Uses, x.Uses)
 	}
 	m.Versions, m.Platforms, m.Listings = mergeVersions(m.Versions, m.Stored), mergePlatforms(m.Platforms), mergeListings(m.Listings)
@@ -132,7 +133,7 @@ func mergeVersions(all []Version, stored Stored) (merged []Version) {
 		i := slices.IndexFunc(merged, func(x Version) bool { return x.Digest == v.Digest })
 		switch {
 		case i >= 0:
-			merged[i].Used = later(merged[i].Used, v.Used)
+			merged[i].Used = system.Later(merged[i].Used, v.Used)
 			merged[i].OnlyBuilt = merged[i].OnlyBuilt && v.OnlyBuilt
 		case len(merged) < maxVersions && (len(merged) == 0 || !v.Named.Before(stored.Named)):
 			merged = append(merged, v)
@@ -190,10 +191,3 @@ func (r *Record) IsDue(last, now time.Time) bool {
 
 // IsRegular reports whether the image was used on several days, however long ago.
 func (r *Record) IsRegular() bool { return r.Used.Sub(r.First) >= regularSpan }
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}

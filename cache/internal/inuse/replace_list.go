@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -116,8 +117,8 @@ func (k *listKeeper) setListing(next *Record, l Listing) bool {
 	if old.SaysSame(l) && len(next.Versions) == 0 && !was.IsDue(was.Used, now) {
 		return false
 	}
-	l.At = later(now, old.At.Add(1))
-	next.First, next.Used, next.Listings = now, later(now, was.Ended.Add(1)), []Listing{l}
+	l.At = system.Later(now, old.At.Add(1))
+	next.First, next.Used, next.Listings = now, system.Later(now, was.Ended.Add(1)), []Listing{l}
 	return true
 }
 
@@ -135,7 +136,7 @@ func (k *listKeeper) setDigests(list string, digests []Digest, isComplete bool) 
 		name := Ref{Registry: content.ListsRegistry, Repo: "skipped", Kind: content.KindManifest, Digest: d}
 		if old := k.records.Find(name).ListingIn(list); old.List == "" || old.Left == isWanted {
 			next := Of(name)
-			next.Used = later(k.now(), old.At.Add(1)).UTC() // another member's clock may be ahead
+			next.Used = system.Later(k.now(), old.At.Add(1)).UTC() // another member's clock may be ahead
 			next.Listings = []Listing{{List: list, At: next.Used, Left: !isWanted}}
 			k.records.put(next)
 		}

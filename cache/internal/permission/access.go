@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
@@ -150,7 +151,7 @@ func (a *Access) Backdate(ref Ref, own, theirs time.Time) {
 	a.revoking.Lock()
 	defer a.revoking.Unlock()
 	req := Request{Ref: ref}
-	confirmed := later(own, theirs)
+	confirmed := system.Later(own, theirs)
 	if record, ok := a.get(req); ok && confirmed.Before(record.at) {
 		a.put(req, accessRecord{at: confirmed, size: record.size})
 	}

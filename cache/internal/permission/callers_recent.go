@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -44,7 +45,7 @@ func (g *recentGrants) record(req Request, began time.Time, err error) {
 	last, _ := g.byRepo.Get(repoOf(req))
 	switch {
 	case isGrant(err):
-		last.granted[req.Ref.Kind] = later(last.granted[req.Ref.Kind], began)
+		last.granted[req.Ref.Kind] = system.Later(last.granted[req.Ref.Kind], began)
 	case errors.Is(err, content.ErrDenied):
 		last.denied = time.Now() // this also overrides requests that began earlier and are granted later
 	default:
@@ -61,7 +62,7 @@ func (g *recentGrants) allowed(req Request) time.Time {
 	last, _ := g.byRepo.Get(repoOf(req))
 	at := last.granted[req.Ref.Kind]
 	if req.Ref.Kind == content.KindBlob {
-		at = later(at, last.granted[content.KindManifest])
+		at = system.Later(at, last.granted[content.KindManifest])
 	}
 	if !at.After(last.denied) {
 		return time.Time{}

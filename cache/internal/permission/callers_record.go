@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 )
@@ -78,7 +79,7 @@ func (c *Callers) endGrant(req Request) {
 	}
 	ids := c.Hash(req)
 	last := c.Saved.Latest(repo, ids)
-	c.add(req, ids, Denial(repo, later(now, last.Allowed))) // the granting member's clock may be ahead
+	c.add(req, ids, Denial(repo, system.Later(now, last.Allowed))) // the granting member's clock may be ahead
 	if ids == nil || last.IsAllowed() {
 		c.store.Disk.WriteUnlessStalled(denialWait, func() { c.Flush() })
 	}

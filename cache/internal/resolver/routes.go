@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -82,7 +83,7 @@ func (r *Resolver) LeaveHint(key, text string) {
 	now := r.policy.Now().UTC()
 	was, _ := r.routes.Get(name)
 	if was = cmp.Or(was, noRoute); was.Text != text || now.Sub(was.Renewed) > renewRoutes {
-		_, _ = r.routes.Merge(&RouteHint{name, text, later(now, was.Changed.Add(1)), now}) // it is valid
+		_, _ = r.routes.Merge(&RouteHint{name, text, system.Later(now, was.Changed.Add(1)), now}) // it is valid
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 )
 
@@ -38,7 +39,7 @@ func (m *invalidations) of(ref Ref) (own invalidation) {
 	defer m.mu.Unlock()
 	own, _ = m.byRef.Get(ref)
 	repo, _ := m.byRef.Get(ref.Repository())
-	own.purged = later(own.purged, repo.purged)
+	own.purged = system.Later(own.purged, repo.purged)
 	return own
 }
 
@@ -46,7 +47,7 @@ func (m *invalidations) add(ref Ref, next invalidation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	was, _ := m.byRef.Get(ref)
-	m.byRef.Add(ref, invalidation{later(next.changed, was.changed), later(next.purged, was.purged)})
+	m.byRef.Add(ref, invalidation{system.Later(next.changed, was.changed), system.Later(next.purged, was.purged)})
 	m.changes.Add(1)
 }
 

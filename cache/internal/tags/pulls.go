@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
@@ -42,7 +43,7 @@ func (p *Pulls) Anywhere(ctx context.Context, tags []Ref) (at []time.Time, err e
 		}
 	}
 	for i, tag := range tags {
-		at[i] = later(at[i], p.catalog.Pulled(tag))
+		at[i] = system.Later(at[i], p.catalog.Pulled(tag))
 	}
 	return at, nil
 }

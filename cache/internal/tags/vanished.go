@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
@@ -122,7 +123,7 @@ func (v *Vanished) record(req Request, known store.Result, err error) {
 		return
 	}
 	was, isKnown := v.List.Get(tag.String())
-	rec := VanishedRecord{Registry: tag.Registry, Repo: tag.Repo, Tag: tag.Tag, Since: later(v.policy.Now(), was.Since.Add(1)).UTC(),
+	rec := VanishedRecord{Registry: tag.Registry, Repo: tag.Repo, Tag: tag.Tag, Since: system.Later(v.policy.Now(), was.Since.Add(1)).UTC(),
 		Digest: known.Digest, Confirmed: known.AsOf.UTC(), Refused: errors.Is(err, content.ErrDenied)}
 	rec.Digest = cmp.Or(v.rules.ServedInstead(tag), rec.Digest) // what clients have received
 	if isKnown && !was.Ended || !v.disk.Holds(rec.Digest) {

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/internal/roster"
 )
@@ -79,7 +80,7 @@ func (a *attempt) settle(ctx context.Context, kept, other tagAt) error {
 		e.Pins = append(e.Pins, one.Pins[0])
 		maps.Copy(e.Manifests, one.Manifests)
 	}
-	name, at := kept.Name(a.x.repo), later(time.Now(), a.x.nextTime())
+	name, at := kept.Name(a.x.repo), system.Later(time.Now(), a.x.nextTime())
 	a.x.noteTime(at)
 	replaced, tag := &e.Pins[0], &e.Pins[1]
 	*replaced = cache.Pin{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -115,7 +116,7 @@ func (t *table) trim() {
 			return
 		}
 		t.empty.RemoveOldest()
-		t.unknownLeases = later(t.unknownLeases, x.used.Add(leaseTime))
+		t.unknownLeases = system.Later(t.unknownLeases, x.used.Add(leaseTime))
 	}
 }
 
@@ -148,7 +149,7 @@ func (x *claim) drop(h *holding) {
 func (x *claim) noteTime(at time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.after = later(x.after, at)
+	x.after = system.Later(x.after, at)
 }
 
 // nextTime returns a time after all entries. Two holders whose clocks are behind do not get the same.
@@ -156,11 +157,4 @@ func (x *claim) nextTime() time.Time {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.after.Add(time.Nanosecond + rand.N(100*time.Microsecond))
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -44,7 +45,7 @@ func latestIn(lists ...[]cache.Version) latest {
 	all := latest{}
 	for _, list := range lists {
 		for _, v := range list {
-			all[nameOf(v)] = later(all[nameOf(v)], v.At)
+			all[nameOf(v)] = system.Later(all[nameOf(v)], v.At)
 		}
 	}
 	return all
@@ -70,10 +71,10 @@ func (l latest) lacks(versions []cache.Version) (lacking []cache.Version) {
 // latestOf returns the time of the latest of some entries.
 func latestOf(e cache.Entries) (at time.Time) {
 	for _, p := range e.Pins {
-		at = later(at, p.At)
+		at = system.Later(at, p.At)
 	}
 	for _, x := range e.Removals {
-		at = later(at, x.At)
+		at = system.Later(at, x.At)
 	}
 	return at
 }

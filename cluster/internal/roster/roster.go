@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // ID names a member with one data directory. With an empty directory it is another member, which has nothing of the first one.
@@ -298,7 +300,7 @@ func (r *Roster) Merge(records ...Record) {
 		case x.ID == r.self && x.Version >= nextGeneration(old.Version): // its directory is a snapshot, which lacks placements too
 			now.Version = nextGeneration(x.Version)
 			now.Restored, now.Votes = now.Version, false
-			x.Apart = Span{r.opened, later(time.Now(), later(x.Apart.To, old.Apart.To).Add(1))}
+			x.Apart = Span{r.opened, system.Later(time.Now(), system.Later(x.Apart.To, old.Apart.To).Add(1))}
 		case x.ID == r.self && x.replaces(old): // it was lost
 			now.Version = x.Version + 1
 		case x.replaces(old) || !known:
@@ -323,13 +325,11 @@ func apartAfter(merged, a, b Record) Span {
 	}
 	for _, lost := range []time.Time{a.Lost, b.Lost} {
 		if merged.Lost.IsZero() && !lost.IsZero() && !lost.Equal(last.From) {
-			return Span{lost, later(time.Now(), last.To.Add(1))} // whichever clock made the last one
+			return Span{lost, system.Later(time.Now(), last.To.Add(1))} // whichever clock made the last one
 		}
 	}
 	return last
 }
-
-func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
 
 func (r Record) hasExpired() bool {
 	return r.IsGone() && time.Since(r.Left) > goneTTL && time.Since(r.Lost) > goneTTL
