@@ -51,7 +51,7 @@ func (c *Cache) moveToBucket(ctx context.Context) {
 			}
 			continue
 		}
-		content.SortBy(old, func(a, b hosted.PushedManifest) int { return a.At.Compare(b.At) })
+		slices.SortStableFunc(old, func(a, b hosted.PushedManifest) int { return a.At.Compare(b.At) })
 		now.Images = now.Moved + len(old)
 		now.Bytes = now.MovedBytes + sizeOfAll(old, maps.Clone(counted))
 		now.Err = nil

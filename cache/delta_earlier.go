@@ -91,12 +91,12 @@ func (c *Cache) findRecentImages() (images []earlier.Image) {
 	byRepository := map[Ref][]confirmed{}
 	c.permissions.Access.EachManifest(Ref{}, func(x permission.Confirmation) bool {
 		all := append(byRepository[x.Ref.Repository()], confirmed{x.Ref, x.At})
-		content.SortBy(all, newestFirst)
+		slices.SortStableFunc(all, newestFirst)
 		byRepository[x.Ref.Repository()] = all[:min(len(all), maxRecentManifests)]
 		return true
 	})
 	repositories := slices.Collect(maps.Values(byRepository))
-	content.SortBy(repositories, func(a, b []confirmed) int { return newestFirst(a[0], b[0]) })
+	slices.SortStableFunc(repositories, func(a, b []confirmed) int { return newestFirst(a[0], b[0]) })
 	for _, manifests := range repositories[:min(len(repositories), maxRecentRepositories)] {
 		repo := c.earlierRepository(manifests[0].ref)
 		for _, m := range manifests {

@@ -55,7 +55,7 @@ func (r *Remotes) Pinned(ctx context.Context, v *membership.View, scopes []conte
 			silent = append(silent, m.Name)
 		}
 	}
-	content.SortBy(pins, func(a, b PinnedAt) int { return a.Scope - b.Scope })
+	slices.SortStableFunc(pins, func(a, b PinnedAt) int { return a.Scope - b.Scope })
 	slices.Sort(silent)
 	return pins, silent
 }

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // Sum is the saved upstream traffic. Pulls are manifests, other than indexes, that were served without requesting them from the upstream.
@@ -289,7 +287,7 @@ func (s *Saved) Report() SavedReport {
 		for name, of := range *s.sums.tables()[i] {
 			*to = append(*to, of.report(name, first))
 		}
-		content.SortBy(*to, largestFirst)
+		slices.SortStableFunc(*to, largestFirst)
 	}
 	return r
 }
@@ -316,7 +314,7 @@ func addRows(rows, others []SavedRow) []SavedRow {
 		row := &rows[i]
 		row.Total, row.Last, row.Spent = row.Total.plus(o.Total), row.Last.plus(o.Last), row.Spent+o.Spent
 	}
-	content.SortBy(rows, largestFirst)
+	slices.SortStableFunc(rows, largestFirst)
 	return rows
 }
 

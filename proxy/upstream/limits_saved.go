@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/ratelimit"
@@ -78,7 +77,7 @@ func (r *Registries) savedOnDemand(now time.Time) (all []savedEndpoint) {
 			all = append(all, s)
 		}
 	}
-	content.SortBy(all, func(a, b savedEndpoint) int { return cmp.Compare(a.Registry, b.Registry) })
+	slices.SortStableFunc(all, func(a, b savedEndpoint) int { return cmp.Compare(a.Registry, b.Registry) })
 	return all
 }
 

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // RollbackPeriod is how long an image is still in use after it has left a list.
@@ -81,7 +79,7 @@ func mergeListings(all []Listing) []Listing {
 		}
 		return 0
 	}
-	content.SortBy(all, func(a, b Listing) int {
+	slices.SortStableFunc(all, func(a, b Listing) int {
 		return cmp.Or(cmp.Compare(a.List, b.List), b.At.Compare(a.At), left(a)-left(b), slices.Compare(a.Platforms, b.Platforms))
 	})
 	return slices.Clone(slices.CompactFunc(all, func(a, b Listing) bool { return a.List == b.List }))

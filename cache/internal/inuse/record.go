@@ -126,7 +126,7 @@ func (r *Record) Merge(other *Record) *Record {
 }
 
 func mergeVersions(all []Version, stored Stored) (merged []Version) {
-	content.SortBy(all, func(a, b Version) int {
+	slices.SortStableFunc(all, func(a, b Version) int {
 		return cmp.Or(b.Named.Compare(a.Named), cmp.Compare(a.Digest.Key(), b.Digest.Key()), b.Used.Compare(a.Used))
 	})
 	for _, v := range all {
@@ -143,7 +143,7 @@ func mergeVersions(all []Version, stored Stored) (merged []Version) {
 }
 
 func mergePlatforms(all []Platform) []Platform {
-	content.SortBy(all, func(a, b Platform) int { return cmp.Or(cmp.Compare(a.Name, b.Name), b.Used.Compare(a.Used)) })
+	slices.SortStableFunc(all, func(a, b Platform) int { return cmp.Or(cmp.Compare(a.Name, b.Name), b.Used.Compare(a.Used)) })
 	return slices.Clone(slices.CompactFunc(all, func(a, b Platform) bool { return a.Name == b.Name }))
 }
 

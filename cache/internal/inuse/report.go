@@ -110,7 +110,7 @@ const maxRisks = 100
 func (r *Report) Add(other Report) {
 	importance := map[string]int{listed.String(): 2, regular.String(): 1}
 	risks := slices.Concat(r.AtRisk, other.AtRisk)
-	content.SortBy(risks, func(a, b Risk) int {
+	slices.SortStableFunc(risks, func(a, b Risk) int {
 		return cmp.Or(importance[b.Use]-importance[a.Use], b.Used.Compare(a.Used), cmp.Compare(a.Image, b.Image))
 	})
 	r.AtRisk = risks[:min(len(risks), maxRisks)]

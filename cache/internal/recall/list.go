@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
-	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // List has all records, in memory and in a file.
@@ -75,7 +75,7 @@ func (l *List) With(records ...Record) *Set {
 // Records returns all records, those that were undone too, the newest first.
 func (l *List) Records() []Record {
 	all := l.All()
-	content.SortBy(all, func(a, b Record) int {
+	slices.SortStableFunc(all, func(a, b Record) int {
 		return cmp.Or(b.At.Compare(a.At), strings.Compare(a.Digest, b.Digest))
 	})
 	return all

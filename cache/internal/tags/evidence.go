@@ -124,7 +124,7 @@ func (e *Evidence) witnessesOf(registry string) []witness {
 	all := slices.DeleteFunc(slices.Collect(maps.Values(byRepo)), func(w witness) bool {
 		return e.permissions.Refusals.IsDenied(w.ref) || e.permissions.MayHaveLostAccess(w.ref, w.at)
 	})
-	content.SortBy(all, func(a, b witness) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.ref.Repo, b.ref.Repo)) })
+	slices.SortStableFunc(all, func(a, b witness) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.ref.Repo, b.ref.Repo)) })
 	if searched > cheapSearch {
 		e.witnesses.Add(registry, witnesses{all, time.Now().Add(controlsFor)})
 	}

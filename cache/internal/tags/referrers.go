@@ -49,7 +49,7 @@ func (t *Tags) mayOmitSignatures(req Request) bool {
 
 // addPushed adds pushed manifests to a list in the order of their pushes. It holds only one of them at a time, because each may be large.
 func (t *Tags) addPushed(list *content.ReferrerList, pins []hosted.Pin) {
-	content.SortBy(pins, func(a, b hosted.Pin) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(pins, func(a, b hosted.Pin) int { return a.At.Compare(b.At) })
 	for _, p := range pins {
 		if doc := t.store.Document(p.Parts[0].Content().Kind, p.Manifest()); doc != nil {
 			list.Add(doc.AsReferrer())

@@ -61,7 +61,7 @@ const (
 // LatestDenials returns the last failed pull of each address, the latest first, and no more of them than IsWanted needs.
 func LatestDenials(lists ...[]Pull) (latest []Pull) {
 	all := slices.Concat(lists...)
-	content.SortBy(all, func(a, b Pull) int { return cmp.Or(b.At.Compare(a.At), strings.Compare(a.Address, b.Address)) })
+	slices.SortStableFunc(all, func(a, b Pull) int { return cmp.Or(b.At.Compare(a.At), strings.Compare(a.Address, b.Address)) })
 	for _, p := range all {
 		if len(latest) < severalRuntimes && !slices.ContainsFunc(latest, func(later Pull) bool { return later.Address == p.Address }) {
 			latest = append(latest, p)
@@ -119,7 +119,7 @@ func (r Record) Parts() []content.Digest { return sorted(r.Platforms...) }
 
 func sorted(lists ...[]content.Digest) []content.Digest {
 	all := slices.Concat(lists...)
-	content.SortBy(all, func(a, b content.Digest) int { return strings.Compare(a.Key(), b.Key()) })
+	slices.SortStableFunc(all, func(a, b content.Digest) int { return strings.Compare(a.Key(), b.Key()) })
 	return slices.Compact(all)
 }
 

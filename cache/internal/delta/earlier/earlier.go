@@ -84,7 +84,7 @@ func (r Repository) Image(d content.Digest, isNew bool) (image Image) {
 // newestFirst returns the manifests that are in the repository.
 func (r Repository) newestFirst(all []content.Digest) []content.Digest {
 	all = slices.DeleteFunc(all, func(d content.Digest) bool { return r.Seen[d].IsZero() })
-	content.SortBy(all, func(a, b content.Digest) int {
+	slices.SortStableFunc(all, func(a, b content.Digest) int {
 		return cmp.Or(r.Seen[b].Compare(r.Seen[a]), strings.Compare(a.Key(), b.Key()))
 	})
 	return all
@@ -143,7 +143,7 @@ func versionsBefore(tag string, tags []string) (before []string) {
 			before, of[other] = append(before, other), n
 		}
 	}
-	content.SortBy(before, func(a, b string) int { return cmp.Or(slices.Compare(of[b], of[a]), strings.Compare(a, b)) })
+	slices.SortStableFunc(before, func(a, b string) int { return cmp.Or(slices.Compare(of[b], of[a]), strings.Compare(a, b)) })
 	return before
 }
 

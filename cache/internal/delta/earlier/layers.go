@@ -51,7 +51,7 @@ func replacedIn(earlier, image []content.Desc) (replaced []int) {
 // mostAlike returns as many of the layers at some positions as a delta may have, in their order. It prefers those of a similar size.
 func mostAlike(layer content.Desc, earlier []content.Desc, positions []int) (old []content.Digest) {
 	positions = slices.Clone(positions)
-	content.SortBy(positions, func(a, b int) int {
+	slices.SortStableFunc(positions, func(a, b int) int {
 		return cmp.Or(cmp.Compare(sizeRatio(layer, earlier[a]), sizeRatio(layer, earlier[b])), a-b)
 	})
 	var chosen []int

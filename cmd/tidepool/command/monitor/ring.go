@@ -187,7 +187,7 @@ const mostLost = 10
 
 func (p page) lost(all []members.LostStatus, now time.Time) {
 	all = slices.Clone(all)
-	content.SortBy(all, func(a, b members.LostStatus) int { return b.Since.Compare(a.Since) })
+	slices.SortStableFunc(all, func(a, b members.LostStatus) int { return b.Since.Compare(a.Since) })
 	for _, m := range all[:min(len(all), mostLost)] {
 		p.row(bad, m.Name, "", "", "", "", "", "", "", "", "lost "+p.relative(m.Since, now))
 	}

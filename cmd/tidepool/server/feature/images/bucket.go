@@ -3,6 +3,7 @@ package images
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -88,7 +89,7 @@ func (s *service) withBucket(ctx context.Context, q imagesQuery, list func() Ima
 			images = append(images, i)
 		}
 	}
-	content.SortBy(images, func(a, b StoredImage) int { return cmp.Compare(a.Image, b.Image) })
+	slices.SortStableFunc(images, func(a, b StoredImage) int { return cmp.Compare(a.Image, b.Image) })
 	doc.More, doc.Images = doc.More || len(images) > q.most, append([]StoredImage{}, images[:min(len(images), q.most)]...)
 	return doc
 }

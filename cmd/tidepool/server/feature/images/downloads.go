@@ -3,8 +3,8 @@ package images
 import (
 	"cmp"
 	"net/http"
+	"slices"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
@@ -27,7 +27,7 @@ func (s *service) downloads(*http.Request) (Downloads, error) {
 	for _, t := range s.Store.Transfers() {
 		doc.Downloads = append(doc.Downloads, Download{t.Ref.String(), t.Size, t.Received})
 	}
-	content.SortBy(doc.Downloads, func(a, b Download) int { return cmp.Compare(a.Image, b.Image) })
+	slices.SortStableFunc(doc.Downloads, func(a, b Download) int { return cmp.Compare(a.Image, b.Image) })
 	return doc, nil
 }
 
@@ -41,5 +41,5 @@ func mergeDownloads(doc *Downloads, others map[string]Downloads, silent []string
 	doc.Downloads = feature.AddUp(func(d Download) string { return d.Image }, func(to *Download, from Download) {
 		to.Received = max(to.Received, from.Received)
 	}, lists...)
-	content.SortBy(doc.Downloads, func(a, b Download) int { return cmp.Compare(a.Image, b.Image) })
+	slices.SortStableFunc(doc.Downloads, func(a, b Download) int { return cmp.Compare(a.Image, b.Image) })
 }

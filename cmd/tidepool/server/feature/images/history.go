@@ -142,7 +142,7 @@ func (s *service) mergeHistory(doc *History, others map[string]History, silent [
 // withEarlier adds those versions to a history that are older than all in it, and which it does not have.
 func withEarlier(history, known []HistoryVersion) []HistoryVersion {
 	all := slices.Clone(history)
-	content.SortBy(known, func(a, b HistoryVersion) int { return b.Since.Compare(a.Since) })
+	slices.SortStableFunc(known, func(a, b HistoryVersion) int { return b.Since.Compare(a.Since) })
 	for _, was := range known {
 		older := len(all) == 0 || was.Since.Before(all[len(all)-1].Since)
 		if older && !slices.ContainsFunc(all, func(v HistoryVersion) bool { return v.Digest == was.Digest }) {

@@ -139,7 +139,7 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 		}
 		doc.Members = append(doc.Members, one)
 	}
-	content.SortBy(doc.Rollouts, func(a, b RolloutStatus) int { return cmp.Compare(b.Size, a.Size) })
+	slices.SortStableFunc(doc.Rollouts, func(a, b RolloutStatus) int { return cmp.Compare(b.Size, a.Size) })
 	lost := s.Cluster.Unreachable()
 	for _, name := range slices.Sorted(maps.Keys(lost)) {
 		doc.Lost = append(doc.Lost, LostStatus{name, lost[name]})

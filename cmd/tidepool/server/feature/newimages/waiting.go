@@ -44,7 +44,7 @@ func (s *service) Status(ctx context.Context) any {
 	held = append(held, s.waitingDigests(held)...)
 	held = held[:min(len(held), maxListed)]
 	suspects := slices.DeleteFunc(s.quarantine.All(), func(q quarantined) bool { return !s.isRejectedButServed(q) })
-	content.SortBy(suspects, func(a, b quarantined) int { return strings.Compare(a.Key(), b.Key()) })
+	slices.SortStableFunc(suspects, func(a, b quarantined) int { return strings.Compare(a.Key(), b.Key()) })
 	suspects = suspects[:min(len(suspects), maxListed)]
 	pulls := feature.DryRun{Mode: content.AsLastSeen}
 	for _, x := range held {
@@ -98,7 +98,7 @@ func (s *service) waitingDigests(tags []cache.HeldTag) (all []cache.HeldTag) {
 			all = append(all, cache.HeldTag{Ref: q.ref(), Newest: q.Digest, From: q.From, Rule: rule.Name, DryRun: rule.DryRun})
 		}
 	}
-	content.SortBy(all, func(a, b cache.HeldTag) int { return strings.Compare(a.Ref.String(), b.Ref.String()) })
+	slices.SortStableFunc(all, func(a, b cache.HeldTag) int { return strings.Compare(a.Ref.String(), b.Ref.String()) })
 	return all
 }
 

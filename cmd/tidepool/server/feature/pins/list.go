@@ -86,7 +86,7 @@ func (s *service) mergePins(doc *Pins, others map[string]Pins, silent []string) 
 		slices.Sort(members)
 		to.Members = slices.Compact(members)
 	}, lists...)
-	content.SortBy(doc.Pins, func(a, b PinnedImage) int {
+	slices.SortStableFunc(doc.Pins, func(a, b PinnedImage) int {
 		return cmp.Or(cmp.Compare(a.Image, b.Image), cmp.Compare(a.Owner, b.Owner))
 	})
 }

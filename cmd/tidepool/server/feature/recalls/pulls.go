@@ -81,7 +81,7 @@ func (s *service) pulls(ctx context.Context, o admin.PullsOrder) (Pulls, error) 
 		unknown(member, "it is not responding")
 	}
 	doc := Pulls{Schema: feature.Schema, Members: slices.Collect(maps.Values(byMember))}
-	content.SortBy(doc.Members, func(a, b MemberPulls) int { return strings.Compare(a.Member, b.Member) })
+	slices.SortStableFunc(doc.Members, func(a, b MemberPulls) int { return strings.Compare(a.Member, b.Member) })
 	return doc, nil
 }
 
@@ -119,7 +119,7 @@ func (s *service) ownPulls(ctx context.Context, digests []string) (MemberPulls, 
 	for _, pull := range search.found {
 		a.Pulls = append(a.Pulls, *pull)
 	}
-	content.SortBy(a.Pulls, func(a, b Pull) int { return b.Last.Compare(a.Last) })
+	slices.SortStableFunc(a.Pulls, func(a, b Pull) int { return b.Last.Compare(a.Last) })
 	return a, ctx.Err()
 }
 

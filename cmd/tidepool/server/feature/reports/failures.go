@@ -117,6 +117,6 @@ func mergeFailures(doc *Failures, others map[string]Failures, silent []string) {
 			doc.Failures = append(doc.Failures, f)
 		}
 	}
-	content.SortBy(doc.Failures, func(a, b Failure) int { return b.Time.Compare(a.Time) })
+	slices.SortStableFunc(doc.Failures, func(a, b Failure) int { return b.Time.Compare(a.Time) })
 	doc.Failures = doc.Failures[:min(len(doc.Failures), maxFailures)]
 }
