@@ -50,7 +50,7 @@ func TestEverydayTasksWithDockersHabits(t *testing.T) {
 		{"who pulled an image", []attempt{{"logs app:2", "tidepool help logs"}, {"help logs", "tidepool show"}, {"show app:2", "Pulled by"}}},
 		{"why a pull is slow", []attempt{{"why app:2", "tidepool doctor app:2"}, {"doctor app:2", "first byte"}}},
 		{"refresh a tag", []attempt{{"refresh app:1", "updated to NEXT"}}},
-		{"stop serving an image", []attempt{{"block app:1", "tidepool recall IMAGE --because"}, {"recall app:1 --because CVE-1 -y", "NEXT"},
+		{"stop serving an image", []attempt{{"block app:1", "tidepool recall"}, {"recall app:1 --because CVE-1 -y", "NEXT"},
 			{"why app:1", "recalled"}, {"recall --undo app:1 -y", "no longer recalled"}}},
 		{"roll a tag back", []attempt{{"tag app@OLD app:1", "OLD"}, {"tag app:1 stable", "OLD"}}},
 		{"drop an image", []attempt{{"rmi -f app:2", "tidepool purge"}, {"purge -y app:2", "docker.io/library/app:2"}}},

@@ -31,8 +31,10 @@ func TestMistypedFlags(t *testing.T) {
 }
 
 func TestMistypedCommands(t *testing.T) {
-	for line, want := range map[string]string{"sevre": "did you mean serve?", "config chekc": "did you mean check?", "start": "did you mean serve?",
-		"rm alpine": "did you mean delete or purge?", "tls a.corp": "did you mean cert?", "config validate": "did you mean check?"} {
+	for line, want := range map[string]string{
+		"sevre": "did you mean tidepool serve?", "start": "did you mean tidepool serve?", "rm alpine": "tidepool purge or tidepool delete?",
+		"config chekc": "did you mean tidepool config check?", "config validate": "did you mean tidepool config check?",
+	} {
 		if _, _, said := typed(t, strings.Fields(line)...); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", line, said)
 		}

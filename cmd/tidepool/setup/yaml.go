@@ -28,7 +28,7 @@ func (r registriesYAML) merge(text string) (string, error) {
 		return f.text, f.err
 	}
 	f.prune(want)
-	for _, name := range slices.Sorted(maps.Keys(at(want, []string{"mirrors"}))) {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(at(want, []string{"mirrors"})))) {
 		path := []string{"mirrors", name, "endpoint"}
 		urls, _ := listAt(want, path)
 		f.add(path, urls[0].(string), true)

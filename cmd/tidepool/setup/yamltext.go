@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -84,7 +85,10 @@ func descend(doc *yaml.Node, path []string, kind yaml.Kind) *yaml.Node {
 			if strings.ContainsAny(name, ".:*") { // as in a new file
 				key.Style = yaml.DoubleQuotedStyle
 			}
-			i, n.Content = len(n.Content), append(n.Content, key, &yaml.Node{Tag: "!!null"})
+			if i = 0; depth == 0 { // the file's first comment stays at its top
+				i = len(n.Content)
+			}
+			n.Content = slices.Insert(n.Content, i, key, &yaml.Node{Tag: "!!null"})
 		}
 		if n = n.Content[i+1]; n.Tag == "!!null" {
 			n.Kind, n.Tag, n.Value = yaml.MappingNode, "", ""

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -55,7 +56,8 @@ func Suggestion(cmd *cobra.Command, word string) string {
 		return topic.hint + "; see tidepool help " + topic.Name
 	}
 	if near := cmd.SuggestionsFor(word); len(near) > 0 {
-		return "did you mean " + strings.Join(near, " or ") + "?"
+		path := cmd.CommandPath() + " "
+		return "did you mean " + path + strings.Join(slices.Compact(near), " or "+path) + "?"
 	}
 	return ""
 }
