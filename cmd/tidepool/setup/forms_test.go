@@ -222,6 +222,7 @@ func FuzzRegistriesYAML(f *testing.F) {
 	f.Add("mirrors:\n  \"*\":\n    endpoint: [a]\n")
 	f.Add("mirrors: &a\n- \"*\"\n")
 	f.Add("? a\n: b\n")
+	f.Add("# mine\nmirrors: {old.test: {endpoint: ['http://" + address + "']}}\n")
 	f.Add("configs:\n  a: {tls: {ca_file: b}}\nmirrors:\n  docker.io:\n")
 	secure := deploy.Server{Address: "https://" + address, CA: "ca.pem", Registries: []string{"docker.io", "ghcr.io"}}
 	f.Fuzz(func(t *testing.T, text string) {

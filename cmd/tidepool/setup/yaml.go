@@ -23,11 +23,10 @@ func (r registriesYAML) merge(text string) (string, error) {
 		return "", err
 	}
 	f := newYAML(text, r.to.Address)
-	if f.doc == nil {
-		f.become(ended(text)+strings.ReplaceAll(ours, "\n", newline(text)), want)
+	if f.prune(want); f.doc == nil {
+		f.become(ended(f.text)+strings.ReplaceAll(ours, "\n", newline(text)), want)
 		return f.text, f.err
 	}
-	f.prune(want)
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(at(want, []string{"mirrors"})))) {
 		path := []string{"mirrors", name, "endpoint"}
 		urls, _ := listAt(want, path)
