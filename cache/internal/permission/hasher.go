@@ -19,7 +19,7 @@ const (
 	// The costs of argon2id are those that OWASP recommends for passwords.
 	hashPasses = 2
 	hashKiB    = 19 << 10
-	// maxHashWait is how long a request waits for its turn.
+	// maxHashWait is how long a request waits for its turn. It is bounded, so that a flood of guesses cannot make requests hang.
 	maxHashWait = 5 * time.Second
 	// maxHashes limits the memory that unknown callers can use.
 	maxHashes = 1 << 14

@@ -22,6 +22,9 @@ func TestGuideCompany(t *testing.T) {
 	g.machine("10.1.1.5", "each client")
 	g.machine("10.1.2.5", "each client")
 	g.follow()
+	g.on(g.machines["the server"][0], `sed -i 's/pull_limit <= 0.1/pull_limit < 1/' /etc/prometheus/tidepool.yaml # so that one pull is enough
+systemctl restart prometheus
+until promtool query instant http://localhost:9090 'ALERTS{alertstate="firing"}' | grep TidepoolPullLimitNear; do sleep 1; done`)
 	g.shows(`^office +.* 0 +[12] +0.00 +[\d.]+ KiB +[\d.]+ KiB$`, `^ci +.* [12] +0 +0.00 +[\d.]+ KiB +0 B$`, `19\d of 200`,
 		`alertname="TidepoolPullLimitNear", alertstate="firing"`)
 	g.fetchedOnce("library/alpine")
@@ -49,7 +52,7 @@ func TestGuideDataCentre(t *testing.T) {
 		return
 	}
 	g.machine("10.1.0.2", "the monitoring host", prometheusHost)
-	g.machine("10.1.0.11", "each server", "one server")
+	g.machine("10.1.0.11", "each server", "one server", "the server")
 	g.machine("10.1.0.12", "each server")
 	g.machine("10.1.0.13", "each server")
 	g.machine("10.1.1.5", "each node")

@@ -47,9 +47,11 @@ func manualSection(t *testing.T, page, heading string) string {
 	return section
 }
 
-// tutorial returns a page's tutorial, with the steps for Prometheus in place of the link to them.
+// tutorial returns a page's tutorial, with the steps for Prometheus in place of the links to them.
 func tutorial(t *testing.T, page string) string {
-	return strings.Replace(manualSection(t, page, "Tutorial"), "(monitoring.md#alerts)", manualSection(t, "monitoring.md", "Alerts"), 1)
+	setUp, trigger, _ := strings.Cut(manualSection(t, "monitoring.md", "Alerts"), "\n### Trigger an alert")
+	links := strings.NewReplacer("(monitoring.md#alerts)", setUp, "(monitoring.md#trigger-an-alert)", trigger)
+	return links.Replace(manualSection(t, page, "Tutorial"))
 }
 
 // newGuide prepares the tutorial on a page. It returns nil if the test has run in a network of its own. hosts are lines for /etc/hosts.
