@@ -53,7 +53,7 @@ type tagList struct {
 }
 
 func (s *service) repositories(r *http.Request) (repositoryList, error) {
-	q, offset, err := parseListQuery(r, true)
+	q, offset, err := s.parseListQuery(r, true)
 	if err != nil {
 		return repositoryList{}, err
 	}
@@ -79,7 +79,7 @@ func (s *service) repositoriesBy(ctx context.Context, q listQuery, offset int) (
 }
 
 func (s *service) tags(r *http.Request) (tagList, error) {
-	q, offset, err := parseListQuery(r, false)
+	q, offset, err := s.parseListQuery(r, false)
 	if err != nil {
 		return tagList{}, err
 	}

@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"net/http"
 
-	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -64,7 +63,6 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 		return doc, err
 	}
 	r.Admin.Images = func(ctx context.Context, search string, most int) any {
-		_, search = feature.Names(l.Config).CutOwnHost(warm.Clean(search))
 		return s.images(node.WithPatience(ctx), search, most)
 	}
 	r.Handle("GET /api/v1/history", feature.Merged(s.Host, feature.AllMembers, history, s.mergeHistory))

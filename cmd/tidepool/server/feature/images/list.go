@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
@@ -41,7 +40,7 @@ type StoredImage struct {
 
 // images returns the first stored images whose names contain a text.
 func (s *service) images(ctx context.Context, search string, most int) Images {
-	q := imagesQuery{search: warm.Clean(search), most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
+	q := imagesQuery{search: s.searchText(search), most: most, mayRead: func(ref content.Ref) bool { return guard.MayRead(ctx, ref) }}
 	if s.Bucket == nil {
 		return s.storedImages(ctx, q)
 	}

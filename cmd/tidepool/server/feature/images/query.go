@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
 
@@ -52,10 +53,16 @@ var filters = map[string]func(*row) bool{
 
 const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
+// searchText returns what to look for in names, without what was pasted along with it, such as docker pull and this server's address.
+func (s *service) searchText(typed string) string {
+	_, text := feature.Names(s.Live().Config).CutOwnHost(warm.Clean(typed))
+	return text
+}
+
 // parseListQuery reads the parameters of a request. The Limit of the query includes the rows before the offset.
-func parseListQuery(r *http.Request, byRepository bool) (q listQuery, offset int, err error) {
+func (s *service) parseListQuery(r *http.Request, byRepository bool) (q listQuery, offset int, err error) {
 	v := r.URL.Query()
-	q = listQuery{Repository: v.Get("repository"), Search: strings.ToLower(warm.Clean(v.Get("search"))), Filter: v.Get("filter"),
+	q = listQuery{Repository: v.Get("repository"), Search: strings.ToLower(s.searchText(v.Get("search"))), Filter: v.Get("filter"),
 		Sort: cmp.Or(v.Get("sort"), "name"), ByRepository: byRepository}
 	q.Untagged = v.Get("untagged") == "true" && !guard.IsReader(r.Context()) // they would reveal the history of tags
 	if orders[q.Sort] == nil && !(byRepository && q.Sort == bySize) {
