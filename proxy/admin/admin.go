@@ -11,7 +11,6 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -56,47 +55,26 @@ type Handler struct {
 	Health  func() []Check // in the order of the output
 	Offline Offline        // switches offline mode
 	Warmer  Warmer
-	Tag     func(ctx context.Context, o TagOrder) (any, error)
-	Recall  func(ctx context.Context, o RecallOrder) (any, error)
-	// Admit serves an image that a rule holds back, or says what clients get, as JSON.
-	Admit   func(ctx context.Context, o AdmitOrder) (any, error)
-	Recalls func() any // lists the recalled images, as JSON
-	// Pulls returns who has pulled recalled images, as JSON.
-	Pulls func(ctx context.Context, o PullsOrder) (any, error)
-	// Report returns what was saved and spent at upstreams, by who pulled it, as JSON.
-	Report func(r *http.Request) (any, error)
-	// Clients returns the clients that do not use the cache any more, as JSON.
-	Clients func(r *http.Request) (any, error)
 	// Setup lists the commands that configure clients on other machines, as JSON.
 	Setup func() any
-	// About returns what commands have to know about this server, as JSON.
-	About func() any
 	// Images returns the stored images whose names contain a text, sorted by name and most of them at most, as JSON.
 	Images func(ctx context.Context, search string, most int) any
-	// Downloads returns the running downloads, and Days what the last days were like, as JSON.
-	Downloads, Days func() any
 	// Chart draws a chart of the web page, by its name.
 	Chart func(name string) string
 	// OwnName reports whether a web page of another site cannot have made a request to this host name. Browsers may send
 	// orders only then, or by address. Optional.
 	OwnName func(r *http.Request) bool
-	// Failures returns the last failed requests of clients as JSON, or only the one with an ID.
-	Failures func(requestID string) any
-	History  func(image string) (any, error) // past digests of a tag, as JSON; an error if image is not a tag
 	// Ring returns the members and, if what is a digest or an image, its owners, as JSON. It returns an error if what
 	// is neither of them nor empty, or if there is no cluster.
 	Ring func(ctx context.Context, what string) (any, error)
 	// Lost has the members go on without a missing one, and returns them as JSON.
-	Lost func(ctx context.Context, o LostOrder) (any, error)
-	// Inventory writes the digests of pinned and pushed blobs, as text.
-	Inventory func(io.Writer) error
-	Metrics   http.Handler
-	LogLevel  LogLevel
-	Saved     func() any                // statistics about saved traffic, as JSON
-	Status    func(context.Context) any // status of all components, as JSON
-	Build     Build
+	Lost     func(ctx context.Context, o LostOrder) (any, error)
+	Metrics  http.Handler
+	LogLevel LogLevel
+	Status   func(context.Context) any // status of all components, as JSON
+	Build    Build
 
-	// Paths has more handlers, by http.ServeMux pattern. They replace those of the fields above, and are guarded like them.
+	// Paths has more handlers, by http.ServeMux pattern. They replace the built-in ones, and are guarded like them.
 	Paths map[string]http.HandlerFunc
 	// OfflineOfAll returns the document of offline mode, in place of this server's own. order is nil if nothing was changed. Optional.
 	OfflineOfAll func(r *http.Request, order any) any
@@ -149,39 +127,22 @@ func (h Handler) paths() map[string]http.HandlerFunc {
 		"GET /api/openapi.yaml":          describe,
 		"GET /api/v1/status/buildinfo":   show(func() any { return buildInfo{1, h.Build} }),
 		"GET /api/v1/status":             Answered(0, func(r *http.Request) (any, error) { return h.Status(r.Context()), nil }),
-		"GET /api/v1/saved":              show(h.Saved),
 		"GET /api/v1/offline":            h.showOffline,
 		"PUT /api/v1/offline":            h.setOffline,
 		"PUT /api/v1/offline/{upstream}": h.setOffline,
 		"POST /api/v1/warm":              h.warm,
-		"GET /api/v1/pins":               show(func() any { return h.Warmer.Pins() }),
 		"GET /api/v1/ring": Answered(http.StatusNotFound, func(r *http.Request) (any, error) {
 			q := r.URL.Query()
 			return h.Ring(r.Context(), cmp.Or(q.Get("digest"), q.Get("image")))
 		}),
-		"GET /api/v1/history": Answered(http.StatusBadRequest, func(r *http.Request) (any, error) {
-			return h.History(r.URL.Query().Get("image"))
-		}),
-		"GET /api/v1/report":          Answered(http.StatusBadRequest, h.Report),
-		"GET /api/v1/clients":         Answered(http.StatusForbidden, h.Clients),
 		"GET /api/v1/setup":           show(h.Setup),
-		"GET /api/v1/about":           show(h.About),
-		"GET /api/v1/days":            show(h.Days),
-		"GET /api/v1/downloads":       show(h.Downloads),
-		"GET /api/v1/failures":        Answered(0, func(r *http.Request) (any, error) { return h.Failures(r.URL.Query().Get("request")), nil }),
 		"GET /api/v1/images":          h.images,
-		"GET /api/v1/inventory":       h.inventory,
 		"GET /api/v1/log":             h.logLevel,
 		"PUT /api/v1/log":             h.setLogLevel,
 		"GET /api/v1/profiles/{name}": h.profile,
 		"POST /api/v1/unpin":          Ordered(func(ctx context.Context, o unpinOrder) (any, error) { return h.Warmer.Unpin(ctx, o.Images), nil }),
 		"POST /api/v1/purge":          Ordered(func(ctx context.Context, o PurgeOrder) (any, error) { return h.Warmer.Purge(ctx, o) }),
 		"POST /api/v1/lost":           Ordered(h.Lost),
-		"POST /api/v1/tag":            Ordered(h.Tag),
-		"POST /api/v1/recall":         Ordered(h.Recall),
-		"POST /api/v1/admit":          Ordered(h.Admit),
-		"GET /api/v1/recalls":         show(h.Recalls),
-		"POST /api/v1/pulls":          Ordered(h.Pulls), // not GET: it names clients
 	}
 }
 
@@ -259,12 +220,6 @@ func (h Handler) images(w http.ResponseWriter, r *http.Request) {
 		most = n
 	}
 	writeJSON(w, http.StatusOK, h.Images(r.Context(), q.Get("search"), most))
-}
-
-// inventory responds with the digests of pinned and pushed blobs.
-func (h Handler) inventory(w http.ResponseWriter, _ *http.Request) {
-	writeText(w, http.StatusOK, "")
-	_ = h.Inventory(w) // an error means that the client left
 }
 
 // respond sends doc or, with the status, err.

@@ -9,7 +9,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// TestDescribed checks that the description contains exactly the paths of the handler.
+// TestDescribed checks that the description contains exactly the paths of the handler, and those that the server's features add.
 func TestDescribed(t *testing.T) {
 	doc, err := openapi3.NewLoader().LoadFromData([]byte(openapi))
 	if err != nil {
@@ -24,10 +24,13 @@ func TestDescribed(t *testing.T) {
 			described = append(described, method+" "+path)
 		}
 	}
-	// The tidepool server adds the description of these.
-	described = append(described, "GET /api/v1/recalls", "POST /api/v1/admit", "POST /api/v1/pulls", "POST /api/v1/recall")
+	paths := slices.Collect(maps.Keys(Handler{Metrics: http.NotFoundHandler()}.paths()))
+	paths = append(paths, "POST /api/v1/tag")
+	for _, name := range []string{"about", "clients", "days", "downloads", "failures", "history", "inventory", "pins", "report", "saved"} {
+		paths = append(paths, "GET /api/v1/"+name)
+	}
 	slices.Sort(described)
-	if paths := slices.Sorted(maps.Keys(Handler{Metrics: http.NotFoundHandler()}.paths())); !slices.Equal(described, paths) {
+	if slices.Sort(paths); !slices.Equal(described, paths) {
 		t.Errorf("described are %q\n    there are %q", described, paths)
 	}
 }

@@ -49,23 +49,6 @@ type LostOrder struct {
 	Member string `json:"member"`
 }
 
-// RecallOrder is the body of POST /api/v1/recall.
-type RecallOrder struct {
-	Images  []string `json:"images"` // with their digests
-	Because string   `json:"because,omitempty"`
-	Undo    bool     `json:"undo,omitempty"`
-	DryRun  bool     `json:"dry_run,omitempty"`
-}
-
-// AdmitOrder is the body of POST /api/v1/admit.
-type AdmitOrder struct {
-	Image   string `json:"image"`
-	Because string `json:"because,omitempty"`
-	DryRun  bool   `json:"dry_run,omitempty"` // only say what a client gets
-	By      string `json:"by,omitempty"`      // who gave the order, if another member passes it on
-	Here    bool   `json:"here,omitempty"`    // at this member of a cluster, even if another one owns the tag
-}
-
 // PullsOrder is the body of POST /api/v1/pulls.
 type PullsOrder struct {
 	Images []string `json:"images"` // recalled ones with their digests; none: all of them
@@ -119,7 +102,6 @@ type Warmer interface {
 	// Warm fetches the images of an order and calls tell for each event. It stops when ctx ends. It returns an error if
 	// the order is not valid; tell is not called then.
 	Warm(ctx context.Context, o WarmOrder, tell func(event any)) error
-	Pins() any // lists the pinned images, as JSON
 	// Unpin removes pins that were set by hand, or by rules of members that are gone. It returns the result for each
 	// image, as JSON.
 	Unpin(ctx context.Context, images []string) any

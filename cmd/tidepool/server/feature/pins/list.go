@@ -32,9 +32,6 @@ type PinnedImage struct {
 	Whole   bool      `json:"whole"` // all of it is here; what is damaged is fetched again by the next warming
 }
 
-// Pins returns the pinned images of this member.
-func (s *service) Pins() any { return s.list(s.Store.Pins()) }
-
 // servePins leaves out the pushed images on request, which may be a hundred thousand beside a few pins.
 func (s *service) servePins(req *http.Request) (Pins, error) {
 	if req.URL.Query().Get("pushed") != "false" {
