@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // noLogin is the name of the row for clients that have not logged in.
@@ -128,9 +130,7 @@ func mostSavedFirst(a, b TrafficRow) int {
 
 // Add adds what another server saved.
 func (r *Traffic) Add(o Traffic) {
-	if o.Since.Before(r.Since) {
-		r.Since = o.Since
-	}
+	r.Since = system.Earlier(r.Since, o.Since)
 	r.Seconds += o.Seconds
 	r.ByDeltas += o.ByDeltas
 	if r.Users == nil {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Sum is the saved upstream traffic. Pulls are manifests, other than indexes, that were served without requesting them from the upstream.
@@ -294,9 +296,7 @@ func (s *Saved) Report() SavedReport {
 
 // Add adds the sums of another server to a report.
 func (r *SavedReport) Add(o SavedReport) {
-	if o.Since.Before(r.Since) {
-		r.Since = o.Since
-	}
+	r.Since = system.Earlier(r.Since, o.Since)
 	r.Upstreams, r.Repositories, r.Clients = addRows(r.Upstreams, o.Upstreams), addRows(r.Repositories, o.Repositories), addRows(r.Clients, o.Clients)
 }
 

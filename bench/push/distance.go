@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // far returns an address at which everything arrives as from a server that is a round trip away. The kernel can do the same with netem,
@@ -51,9 +53,7 @@ func carry(to, from net.Conn, delay, first time.Duration) {
 			data := make([]byte, 64<<10)
 			n, err := from.Read(data)
 			sent := time.Now()
-			if sent.Before(begin) {
-				sent = begin
-			}
+			sent = system.Later(sent, begin)
 			if n > 0 {
 				way <- late{data[:n], sent.Add(delay)}
 			}

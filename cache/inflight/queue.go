@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // compareWaiters puts transfers that are under way first, because they free their memory only by finishing. New ones follow, the smallest
@@ -58,7 +60,7 @@ func (b *Budget) grant() {
 		b.grantNext()
 	}
 	if len(b.queue) > 0 {
-		b.queue[0].notify()
+		system.Wake(b.queue[0].wake)
 	}
 }
 
@@ -68,14 +70,7 @@ func (b *Budget) grantNext() {
 	b.charge(l, l.wanted)
 	l.wanted = 0
 	l.progressed = time.Now() // the wait was not its own fault
-	l.notify()
-}
-
-func (l *Lease) notify() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	system.Wake(l.wake)
 }
 
 // allHoldersWait reports whether no lease is going to give memory back, neither by finishing nor by being reclaimed.

@@ -3,6 +3,8 @@ package membership
 import (
 	"encoding/binary"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // eventLog keeps the last event on each subject, for members that were away. It recognizes events that it has seen
@@ -60,9 +62,7 @@ func (j *eventLog) add(w loggedEvent, now time.Time) {
 			}
 		}
 		delete(j.entries, oldest)
-		if at.After(j.removedUntil) {
-			j.removedUntil = at
-		}
+		j.removedUntil = system.Later(j.removedUntil, at)
 	}
 }
 

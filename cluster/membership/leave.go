@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 const (
@@ -88,7 +90,7 @@ func (m *Members) announceLoop(ctx context.Context) {
 			return
 		case <-m.announce:
 			if !m.sendMetadata(ctx) {
-				signal(m.announce)
+				system.Wake(m.announce)
 			}
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Maker makes a login for the endpoint on a host. It may be called by several goroutines at once.
@@ -66,7 +66,7 @@ func (c *registryClient) made(ctx context.Context, source string, at origin, mak
 		if err != nil {
 			c.shared.Log.Warn("cannot get credentials", zap.String("registry", c.name), zap.Error(err))
 		}
-		return l, timing.Later(until, asked.Add(shortestMade)), err
+		return l, system.Later(until, asked.Add(shortestMade)), err
 	})
 	return l, err
 }

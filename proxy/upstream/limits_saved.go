@@ -10,10 +10,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/ratelimit"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // saved is the file with the known limits, so that a new process does not repeat requests that the last one was
@@ -85,7 +85,7 @@ func (r *Registries) savedOnDemand(now time.Time) (all []savedEndpoint) {
 func (s savedEndpoint) end() time.Time {
 	last := s.RetryAfter
 	for _, a := range s.Accounts {
-		last = timing.Later(last, a.Expiry())
+		last = system.Later(last, a.Expiry())
 	}
 	return last
 }
@@ -144,7 +144,7 @@ func (e *endpoint) spendingSince(since time.Time) spending {
 // mergeSpending adds what spendingSince has returned in another process.
 func (e *endpoint) mergeSpending(s spending) {
 	for _, v := range s.Visitors {
-		e.shares.See(printable(fair.Client{Name: v.Name, Class: min(v.Class, fair.Background)}), timing.Earlier(v.At, time.Now()))
+		e.shares.See(printable(fair.Client{Name: v.Name, Class: min(v.Class, fair.Background)}), system.Earlier(v.At, time.Now()))
 	}
 	for _, ledger := range s.Ledgers {
 		for i := range ledger.Entries {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/quota"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Members of a cluster tell each other about registries' limits, so that one refusal is enough. A message is a hint
@@ -80,12 +79,7 @@ func (e *endpoint) addMessages(all map[string]sharedLimit, registry string) {
 }
 
 // signalChange signals that a limit has changed.
-func (s *shared) signalChange() {
-	select {
-	case s.limits <- struct{}{}:
-	default:
-	}
-}
+func (s *shared) signalChange() { system.Wake(s.limits) }
 
 var errWord = errors.New("cannot read another member's limit")
 
@@ -100,7 +94,7 @@ func (r *Registries) HearLimit(word []byte) error {
 		switch {
 		case c.name != w.Registry || e.base.String() != w.URL:
 		case w.Account == "":
-			e.limiter.Pause(timing.Earlier(w.Quiet, time.Now().Add(longestSharedQuiet)))
+			e.limiter.Pause(system.Earlier(w.Quiet, time.Now().Add(longestSharedQuiet)))
 		default:
 			e.quota.Merge(w.Record, c.accounts())
 		}

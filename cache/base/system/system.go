@@ -1,5 +1,5 @@
 // Package system has what differs between operating systems: files, file systems, memory and sockets. It is compiled for
-// each of them; a server runs on Linux, macOS and FreeBSD. Sleep is here because all may use it.
+// each of them; a server runs on Linux, macOS and FreeBSD. Sleep, Wake, Later and Earlier are here because all may use them.
 package system
 
 import (

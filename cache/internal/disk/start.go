@@ -32,7 +32,7 @@ func OpenStore(dir string, budget int64, filesystem FS, log *zap.Logger) (*Store
 	}
 	d.Documents = inflight.NewBudget(inflight.Share(), time.Second)
 	d.serial.Store(rand.Uint64())
-	d.Index = newDiskIndex(budget, d.wakeCommitter)
+	d.Index = newDiskIndex(budget, func() { system.Wake(d.wake) })
 	switch err := d.acquire(); {
 	case errors.Is(err, syscall.EROFS) && d.exists(""):
 		d.Failed(err) // No process can write here, so the lock can wait until a probe finds the file system writable.

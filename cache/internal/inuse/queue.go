@@ -95,7 +95,7 @@ func (q *queue) Keys() []Ref {
 }
 
 // Wake has Run look for work. The other methods do not call it, so that a thousand changes cost one pass over the plan.
-func (q *queue) Wake() { wake(q.changed) }
+func (q *queue) Wake() { system.Wake(q.changed) }
 
 // Run calls work with batches of one registry's keys until ctx ends. pending lists the keys that need work, in the order in which to do it.
 // Each of them is due unless the queue has a later time for it.
@@ -158,12 +158,4 @@ func (b *backoff) fail(first, longest time.Duration) {
 	pause := min(first<<min(b.failures, 16), longest)
 	b.next = time.Now().Add(pause - rand.N(pause/4))
 	b.failures++
-}
-
-// wake signals a loop without blocking. Signals that arrive while the loop is busy count as one.
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

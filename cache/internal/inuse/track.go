@@ -21,7 +21,7 @@ const (
 )
 
 // replan requests another pass of track.
-func (t *Tracker) replan() { wake(t.changed) }
+func (t *Tracker) replan() { system.Wake(t.changed) }
 
 // track keeps the records and the plan up to date, until ctx ends. Each pass turns the latest requests into records, processes the
 // backlog (backlog.go), makes a new plan, and tells the workers what has changed in it.

@@ -48,12 +48,7 @@ func (p *Pulls) Anywhere(ctx context.Context, tags []Ref) (at []time.Time, err e
 	return at, nil
 }
 
-func (p *Pulls) signal() {
-	select {
-	case p.waiting <- struct{}{}:
-	default:
-	}
-}
+func (p *Pulls) signal() { system.Wake(p.waiting) }
 
 func (p *Pulls) add(tag Ref, pull Pull) {
 	p.mu.Lock()

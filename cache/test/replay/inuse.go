@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/inuse"
@@ -72,9 +73,7 @@ func (r *ranking) recordUse(at time.Time, parts []content.Digest) {
 	default:
 		return
 	}
-	if first.Before(x.First) {
-		x.First = first
-	}
+	x.First = system.Earlier(x.First, first)
 	x.Used = at
 	x.Versions = []inuse.Version{{Digest: image, Used: at}}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/retry"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
@@ -155,9 +156,7 @@ func sumOf(requests []activity.TimedRequest) (sum PullTiming) {
 		sum.Authentication, sum.Limit, sum.FirstByte = sum.Authentication+r.Authentication, sum.Limit+r.Limit, sum.FirstByte+r.FirstByte
 		sum.Member, sum.Transfer, sum.Local = sum.Member+r.Member, sum.Transfer+r.Transfer, sum.Local+r.Local
 		sum.Client += r.Client
-		if r.Time.After(sum.Last) {
-			sum.Last = r.Time
-		}
+		sum.Last = system.Later(sum.Last, r.Time)
 	}
 	return sum
 }

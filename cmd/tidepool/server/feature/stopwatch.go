@@ -9,6 +9,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -128,9 +129,7 @@ func (s *Stopwatch) within(from, to time.Time, refs []content.Ref) (clipped []sp
 		spans, _ := s.recent.Peek(ref)
 		for _, recorded := range spans {
 			one := *recorded
-			if one.begin.Before(from) {
-				one.begin = from
-			}
+			one.begin = system.Later(one.begin, from)
 			if one.end.IsZero() || one.end.After(to) {
 				one.end = to
 			}

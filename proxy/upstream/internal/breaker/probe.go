@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Probes tell a slow endpoint from a dead one. They run while a call is overdue, and for a while after an outage by timeout was last relevant
@@ -140,13 +139,13 @@ func (b *Breaker) nextProbe(lastProbe time.Time) (pause time.Duration, isNeeded 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	next := timing.Later(lastProbe.Add(b.probeSpacing(lastProbe)), b.lastResponse.Add(probeInterval))
+	next := system.Later(lastProbe.Add(b.probeSpacing(lastProbe)), b.lastResponse.Add(probeInterval))
 	if b.isUnresponsive(now) {
 		for call, s := range b.overdue {
 			b.abort(call, s.cancel, now)
 		}
 	} else if !b.silentSince.IsZero() { // A connection times out sooner than a probe, so the verdict can fall between two of them.
-		next = timing.Earlier(next, b.silentSince.Add(b.config.ProbeTimeout))
+		next = system.Earlier(next, b.silentSince.Add(b.config.ProbeTimeout))
 	}
 	isWatched := b.isTimingOut() && now.Before(b.watchUntil)
 	if len(b.overdue) == 0 && !isWatched {

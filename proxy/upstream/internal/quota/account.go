@@ -3,6 +3,7 @@ package quota
 import (
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
@@ -30,7 +31,7 @@ type Record struct {
 func (r Record) window() time.Duration { return time.Duration(r.Window) * time.Second }
 
 // Expiry returns when the record no longer restricts anything.
-func (r Record) Expiry() time.Time { return timing.Later(r.Blocked, r.Observed.Add(r.window())) }
+func (r Record) Expiry() time.Time { return system.Later(r.Blocked, r.Observed.Add(r.window())) }
 
 // isCurrent reports whether the figures may still apply.
 func (r Record) isCurrent(now time.Time) bool {
@@ -39,7 +40,7 @@ func (r Record) isCurrent(now time.Time) bool {
 
 // isKnown reports whether the registry is known to limit the account, even if the figures are out of date.
 func (r Record) isKnown(now time.Time) bool {
-	return now.Sub(timing.Later(r.Observed, r.Blocked)) < MaxWindow
+	return now.Sub(system.Later(r.Observed, r.Blocked)) < MaxWindow
 }
 
 // hasPullsAfter reports whether the registry has reported remaining pulls after a refusal, which ends that refusal.
@@ -54,8 +55,8 @@ func (r Record) clamped(now time.Time, maxBlock time.Duration) Record {
 	r.Window = min(max(0, r.Window), int64(MaxWindow/time.Second))
 	r.Refusals = max(0, r.Refusals)
 	r.Blocked = timing.EndOfPause(r.Refused, r.Blocked, now, maxBlock)
-	r.Observed = timing.Earlier(r.Observed, now)
-	r.Refused = timing.Earlier(r.Refused, now)
+	r.Observed = system.Earlier(r.Observed, now)
+	r.Refused = system.Earlier(r.Refused, now)
 	return r
 }
 

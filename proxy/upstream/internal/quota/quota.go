@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/merge"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/share"
@@ -179,7 +180,7 @@ func (q *Quota) Block(account string, retryAfter time.Time) (until time.Time, is
 	if retryAfter.IsZero() {
 		retryAfter = now.Add(timing.Long.After(a.Refusals))
 	}
-	a.Blocked = timing.Later(a.Blocked, retryAfter)
+	a.Blocked = system.Later(a.Blocked, retryAfter)
 	a.Refused = now
 	return a.Blocked, a.Refusals == 1
 }

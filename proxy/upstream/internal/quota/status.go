@@ -3,8 +3,8 @@ package quota
 import (
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // IsLimited reports whether the endpoint is known to limit the pulls of any account.
@@ -42,7 +42,7 @@ func (q *Quota) Status() (all []Status) {
 	for _, a := range q.configuredAccounts() {
 		sharedBlock, _ := q.applyReports(a, now)
 		s := Status{Account: a.Account, Limit: -1, Remaining: -1, Source: a.Source}
-		if until := timing.Later(a.Blocked, sharedBlock); now.Before(until) {
+		if until := system.Later(a.Blocked, sharedBlock); now.Before(until) {
 			s.Blocked = until
 		}
 		if a.isCurrent(now) && !a.hasResumed(now) {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/internal/fair"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/share"
-	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
 // Limiter limits the rate of HTTP requests to an endpoint and its token server, for registries that count requests by address. It keeps to the
@@ -90,7 +90,7 @@ func (l *Limiter) wouldBeLate(now time.Time, w *waiter, ahead int) bool {
 
 func (l *Limiter) refusal(w *waiter) error {
 	now := time.Now()
-	until := timing.Later(w.deadline, l.schedule.next(now, w.urgency(), l.ahead(w)))
+	until := system.Later(w.deadline, l.schedule.next(now, w.urgency(), l.ahead(w)))
 	err := &content.LimitedError{Registry: l.policy.Registry, Of: content.LimitOnRequests, Until: until}
 	if !now.Before(l.schedule.pausedUntil) {
 		err.Detail = "too many requests are waiting for its rate limit (requests)"

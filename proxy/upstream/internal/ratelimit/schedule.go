@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
@@ -69,7 +70,7 @@ func (s *schedule) next(now time.Time, urgency content.Urgency, ahead int) time.
 	if urgency != content.Interactive {
 		rate.Requests -= rate.Requests / 4
 	}
-	return timing.Later(s.pausedUntil, s.timeOf(now, rate, len(s.sent)+ahead))
+	return system.Later(s.pausedUntil, s.timeOf(now, rate, len(s.sent)+ahead))
 }
 
 // timeOf returns when the ith request was or will be sent, counted from the oldest that is remembered. A future request follows one window
@@ -81,18 +82,18 @@ func (s *schedule) timeOf(now time.Time, rate Rate, i int) time.Time {
 	case i < len(s.sent):
 		return s.sent[i]
 	}
-	return timing.Later(now, s.timeOf(now, rate, i-rate.Requests).Add(rate.paddedWindow()))
+	return system.Later(now, s.timeOf(now, rate, i-rate.Requests).Add(rate.paddedWindow()))
 }
 
 func (s *schedule) nextAtLearnedRate(now time.Time, ahead int) time.Time {
-	earliest := timing.Later(timing.Later(now, s.pausedUntil), s.trialUntil)
+	earliest := system.Later(system.Later(now, s.pausedUntil), s.trialUntil)
 	rate := s.learnedRate(now)
 	if rate == 0 {
 		return earliest
 	}
 	interval := time.Duration(float64(time.Second) / rate)
 	burst := max(0, time.Second-interval) // After an idle period, a second's requests may go at once.
-	return timing.Later(earliest, s.nextDue.Add(time.Duration(ahead)*interval-burst))
+	return system.Later(earliest, s.nextDue.Add(time.Duration(ahead)*interval-burst))
 }
 
 // learnedRate returns requests per second, or 0 if there is no such limit.
@@ -120,7 +121,7 @@ func (s *schedule) recordSent(now time.Time) {
 		s.trialUntil = now.Add(timing.Short.First)
 	}
 	if rate := s.learnedRate(now); rate > 0 {
-		s.nextDue = timing.Later(s.nextDue, now).Add(time.Duration(float64(time.Second) / rate))
+		s.nextDue = system.Later(s.nextDue, now).Add(time.Duration(float64(time.Second) / rate))
 	}
 }
 
@@ -143,8 +144,8 @@ func (s *schedule) recordSuccess(sent, now time.Time) {
 // recordThrottle starts a pause. Requests that were in flight together count as one.
 func (s *schedule) recordThrottle(sent, retryAfter, now time.Time) {
 	if !sent.After(s.lastThrottle) {
-		s.pausedUntil = timing.Later(s.pausedUntil, retryAfter)
-		s.retryAfter = timing.Later(s.retryAfter, retryAfter)
+		s.pausedUntil = system.Later(s.pausedUntil, retryAfter)
+		s.retryAfter = system.Later(s.retryAfter, retryAfter)
 		return
 	}
 	if s.throttles == 0 {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/proxy/upstream/internal/timing"
 )
 
@@ -57,10 +58,10 @@ func (l *Limiter) Restore(snapshot Snapshot, maxPause time.Duration) {
 	now := time.Now()
 	s.retryAfter = timing.EndOfPause(snapshot.Throttled, snapshot.RetryAfter, now, maxPause)
 	s.pausedUntil = s.retryAfter
-	s.lastThrottle = timing.Earlier(snapshot.Throttled, now)
+	s.lastThrottle = system.Earlier(snapshot.Throttled, now)
 	for _, batch := range snapshot.Sent {
 		for range min(batch.N, MaxRequests-len(s.sent)) {
-			s.sent = append(s.sent, timing.Earlier(batch.At, now))
+			s.sent = append(s.sent, system.Earlier(batch.At, now))
 		}
 	}
 	slices.SortFunc(s.sent, time.Time.Compare)

@@ -1,7 +1,11 @@
 // Package timing has the arithmetic on times and pauses that an upstream's limits have in common.
 package timing
 
-import "time"
+import (
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
+)
 
 // Backoff is a pause that doubles with each consecutive failure, up to a maximum.
 type Backoff struct{ First, Max time.Duration }
@@ -17,27 +21,11 @@ var (
 // After returns the pause after the nth consecutive failure, counted from 1.
 func (b Backoff) After(n int) time.Duration { return min(b.Max, b.First<<min(n-1, 10)) }
 
-// Later returns the later of two times.
-func Later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
-
-// Earlier returns the earlier of two times.
-func Earlier(a, b time.Time) time.Time {
-	if a.After(b) {
-		return b
-	}
-	return a
-}
-
 // EndOfPause returns when a pause ends that another process has recorded, but no later than longest from now. If the pause began in the
 // future, a clock was wrong, and only its length can be trusted.
 func EndOfPause(began, until, now time.Time, longest time.Duration) time.Time {
 	if began.After(now) && !until.IsZero() {
 		until = now.Add(until.Sub(began))
 	}
-	return Earlier(until, now.Add(longest))
+	return system.Earlier(until, now.Add(longest))
 }

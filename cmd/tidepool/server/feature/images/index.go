@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
@@ -56,9 +57,7 @@ func (r *row) ref() content.Ref {
 func (r *row) include(other *row) {
 	r.Pinned, r.Pushed, r.ByHand = r.Pinned || other.Pinned, r.Pushed || other.Pushed, r.ByHand || other.ByHand
 	r.Retention, r.FormerTag = max(r.Retention, other.Retention), cmp.Or(r.FormerTag, other.FormerTag)
-	if other.Pulled.After(r.Pulled) {
-		r.Pulled = other.Pulled
-	}
+	r.Pulled = system.Later(r.Pulled, other.Pulled)
 }
 
 // byName puts the untagged images of a repository after its tags.

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
@@ -174,9 +175,7 @@ func mergePulled(doc *Pulled, others map[string]Pulled, silent []string) {
 	}
 	doc.Images = feature.AddUp(PulledImage.Name, func(to *PulledImage, from PulledImage) {
 		to.PartOf = append(to.PartOf, from.PartOf...)
-		if from.At.After(to.At) {
-			to.At = from.At
-		}
+		to.At = system.Later(to.At, from.At)
 	}, lists...)
 	doc.Silent = silent
 }

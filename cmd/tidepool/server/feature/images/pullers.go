@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -152,9 +153,7 @@ func shownPullers(all []puller, showsClients bool) []puller {
 	}
 	all = feature.AddUp(func(p puller) [2]string { return [2]string{p.Client, p.User} }, func(to *puller, from puller) {
 		to.Requests += from.Requests
-		if from.Last.After(to.Last) {
-			to.Last = from.Last
-		}
+		to.Last = system.Later(to.Last, from.Last)
 	}, all)
 	slices.SortFunc(all, func(a, b puller) int { return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Client, b.Client)) })
 	return all[:min(len(all), maxPullers)]

@@ -120,11 +120,7 @@ func (s *pullSearch) take(line []byte, first bool) bool {
 		s.found[key] = pull
 	}
 	pull.Requests++
-	if e.Time.Before(pull.First) {
-		pull.First = e.Time
-	}
-	if e.Time.After(pull.Last) {
-		pull.Last = e.Time
-	}
+	pull.First = system.Earlier(pull.First, e.Time)
+	pull.Last = system.Later(pull.Last, e.Time)
 	return true
 }
