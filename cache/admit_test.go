@@ -36,7 +36,7 @@ func (x *agedTag) open(dir string) *Cache {
 // lose has another member take the place of the first one, whose disk is lost. It has learned what that one knew.
 func (x *agedTag) lose() {
 	other := x.open(x.t.TempDir())
-	records, _ := x.member.AdmissionsSince(0)
+	records, _ := x.member.AdmissionList().Since(0)
 	other.AddAdmissions(records...)
 	mustClose(x.t, x.member)
 	x.member = other

@@ -60,7 +60,6 @@ type Cluster struct {
 	Told   uint64 // requests to other members that were answered
 	Silent uint64 // requests to other members that were not
 	Held   uint64 // objects received from members that do not own them
-	Spilt  uint64 // always 0: no member answers for another that is overloaded
 	Hub    uint64 // requests to registries
 
 	HotCopies                                      int64  // bytes

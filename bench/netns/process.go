@@ -7,33 +7,11 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 )
 
 // Process is a program that a benchmark has started.
 type Process struct{ *exec.Cmd }
-
-// Start starts a program that writes its errors to a file.
-func Start(log string, env []string, name string, args ...string) (Process, error) {
-	f, err := os.Create(log)
-	if err != nil {
-		return Process{}, err
-	}
-	defer func() { _ = f.Close() }()
-	p := Process{exec.Command(name, args...)}
-	p.Stderr, p.Env = f, env
-	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	return p, p.Cmd.Start()
-}
-
-// Stop ends the process and waits for it.
-func (p Process) Stop() error {
-	if p.Cmd == nil || p.Process == nil {
-		return nil
-	}
-	return errors.Join(p.Process.Signal(syscall.SIGTERM), p.Wait())
-}
 
 // Memory returns the resident memory in MiB: that of the process itself, and the pages of files.
 func (p Process) Memory() (own, files float64, err error) {

@@ -11,11 +11,10 @@ import (
 
 // Explanation says what a client gets that pulls an image.
 type Explanation struct {
-	Newest  Digest    // of the tag, as its registry says now; or what was asked for
-	Rule    string    // "": none
-	Served  Digest    // zero: nothing
-	Refused error     // why
-	From    time.Time // when clients get the newest one without an order; zero: they do, or never will
+	Newest Digest    // of the tag, as its registry says now; or what was asked for
+	Rule   string    // "": none
+	Served Digest    // zero: nothing
+	From   time.Time // when clients get the newest one without an order; zero: they do, or never will
 }
 
 // Explain finds out what a client gets that pulls an image, as a dry run if ctx says so. The error says that its registry has no such
@@ -34,8 +33,6 @@ func (r *Resolver) Explain(ctx context.Context, ref Ref, stat func(context.Conte
 	x.Newest = newest.Digest
 	if served, err := stat(ctx, ref); err == nil {
 		x.Served = served.Digest
-	} else {
-		x.Refused = err
 	}
 	rule := r.admission.RuleOf(ref)
 	if rule == nil {

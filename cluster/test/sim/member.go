@@ -54,7 +54,6 @@ const travel = 300 * time.Microsecond
 // running is a member's process.
 type running struct {
 	member  *member
-	began   time.Time
 	state   atomic.Uint32 // a membership.State
 	ctx     context.Context
 	store   *cache.Cache
@@ -103,7 +102,7 @@ func (s *Sim) start(m *member) error {
 	if m.dir == "" {
 		m.dir = filepath.Join(s.dir, fmt.Sprintf("m%d-%d", m.number, m.starts))
 	}
-	r := &running{member: m, ctx: s.ctx, began: time.Now(), served: make(chan struct{}), ready: make(chan struct{})}
+	r := &running{member: m, ctx: s.ctx, served: make(chan struct{}), ready: make(chan struct{})}
 	r.alive, r.die = context.WithCancel(s.ctx)
 	id, err := membership.Identify(m.name, secret)
 	if err != nil {

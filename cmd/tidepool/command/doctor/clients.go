@@ -57,7 +57,6 @@ type asker struct {
 type answer struct {
 	tidepool, registry bool
 	hasLogins          bool
-	err                error // nobody answers
 }
 
 func (a asker) ask(at string) answer {
@@ -66,7 +65,6 @@ func (a asker) ask(at string) answer {
 		return got
 	}
 	res, err := a.e.get(a.ctx, at+"/v2/", anyCertificate())
-	got.err = err
 	if err == nil {
 		_ = res.Body.Close()
 		got.tidepool = res.Header.Get("X-Request-Id") != ""

@@ -214,9 +214,9 @@ func TestDigestThatDoesNotExist(t *testing.T) {
 		w := inBubble(t, o, plan{file: "admit: {rules: [{on: 'docker.io/**', age: 3d}]}"})
 		w.pulls("1", o.PutImage(repo, "1", origintest.Spec{}))
 		for range 2 {
-			before, _ := w.store.AdmissionsSince(0)
+			before, _ := w.store.AdmissionList().Since(0)
 			w.get(digestPath(content.Sum([]byte(time.Now().String())))).is(t, http.StatusNotFound)
-			if after, _ := w.store.AdmissionsSince(0); len(after) != len(before) {
+			if after, _ := w.store.AdmissionList().Since(0); len(after) != len(before) {
 				t.Errorf("%d records, %d before", len(after), len(before))
 			}
 			time.Sleep(4 * day)

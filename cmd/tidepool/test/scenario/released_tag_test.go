@@ -25,7 +25,7 @@ func (w *pool) rollBackAndRelease(o *origintest.Origin) (fixed *origintest.Image
 	_, err := w.store.Retag(w.t.Context(), tag, good.Top.Digest)
 	orFatal(w.t, err)
 	fixed = o.PutImage(repo, "1", origintest.Spec{Seed: 3})
-	orFatal(w.t, w.store.Release(tag))
+	orFatal(w.t, w.store.Release(w.t.Context(), tag))
 	return fixed
 }
 

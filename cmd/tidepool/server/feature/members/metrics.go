@@ -12,7 +12,7 @@ func (s *service) counted() *metrics.Cluster {
 	}
 	v, n := s.Cluster.Gossip.View(), s.Cluster.Router.Stats()
 	m := &metrics.Cluster{Ring: v.Version, Share: v.Ring.Shares()[v.Self], Told: n.Told, Silent: n.Silent, Held: n.Held,
-		Spilt: n.Spilt, Hub: n.Hub, Members: map[string]int{}}
+		Hub: n.Hub, Members: map[string]int{}}
 	k := s.Cluster.Copies.Stats()
 	m.Behind, m.Repaired, m.Handed, m.Pins, m.Failed, m.Rounds, m.CopiedBytes = k.Behind, k.Repaired, k.Handed, k.Pins, k.Failed, k.Rounds, k.Bytes
 	m.Sent, m.Received, m.Busy = s.Cluster.Traffic.Sent.Load(), s.Cluster.Traffic.Received.Load(), s.Cluster.Traffic.Busy.Load()

@@ -104,7 +104,7 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 	}
 	v, n, k := s.Cluster.Gossip.View(), s.Cluster.Router.Stats(), s.Cluster.Copies.Stats()
 	doc := &ClusterStatus{
-		Self: v.Self, Ring: v.Version, Asked: n.Asked, Silent: n.Silent, Held: n.Held, Spilt: n.Spilt, Hub: n.Hub, Members: []MemberStatus{},
+		Self: v.Self, Ring: v.Version, Asked: n.Asked, Silent: n.Silent, Held: n.Held, Hub: n.Hub, Members: []MemberStatus{},
 		Copies: CopiesStatus{
 			Replicas: max(1, s.Cluster.Router.Replicas), Given: k.Behind + k.Repaired + k.Handed + k.Pins, Bytes: k.Bytes, Failed: k.Failed,
 			Hot: s.Store.Stats().HotCopyBytes,
