@@ -6,6 +6,7 @@
 package metrics
 
 import (
+	"cmp"
 	"net/http"
 	"runtime"
 	"strconv"
@@ -262,12 +263,7 @@ func (m *Metrics) find(l labels) *series {
 	return s
 }
 
-func orNone(s string) string {
-	if s == "" {
-		return "none"
-	}
-	return s
-}
+func orNone(s string) string { return cmp.Or(s, "none") }
 
 // Handler serves the metrics. It leaves out those that cannot be collected, and counts that in promhttp_metric_handler_errors_total.
 func (m *Metrics) Handler() http.Handler {

@@ -2,17 +2,15 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
 	"os"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/klauspost/compress/zstd"
 
+	"github.com/tidepool-oci/tidepool/cache/base/compressed"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -32,15 +30,9 @@ func readTrace(file string, most int) ([]ask, error) {
 		return nil, err
 	}
 	defer f.Close()
-	from := bufio.NewReader(f)
-	var in io.Reader = from
-	if magic, _ := from.Peek(4); bytes.Equal(magic, []byte{0x28, 0xb5, 0x2f, 0xfd}) {
-		z, err := zstd.NewReader(from, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(256<<20))
-		if err != nil {
-			return nil, err
-		}
-		defer z.Close()
-		in = z
+	in, err := compressed.Open(bufio.NewReader(f))
+	if err != nil {
+		return nil, err
 	}
 	var all []ask
 	lines := bufio.NewScanner(in)

@@ -4,11 +4,8 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
-
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // Kernel is the kernel's name and version.
@@ -38,13 +35,4 @@ func Commit(ctx context.Context) string {
 		return "unknown"
 	}
 	return strings.TrimSpace(string(out))
-}
-
-// Build makes tidepool from the source around the working directory, in dir.
-func Build(ctx context.Context, dir string) (string, error) {
-	bin := filepath.Join(dir, "tidepool")
-	if err := programtest.Build(ctx, bin); err != nil {
-		return "", err
-	}
-	return bin, nil
 }

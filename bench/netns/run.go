@@ -7,10 +7,13 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
 // Bench is a program that measures.
@@ -45,7 +48,8 @@ func (b Bench) start(ctx context.Context, run func(context.Context) error) (err 
 	}
 	args := slices.Clone(os.Args[1:])
 	if b.Options.Binary == "" && b.Build {
-		if b.Options.Binary, err = Build(ctx, b.Options.Dir); err != nil {
+		b.Options.Binary = filepath.Join(b.Options.Dir, "tidepool")
+		if err := programtest.Build(ctx, b.Options.Binary); err != nil {
 			return err
 		}
 		args = append(args, "-tidepool", b.Options.Binary)

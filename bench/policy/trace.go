@@ -2,15 +2,14 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/klauspost/compress/zstd"
+
+	"github.com/tidepool-oci/tidepool/cache/base/compressed"
 )
 
 // request is a GET of a trace. Equal content has the same number.
@@ -28,15 +27,9 @@ func readTrace(file, seed string) (all []request, err error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	from := bufio.NewReader(f)
-	var in io.Reader = from
-	if magic, _ := from.Peek(4); bytes.Equal(magic, []byte{0x28, 0xb5, 0x2f, 0xfd}) {
-		z, err := zstd.NewReader(from)
-		if err != nil {
-			return nil, err
-		}
-		defer z.Close()
-		in = z
+	in, err := compressed.Open(bufio.NewReader(f))
+	if err != nil {
+		return nil, err
 	}
 	numbers := map[string]int{}
 	lines := bufio.NewScanner(in)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"golang.org/x/sys/unix"
 )
 
@@ -55,7 +56,7 @@ func loadKeys() (keys []string) {
 // hotBlob pulls a blob that is held, over and over, on some connections at once.
 func hotBlob(conns int) load {
 	return load{
-		key: "hot", name: "hot SIZE blob, " + plural(conns, "connection"),
+		key: "hot", name: "hot SIZE blob, " + english.Plural(conns, "connection", ""),
 		metrics: []metric{
 			{name: "throughput", unit: "GB/s", digits: 2},
 			{name: "server's CPU time", unit: "s/GB", digits: 2},
@@ -101,7 +102,7 @@ var storm = load{
 // Each sample has a fresh server, so that the layers do not fill the disk.
 func cold(layers int) load {
 	return load{
-		key: "cold", name: plural(layers, "cold SIZE blob"), fresh: true,
+		key: "cold", name: english.Plural(layers, "cold SIZE blob", ""), fresh: true,
 		metrics: []metric{
 			{name: "throughput", unit: "MB/s"},
 			{name: "server's CPU time until stored", unit: "s/GB", digits: 2},
@@ -263,10 +264,3 @@ func (l load) results(b *bench) (all []*result) {
 }
 
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
-
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // stopped is many clients that ask for a large blob that is held, read its header and then nothing more. What the
@@ -42,10 +44,8 @@ func each(total int64) float64 { return float64(total) / stoppedClients / 1024 }
 func settled(ctx context.Context, pid int) (user, kernel int64, err error) {
 	const still, tick = 5, 100 * time.Millisecond
 	for calm := 0; calm < still; {
-		select {
-		case <-ctx.Done():
-			return 0, 0, ctx.Err()
-		case <-time.After(tick):
+		if err := system.Sleep(ctx, tick); err != nil {
+			return 0, 0, err
 		}
 		u, err := anonymous(pid)
 		if err != nil {

@@ -94,10 +94,8 @@ func quiet(ctx context.Context, may time.Duration) bool {
 	const look = 100 * time.Millisecond
 	for deadline := time.Now().Add(may); ; {
 		idle0, all0 := processors()
-		select {
-		case <-ctx.Done():
+		if system.Sleep(ctx, look) != nil {
 			return false
-		case <-time.After(look):
 		}
 		idle, all := processors()
 		if (idle-idle0)*10 >= (all-all0)*9 {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -155,20 +156,11 @@ func (c *change) now() time.Time {
 func (c *change) awaitDeletions(ctx context.Context, names []string) error {
 	for range whileBusy.TriesFor(ctx, c.Patience) {
 		gone, err := c.others(ctx, deleting)
-		if err != nil || !containsAny(gone, names) {
+		if err != nil || !slices.ContainsFunc(names, func(name string) bool { return gone[name] }) {
 			return err
 		}
 	}
 	return fmt.Errorf("a part of the image is being deleted: %w", content.ErrUnavailable)
-}
-
-func containsAny(all map[string]bool, names []string) bool {
-	for _, name := range names {
-		if all[name] {
-			return true
-		}
-	}
-	return false
 }
 
 // whileBusy has the pauses while another change is in the way.

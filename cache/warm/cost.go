@@ -3,6 +3,7 @@ package warm
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -39,12 +40,7 @@ func (e *estimate) concerns(text string) bool {
 		return false
 	}
 	_, places, _ := e.w.Find(item.Name)
-	for _, ref := range places {
-		if e.mayLimit(ref.Registry) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(places, func(ref content.Ref) bool { return e.mayLimit(ref.Registry) })
 }
 
 // image counts an image at the first place that has it.

@@ -2,6 +2,7 @@ package origintest
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"fmt"
 	"net/http"
@@ -148,13 +149,7 @@ func (r *Rule) Gzip() *Rule {
 
 // Redirect answers 307 with url as the place to go; "" is the place asked for, which makes a loop.
 func (r *Rule) Redirect(url string) *Rule {
-	return r.spoil(func(a *answer) {
-		to := url
-		if to == "" {
-			to = a.asked
-		}
-		a.replace(redirect(to))
-	})
+	return r.spoil(func(a *answer) { a.replace(redirect(cmp.Or(url, a.asked))) })
 }
 
 // Unauthorized answers 401 with the origin's own challenge, whatever credentials came.

@@ -1,6 +1,7 @@
 package origintest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -79,9 +80,7 @@ func (o *Origin) tags(repo *repo, req *Request, r *http.Request) *answer {
 
 // pageSize is the smaller of what the client asks for and what the registry gives; -1: no end.
 func pageSize(asked string, given int) (int, error) {
-	if given == 0 {
-		given = -1
-	}
+	given = cmp.Or(given, -1)
 	if asked == "" {
 		return given, nil
 	}

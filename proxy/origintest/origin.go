@@ -11,6 +11,7 @@ package origintest
 
 import (
 	"crypto/rand"
+	"maps"
 	"sync"
 	"time"
 
@@ -116,11 +117,7 @@ func (o *Origin) Delete(name string, d content.Digest) {
 	o.change(name, func(r *repo) {
 		delete(r.blobs, d)
 		delete(r.manifests, d)
-		for tag, to := range r.tags {
-			if to == d {
-				delete(r.tags, tag)
-			}
-		}
+		maps.DeleteFunc(r.tags, func(_ string, to content.Digest) bool { return to == d })
 	})
 }
 

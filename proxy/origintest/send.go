@@ -1,6 +1,7 @@
 package origintest
 
 import (
+	"maps"
 	"net/http"
 	"strconv"
 	"sync"
@@ -32,9 +33,7 @@ func (x *exchange) send(a *answer) {
 
 func (x *exchange) head(a *answer) {
 	h := x.w.Header()
-	for k, v := range a.header {
-		h[k] = v
-	}
+	maps.Copy(h, a.header)
 	if a.content != nil {
 		if !a.noRange {
 			h.Set("Accept-Ranges", "bytes")

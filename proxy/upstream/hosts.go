@@ -107,12 +107,7 @@ func (h *hosts) has(host, port string) bool {
 // hasAddr reports whether a is in one of the set's networks.
 func (h *hosts) hasAddr(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
-	for _, p := range h.nets {
-		if p.Contains(a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h.nets, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // Registries redirect to the storage of their blobs, and private ones to storage in their own network. A blob may come

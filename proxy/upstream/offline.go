@@ -1,6 +1,8 @@
 package upstream
 
 import (
+	"cmp"
+
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -32,10 +34,7 @@ func (r *Registries) SetOffline(registry string, on bool) (known bool) {
 	if to.Swap(on) == on {
 		return true
 	}
-	if registry == "" {
-		registry = "all"
-	}
-	r.shared.Log.Info("offline mode was switched", zap.String("registry", registry), zap.Bool("offline", on))
+	r.shared.Log.Info("offline mode was switched", zap.String("registry", cmp.Or(registry, "all")), zap.Bool("offline", on))
 	for _, one := range affected {
 		if one.offlineError() != nil {
 			one.transports.closeIdle()

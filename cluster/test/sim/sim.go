@@ -7,6 +7,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,9 +115,7 @@ func newSim(ctx context.Context, o Options) (s *Sim, err error) {
 	if s.log == nil {
 		s.log = zap.NewNop()
 	}
-	if s.o.Length == 0 {
-		s.o.Length = time.Hour
-	}
+	s.o.Length = cmp.Or(s.o.Length, time.Hour)
 	if s.o.Members == 0 {
 		s.o.Members = 3 + s.random.IntN(3)
 	}

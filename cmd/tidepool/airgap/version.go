@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -18,12 +17,6 @@ type stamp struct {
 	Written int64  `json:"written,omitempty"` // by the exporter's clock, as 20261231235959
 
 	signer string
-}
-
-// dateNumber returns a time in the form of stamp.Written, which the numbers of lists have too.
-func dateNumber(t time.Time) int64 {
-	n, _ := strconv.ParseInt(t.UTC().Format("20060102150405"), 10, 64) // it has only digits
-	return n
 }
 
 func (s stamp) isKnown() bool { return s.date() != 0 }
@@ -64,7 +57,7 @@ func IsInFuture(written, now time.Time) bool { return written.Sub(now) > clockSl
 // winsByWrongClock reports whether s may be newer than other only because a clock was ahead. Receipts pass a number from the future on to
 // all later lists, so among those the dates tell a late bundle from one that was exported with an old receipt.
 func (s stamp) winsByWrongClock(other stamp, now time.Time) bool {
-	horizon := dateNumber(now.Add(clockSlack))
+	horizon := bundle.NumberAt(now.Add(clockSlack))
 	if !other.isKnown() || other.date() > horizon {
 		return false
 	}
@@ -73,7 +66,7 @@ func (s stamp) winsByWrongClock(other stamp, now time.Time) bool {
 
 // stampOfBundle returns the stamp of a bundle. One that completes an earlier bundle is as old as that, and no younger than itself.
 func stampOfBundle(b *bundle.Bundle) stamp {
-	s := stamp{Written: dateNumber(b.Created), signer: b.Signer}
+	s := stamp{Written: bundle.NumberAt(b.Created), signer: b.Signer}
 	switch {
 	case b.Completes != 0:
 		s.Number, s.Written = b.Completes, min(b.Completes, s.Written)

@@ -372,10 +372,7 @@ func (e Endpoint) exposed() bool { return e.Scheme == "http" && !loopback(e.host
 // hostname returns the host of e in lower case, without its port.
 func (e Endpoint) hostname() string { return strings.ToLower((*url.URL)(&e).Hostname()) }
 
-func loopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
+func loopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // MarshalText writes a value as String does.
 func (s Size) MarshalText() ([]byte, error)      { return []byte(s.String()), nil }

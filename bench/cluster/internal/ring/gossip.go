@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/netip"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -120,12 +121,7 @@ func (c *gossipCluster) converge(t *testing.T, began time.Time, n int) time.Dura
 }
 
 func (c *gossipCluster) agree(n int) bool {
-	for _, m := range c.all {
-		if len(m.View().Members) != n {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.all, func(m *membership.Members) bool { return len(m.View().Members) != n })
 }
 
 // close stops the last member, whose index is i.

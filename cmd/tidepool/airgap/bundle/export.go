@@ -145,7 +145,7 @@ func (p *Plan) head(o Output, before *List) (*List, []byte, error) {
 		l.Created = before.Created
 	}
 	if o.List != "" {
-		l.Site = &SiteList{o.List, max(numberAt(l.Created), o.After+1), p.absent}
+		l.Site = &SiteList{o.List, max(NumberAt(l.Created), o.After+1), p.absent}
 	}
 	if o.Key != nil {
 		l.Signer = signer(o.Key.Public().(ed25519.PublicKey))

@@ -37,8 +37,7 @@ func Open(name string, trusted []ed25519.PublicKey) (*Bundle, error) {
 	}
 	b := &Bundle{files: files, places: map[content.Digest]entry{}}
 	if err := b.open(trusted); err != nil {
-		var part *PartError
-		if !errors.As(err, &part) { // which names its file
+		if _, isPart := errors.AsType[*PartError](err); !isPart { // which names its file
 			err = fmt.Errorf("%s: %w", name, err)
 		}
 		return nil, errors.Join(err, files.Close())

@@ -40,8 +40,8 @@ func ListName(text string) (string, error) {
 	return name, nil
 }
 
-// numberAt returns the number of a list that is written at a time, as 20261231235959.
-func numberAt(t time.Time) int64 {
+// NumberAt returns the number of a list that is written at a time, as 20261231235959.
+func NumberAt(t time.Time) int64 {
 	n, _ := strconv.ParseInt(t.UTC().Format("20060102150405"), 10, 64) // it has only digits
 	return n
 }

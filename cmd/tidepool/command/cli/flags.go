@@ -52,12 +52,7 @@ func (s *settingFlag) Set(text string) error {
 
 func (s *settingFlag) String() string { return s.Default() }
 
-func (s *settingFlag) Type() string {
-	if s.Kind == "" {
-		return "bool"
-	}
-	return s.Kind
-}
+func (s *settingFlag) Type() string { return cmp.Or(s.Kind, "bool") }
 
 // Warn prints warnings on stderr.
 func Warn(cmd *cobra.Command, warnings []string) {

@@ -183,10 +183,7 @@ func sayCosts(out io.Writer, costs []pins.WarmCost) error {
 	for _, c := range costs {
 		text += cli.CostLine(c) + "\n"
 	}
-	if text == "" {
-		text = "None of these images was found at a registry with a pull rate limit.\n"
-	}
-	_, err := io.WriteString(out, text)
+	_, err := io.WriteString(out, cmp.Or(text, "None of these images was found at a registry with a pull rate limit.\n"))
 	return err
 }
 

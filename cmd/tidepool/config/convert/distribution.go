@@ -249,10 +249,4 @@ func (s values) take(path string) string {
 	return v
 }
 
-func (s values) keys() (all []string) {
-	for k := range s {
-		all = append(all, k)
-	}
-	slices.Sort(all)
-	return all
-}
+func (s values) keys() []string { return slices.Sorted(maps.Keys(s)) }

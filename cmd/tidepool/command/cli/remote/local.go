@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -93,9 +94,7 @@ func askListener(ctx context.Context, t *cli.AdminClient) (doc about.Listener) {
 // listener is a tunnel or a container's published port, the same address on this host may be anybody's.
 func listeningHere(ctx context.Context, cfg config.Loaded, running about.Listener) (_ config.Loaded, isHere bool) {
 	cfg.Listen = config.Address(running.Listen)
-	if cfg.Access.TLSCert == "" {
-		cfg.Access.TLSCert = running.TLSCert
-	}
+	cfg.Access.TLSCert = cmp.Or(cfg.Access.TLSCert, running.TLSCert)
 	return cfg, isOwnAddress(server.Reachable(running.Listen)) && identify(ctx, listenerURL(cfg.Config)).is(running)
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -84,10 +85,7 @@ func (s *service) pushed(ctx context.Context, histories Histories) (Pushed, erro
 	if err != nil {
 		return Pushed{}, fmt.Errorf("cannot list the bucket: %w", err)
 	}
-	lists := [][]Manifest{inBucket, s.onDisk()}
-	for _, other := range others {
-		lists = append(lists, other)
-	}
+	lists := slices.AppendSeq([][]Manifest{inBucket, s.onDisk()}, maps.Values(others))
 	all := feature.AddUp(Manifest.Ref, func(to *Manifest, from Manifest) {
 		isReplaced := to.Replaced && from.Replaced
 		if from.At.After(to.At) { // a replica may be behind
