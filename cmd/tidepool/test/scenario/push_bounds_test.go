@@ -111,6 +111,7 @@ func TestClientsCannotPushInvalidOrCountlessDescriptors(t *testing.T) {
 func TestManifestWithCountlessDescriptorsIsNotPulled(t *testing.T) {
 	bubble(t, "at the limit and beyond", func(t *testing.T) {
 		o := origintest.New()
+		o.When().Header("Cache-Status", "tidepool; hit") // any registry can claim that
 		w := inBubble(t, o)
 		for n, isServed := range map[int]bool{content.MaxDescriptors: true, content.MaxDescriptors + 1: false} {
 			body := []byte(`{"schemaVersion":2,"layers":[` + strings.Repeat("{},", n-1) + `{}]}`)
