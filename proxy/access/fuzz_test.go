@@ -90,3 +90,11 @@ func FuzzTokens(f *testing.F) {
 		}
 	})
 }
+
+func TestKeyWithAMalformedCertificateStillVerifies(t *testing.T) {
+	n := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, 256))
+	keys, err := parseKeys([]byte(`{"keys": [3, {"kty": "RSA", "e": "AQAB", "n": "` + n + `", "x5t": "YQ==", "x5t#S256": "?", "x5c": ["-"]}]}`))
+	if err != nil || len(keys) != 1 {
+		t.Errorf("got %d keys and %v, want one", len(keys), err)
+	}
+}

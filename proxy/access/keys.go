@@ -11,7 +11,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/go-jose/go-jose/v4"
 	"go.uber.org/zap"
@@ -108,11 +110,14 @@ func usable(public crypto.PublicKey) bool {
 }
 
 func parseJWKS(text []byte) (keys []key, err error) {
-	var doc struct{ Keys []json.RawMessage }
+	var doc struct{ Keys []any }
 	if err := json.Unmarshal(text, &doc); err != nil {
 		return nil, fmt.Errorf("it is not a JWKS: %w", err)
 	}
-	for _, raw := range doc.Keys { // one by one, so that a key of an unknown type does not spoil the others
+	for _, entry := range doc.Keys { // one by one, so that a key of an unknown type does not spoil the others
+		fields, _ := entry.(map[string]any)
+		maps.DeleteFunc(fields, func(name string, _ any) bool { return strings.HasPrefix(name, "x5") }) // unused, and some issuers get them wrong
+		raw, _ := json.Marshal(fields)                                                                  // they were JSON
 		var k jose.JSONWebKey
 		if k.UnmarshalJSON(raw) == nil && (k.Use == "" || k.Use == "sig") && usable(k.Public().Key) {
 			keys = append(keys, key{k.KeyID, k.Algorithm, k.Public().Key})
