@@ -19,7 +19,7 @@ var ErrNoCertificate = errors.New("no certificate in PEM format: " + howToConver
 // PEM decodes the text of a file of certificates or keys. A binary file, such as PKCS #12, stays as it is.
 func PEM(b []byte) []byte {
 	if text, err := DecodeASCII(b); err == nil {
-		return text
+		return bytes.ReplaceAll(text, []byte("\ufeff"), nil) // each file of a joined chain may begin with one
 	}
 	return b
 }

@@ -78,7 +78,7 @@ func TestPEM(t *testing.T) {
 	text := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 	for name, saved := range map[string]string{
 		"as it is":            text + text,
-		"byte order mark":     "\ufeff" + text + text,
+		"byte order marks":    "\ufeff" + text + "\ufeff" + text,
 		"CRLF":                strings.ReplaceAll(text+text, "\n", "\r\n"),
 		"CR":                  strings.ReplaceAll(text+text, "\n", "\r"),
 		"a comment in latin1": "Soci\xe9t\xe9\n" + text + text,
@@ -103,7 +103,6 @@ func TestPEM(t *testing.T) {
 	}
 	for name, saved := range map[string]string{
 		"corrupt":             strings.Replace(text, "MI", "!!", 1),
-		"a second mark":       "\ufeff" + text,
 		"indented":            "  " + strings.ReplaceAll(text, "\n", "\n  "),
 		"TRUSTED CERTIFICATE": strings.ReplaceAll(text, " CERTIFICATE", " TRUSTED CERTIFICATE"),
 		"joined":              strings.TrimSpace(text) + text,
