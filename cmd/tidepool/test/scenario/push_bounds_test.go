@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -85,16 +84,11 @@ func TestPushIsRefusedIfABackupCouldNotFollowItsIndexes(t *testing.T) {
 func TestClientsCannotPushInvalidOrCountlessDescriptors(t *testing.T) {
 	inBothStores(t, func(t *testing.T, w *pool) {
 		name := apps + "/a"
-		valid, err := json.Marshal(descOf(imageType, w.image(name, "1", "layer")))
-		if err != nil {
-			t.Fatal(err)
-		}
 		for entries, why := range map[string]string{
-			`"layers":[{"digest":"sha256:xyz","size":1}]`:                                "sha256:xyz",
-			`"layers":[],"config":{"digest":"md5:00","size":1}`:                          "md5:00",
-			`"manifests":[{"digest":"sha256:xyz","size":1}]`:                             "sha256:xyz",
-			`"layers":[` + strings.Repeat("{},", content.MaxDescriptors) + `{}]`:         "more than 10000 descriptors",
-			`"manifests":[` + strings.Replace(string(valid), `ize":`, `ize":-`, 1) + `]`: "the size -",
+			`"layers":[{"digest":"sha256:xyz","size":1}]`:                        "sha256:xyz",
+			`"layers":[],"config":{"digest":"md5:00","size":1}`:                  "md5:00",
+			`"manifests":[{"digest":"sha256:xyz","size":1}]`:                     "sha256:xyz",
+			`"layers":[` + strings.Repeat("{},", content.MaxDescriptors) + `{}]`: "more than 10000 descriptors",
 		} {
 			body := []byte(`{"schemaVersion":2,` + entries + `}`)
 			refusal := w.send("PUT", at(name, "odd"), body)

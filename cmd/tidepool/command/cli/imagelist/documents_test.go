@@ -47,7 +47,7 @@ func TestImagesOfOperatorsChartsAndCompose(t *testing.T) {
 			"- {repository: a/b, host: quay.io, tag: v1, target: {host: x.corp, repository: c}}\n" +
 			"- {repository: a/c, tag: v2}\n- {repository: nginx, digest: '" + someDigest + "'}", "quay.io/a/b:v1 a/c:v2 nginx@" + someDigest, ""},
 		"the host of an image":   {`images: [{host: quay.io, repository: a/b, tag: v1}]`, "quay.io/a/b:v1", ""},
-		"the host of an ingress": {`web: {host: shop.corp, repository: a/b, tag: v1}`, "a/b:v1", ""},
+		"the host of an ingress": {`image: {host: shop.corp, repository: a/b, tag: v1}`, "a/b:v1", ""},
 		"a label":                {`{apiVersion: v1, metadata: {labels: {image: Web}}, spec: {image: "a:1"}}`, "docker.io/a:1", ""},
 		"a taint":                {`a: {image: "a:1", args: ["--taint=nvidia.com/gpu:NoSchedule"]}`, "a:1", ""},
 		"a list with bullets":    {"- ghcr.io/a/b:1\n- redis:7", "ghcr.io/a/b:1 redis:7", ""},

@@ -332,7 +332,7 @@ func imageOf(fields map[string]string, key string) string {
 	}
 	if registry != "" && !strings.HasPrefix(name, registry+"/") {
 		name = registry + "/" + name
-	} else if isImage || key == "sources" { // of sinker; elsewhere, host may be that of an ingress
+	} else if key == "images" || key == "sources" { // as in sinker's lists; elsewhere, host may be that of an ingress
 		name = inRegistry(fields["host"], name)
 	}
 	switch {
