@@ -122,8 +122,10 @@ func TestInterrupted(t *testing.T) {
 				src := &interrupted{registries(t, url, false), r.Int64N(2 << 20), cancel}
 				budget := src.left
 				plan, err := bundle.NewPlan(ctx, bundle.Request{Source: src, Images: []bundle.Wanted{{Name: nameOf(t, app+":1")}}})
-				must(t, err)
-				_, _, _, err = plan.Write(ctx, bundle.Output{File: broken, PartSize: part, Now: time.Unix(1e9+int64(runs), 0)})
+				if ctx.Err() == nil { // planning reads small blobs, so it can be interrupted too
+					must(t, err)
+					_, _, _, err = plan.Write(ctx, bundle.Output{File: broken, PartSize: part, Now: time.Unix(1e9+int64(runs), 0)})
+				}
 				fetched += budget - src.left
 				done = err == nil
 				cancel()
