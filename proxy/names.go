@@ -91,7 +91,7 @@ func (n *Names) Image(name string) (registry, repo string, err error) {
 // upstream always means that upstream.
 func (n *Names) CutOwnHost(name string) (host, path string) {
 	host, path, more := strings.Cut(name, "/")
-	if _, isUpstream := n.configured(host); more && looksLikeHost(host) && !isUpstream && (n.byHost(host) != "" || n.IsOwn != nil && n.IsOwn(host)) {
+	if _, isUpstream := n.configured(host); more && looksLikeHost(host) && !isUpstream && n.IsOwn != nil && n.IsOwn(host) {
 		return host, path
 	}
 	return "", name

@@ -84,3 +84,36 @@ func TestNamesOfOtherRegistriesKeepTheirHost(t *testing.T) {
 		t.Errorf("the image was exported under another name: %s", out)
 	}
 }
+
+// A server may have taken over the host name of the registry whose images it hosts or has imported.
+func TestRegistryWithTheServersNameKeepsItsImages(t *testing.T) {
+	testenv.Slow(t)
+	for name, upstream := range map[string]string{"hosted": "{'localhost:PORT': {type: hosted}}", "imported": "{}"} {
+		t.Run(name, func(t *testing.T) {
+			address, err := origintest.FreeAddress()
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, port, _ := net.SplitHostPort(address)
+			host := "localhost:" + port
+			file := strings.ReplaceAll("offline: true\nlisten: 127.0.0.1:PORT\nupstreams: "+upstream+"\n", "PORT", port)
+			s := runningAt(t, address, "http://127.0.0.1:1", file)
+			ours, hubs := origintest.Build(origintest.Spec{}), origintest.Build(origintest.Spec{Seed: 1})
+			o := origintest.New()
+			o.Put(host+"/team/app", "1", ours)
+			o.Put("docker.io/team/app", "1", hubs)
+			bundle := filepath.Join(t.TempDir(), "site.tar")
+			succeeds(t, "export", "--from", origintest.Serve(t, o).URL, "-o", bundle, host+"/team/app:1", "docker.io/team/app:1")
+			for _, where := range []string{"--from=http://" + host, "--config=" + fileWith(t, file+"admin: "+s.AdminAddr.String())} {
+				succeeds(t, "import", bundle, "--to", "http://"+host)
+				if out := succeeds(t, "why", host+"/team/app:1"); !strings.Contains(out, ours.Top.Digest.String()) {
+					t.Errorf("want the image of %s:\n%s", host, out)
+				}
+				out := succeeds(t, "delete", where, "--yes", host+"/team/app:1")
+				if !strings.Contains(out, ours.Top.Digest.String()) || !has(t, s, "docker.io/team/app", "1") {
+					t.Errorf("delete %s has chosen another image:\n%s", where, out)
+				}
+			}
+		})
+	}
+}

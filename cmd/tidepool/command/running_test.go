@@ -25,8 +25,13 @@ const repo = "library/app"
 // running starts a tidepool on loopback for the commands to talk to. hub is docker.io, file the rest of the configuration.
 func running(t *testing.T, registry, file string) *server.Server {
 	t.Helper()
+	return runningAt(t, "127.0.0.1:0", registry, file)
+}
+
+func runningAt(t *testing.T, listen, registry, file string) *server.Server {
+	t.Helper()
 	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(file), Flags: map[string][]string{
-		"listen": {"127.0.0.1:0"}, "admin": {"127.0.0.1:0"}, "data": {t.TempDir()}, "disk": {"2GiB"}, "upstream": {"docker.io=" + registry},
+		"listen": {listen}, "admin": {"127.0.0.1:0"}, "data": {t.TempDir()}, "disk": {"2GiB"}, "upstream": {"docker.io=" + registry},
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -47,6 +47,7 @@ func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) 
 		cfg.Listen = config.Address(net.JoinHostPort(host, port))
 	}
 	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
+	l.HasImported = h.HasImported
 	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
 	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, h.Log.Named("access")); err != nil {
 		return nil, config.Unusable(err)

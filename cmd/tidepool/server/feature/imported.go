@@ -1,11 +1,36 @@
 package feature
 
 import (
-	"github.com/tidepool-oci/tidepool/cache/warm"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
 )
 
-// ImportedFinder is Finder that also accepts registries that are not configured: they may have imported images.
-func ImportedFinder(cfg config.Config) Find {
-	return (&warm.Warmer{Name: ClientNames(cfg).Image, Places: cfg.Candidates()}).Find
+// importedElsewhere is what the other members have last reported.
+type importedElsewhere struct {
+	mu         sync.Mutex
+	registries []string
+	expires    time.Time
+}
+
+// HasImported reports whether any member has pushed or imported images of a registry.
+func (h *Host) HasImported(registry string) bool {
+	if isHere := slices.Contains(h.Store.PushedRegistries(), registry); isHere || h.Cluster == nil {
+		return isHere
+	}
+	others := &h.imported
+	others.mu.Lock()
+	defer others.mu.Unlock()
+	if began := time.Now(); !began.Before(others.expires) {
+		type about struct{ Imported []string }
+		others.registries = nil
+		AddOthers(h.Ends, h, http.MethodGet, "/api/v1/about?here=true", nil, &about{}, func(_ *about, all map[string]about, _ []string) {
+			for _, one := range all {
+				others.registries = append(others.registries, one.Imported...)
+			}
+		})
+		others.expires = time.Now().Add(10 * time.Since(began)) // a long list of images spends a tenth of its time on this, even if a member hangs
+	}
+	return slices.Contains(others.registries, registry)
 }

@@ -15,7 +15,7 @@ import (
 // isOwnHost reports whether the configuration shows that clients reach the server at HOST or HOST:PORT. It does not guess, because a name
 // such as mirror.corp/docker.io/library/alpine may as well be an image of another registry.
 func isOwnHost(cfg *config.Config, host string) bool {
-	if strings.EqualFold(host, cfg.Access.URL.Host) {
+	if strings.EqualFold(host, cfg.Access.URL.Host) || cfg.Hosts[strings.ToLower(host)] != "" {
 		return true
 	}
 	given := url.URL{Host: strings.ToLower(host)}
@@ -27,7 +27,7 @@ func isOwnHost(cfg *config.Config, host string) bool {
 	ip := net.ParseIP(listener)
 	hostname, _ := os.Hostname() // without it, the other names are left
 	switch {
-	case name == listener, (listener == "" || ip.IsUnspecified()) && IsLocalHost(name):
+	case name == listener, cfg.Hosts[name] != "", (listener == "" || ip.IsUnspecified()) && IsLocalHost(name):
 		return true
 	case !cfg.Listen.Public() && (name == "localhost" || listener == "localhost" && net.ParseIP(name).IsLoopback()):
 		return true

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/proxy"
 )
 
@@ -41,8 +40,8 @@ func WithStandIn(names *proxy.Names, places []content.Ref, text string) []conten
 }
 
 // NodeFinder is ImportedFinder that also looks where a node's pull of the same name arrives.
-func NodeFinder(cfg config.Config) Find {
-	find, names := ImportedFinder(cfg), Names(cfg)
+func (l *Live) NodeFinder() Find {
+	find, names := l.ImportedFinder(), l.Names()
 	return func(text string) (content.Ref, []content.Ref, error) {
 		ref, places, err := find(text)
 		if err != nil {

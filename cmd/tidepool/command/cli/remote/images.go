@@ -72,23 +72,25 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 func (r *Flags) imageNames(ctx context.Context, cfg config.Loaded) func(name string) (registry, repo string, err error) {
 	names := cfg.Config
 	names.AnyUpstream = allowsAnyRegistry(cfg) || r.Address != FromUpstreams // the registry that is asked knows which it has
-	if r.Address != "" || r.isForeign {                                      // the addresses of this host's server may be those of the registry that is meant
-		names.Listen, names.Access.URL, names.Hosts = "", config.Endpoint{}, nil
-	}
-	here, tells := feature.Names(names).Image, r.Address != "" && r.Address != FromUpstreams
+	here, tells := feature.Names(names).Image, r.Address != ""
 	base, _ := r.base(cfg) // Open reports an invalid address
+	local := feature.NewLive(cfg.Config).Names()
 	return func(name string) (registry, repo string, err error) {
-		if first, _, more := strings.Cut(name, "/"); !tells || more && cli.RegistryHost.MatchString(first) && !strings.Contains(base, "//"+first+"/") {
+		first, _, more := strings.Cut(name, "/")
+		ownHost, _ := local.CutOwnHost(name)
+		mayBePrefixed := strings.Contains(base, "//"+first+"/") || r.Address == "" && ownHost != "" // or was imported under that name
+		if !mayBePrefixed && (!tells || more && cli.RegistryHost.MatchString(first)) {
 			return here(name)
 		}
 		doc := r.About(ctx, cfg, name)
 		if doc.NameError != "" {
 			return "", "", errors.New(cli.Printable(doc.NameError))
 		}
-		if registry, repo, tells = strings.Cut(doc.Name, "/"); !tells {
-			return here(name)
+		if registry, repo, ok := strings.Cut(doc.Name, "/"); ok {
+			return registry, repo, nil
 		}
-		return registry, repo, nil
+		tells = false
+		return here(name)
 	}
 }
 

@@ -78,7 +78,7 @@ func NewTimings(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 }
 
 func (s *timingService) Serve(l *feature.Live, r *feature.Routes) error {
-	find := feature.ImportedFinder(l.Config)
+	find := l.ImportedFinder()
 	r.Describe(timingsDescription)
 	r.Observe(s.record)
 	r.Handle("GET "+TimingsPath, feature.Merged(s.Host, feature.AllMembers, func(req *http.Request) (Timings, error) {

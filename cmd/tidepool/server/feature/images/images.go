@@ -51,7 +51,7 @@ func (s *service) Start() error {
 }
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	find, findImported := feature.Finder(l.Config), feature.ImportedFinder(l.Config)
+	find, findImported := l.Finder(), l.ImportedFinder()
 	history := func(req *http.Request) (History, error) {
 		image := req.URL.Query().Get("image")
 		doc, err := s.history(req.Context(), find, image)

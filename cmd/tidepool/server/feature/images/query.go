@@ -12,7 +12,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/warm"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
 
@@ -55,7 +54,7 @@ const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
 // searchText returns what to look for in names, without what was pasted along with it, such as docker pull and this server's address.
 func (s *service) searchText(typed string) string {
-	_, text := feature.Names(s.Live().Config).CutOwnHost(warm.Clean(typed))
+	_, text := s.Live().Names().CutOwnHost(warm.Clean(typed))
 	return text
 }
 

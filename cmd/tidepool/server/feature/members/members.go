@@ -35,7 +35,7 @@ func (s *service) Start() error {
 }
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	find := (&warm.Warmer{Name: feature.ClientNames(l.Config).Image, Places: l.Config.Candidates()}).Find // imported images have owners too
+	find := (&warm.Warmer{Name: l.ClientNames().Image, Places: l.Config.Candidates()}).Find // imported images have owners too
 	r.Admin.Ring = func(ctx context.Context, what string) (any, error) { return s.ring(ctx, what, find) }
 	r.Admin.Lost = func(ctx context.Context, o admin.LostOrder) (any, error) { return s.lose(ctx, o.Member) }
 	return nil

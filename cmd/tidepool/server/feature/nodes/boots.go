@@ -58,7 +58,7 @@ func (s *service) nextHistory(was *fact, c workloads.Cluster) *history {
 		return len(n.FirstImages) == 0 || !n.Created.After(h.Judged) || now.Sub(n.Created) > keptUnlisted
 	})
 	slices.SortFunc(fresh, func(a, b workloads.Node) int { return a.Created.Compare(b.Created) })
-	find := feature.Finder(s.Live().Config)
+	find := s.Live().Finder()
 	watched := watchFor(find, was.Cluster.BootImages)
 	for _, n := range fresh {
 		h.Judged = n.Created

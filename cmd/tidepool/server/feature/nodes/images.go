@@ -60,7 +60,7 @@ func (s *service) watchBootImages() {
 	for _, f := range clusters {
 		images = append(images, f.Cluster.BootImages...)
 	}
-	s.watched.Store(new(watchFor(feature.Finder(s.Live().Config), images)))
+	s.watched.Store(new(watchFor(s.Live().Finder(), images)))
 }
 
 // followClusters calls watchBootImages when other members have got a list, until ctx ends.
@@ -83,7 +83,7 @@ const dryRunsAtOnce = 8
 func (s *service) checkImages(ctx context.Context, v *Verdict, c *workloads.Cluster, images *cache.InUseReport, showsNames bool) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout/2) // the rest of the status has used up the other half
 	defer cancel()
-	find := feature.Finder(s.Live().Config)
+	find := s.Live().Finder()
 	names := slices.Clone(c.BootImages)
 	reasons := make([]string, len(names))
 	var dryRuns errgroup.Group

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -55,7 +54,7 @@ func (s *service) bootRequests(f *fact) (all []request) {
 		return made
 	}
 	client := made[0].Client // the chart's pods may switch a node to another route later
-	find := feature.Finder(s.Live().Config)
+	find := s.Live().Finder()
 	for _, image := range f.Cluster.BootImages {
 		if places := placesOf(find, image); len(places) > 0 {
 			all = append(all, request{Registry: places[0].Registry, Repo: places[0].Repo, Client: client})

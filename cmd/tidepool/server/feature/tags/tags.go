@@ -38,7 +38,7 @@ var description string
 func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) { return &service{Host: h}, nil }
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	find := feature.NodeFinder(l.Config)
+	find := l.NodeFinder()
 	r.Describe(description)
 	r.Handle("POST "+RefreshPath, admin.Ordered(func(ctx context.Context, o RefreshRequest) (Refreshed, error) {
 		return s.refresh(ctx, find, o.Image)
