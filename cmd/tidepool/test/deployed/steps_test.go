@@ -343,8 +343,8 @@ func TestStepsHaveAllThatTheListenerReads(t *testing.T) {
 	read := regexp.MustCompile(`(?:r\.Header(?:\.Get\(|\[)|field\([\w.]+, )"([\w-]+)"|Header += "([\w-]+)"|` +
 		`(?:query|Query\(\))(?:\.Get\(|\.Has\(|\[)"([\w-]+)"`)
 	notForwarded := []string{
-		"Tidepool-Delta-Size", // of a response
-		"scope", "image",      // of /token and /why, which the member that the client has reached answers
+		"Tidepool-Delta-Size",      // of a response
+		"scope", "image", "Accept", // of /token and /why, which the member that the client has reached answers
 	}
 	files, _ := filepath.Glob("../../../../proxy/*.go") // The pattern is valid.
 	found := 0
