@@ -72,7 +72,8 @@ func TestNamesOfOtherRegistriesKeepTheirHost(t *testing.T) {
 	other := strings.TrimPrefix(origintest.Serve(t, o).URL, "http://")
 	running(t, "http://"+other, "")
 	for _, name := range []string{other + "/library/app:1", "mirror.test/docker.io/library/app:1"} {
-		if _, out, errs := says(t.Context(), "why", name); strings.Contains(out, img.Top.Digest.String()) || !strings.Contains(out+errs, "not an upstream") {
+		_, out, errs := says(t.Context(), "why", name)
+		if strings.Contains(out, img.Top.Digest.String()) || !strings.Contains(out+errs, "not an upstream") {
 			t.Errorf("why %s: %s%s", name, out, errs)
 		}
 	}
