@@ -58,7 +58,10 @@ func (a AWS) Make(ctx context.Context, host string) (upstream.Made, error) {
 	var token types.AuthorizationData
 	if isPublic {
 		var out *ecrpublic.GetAuthorizationTokenOutput
-		if out, err = ecrpublic.NewFromConfig(cfg).GetAuthorizationToken(ctx, nil); err == nil && out.AuthorizationData != nil {
+		// AWS_USE_FIPS_ENDPOINT is meant for the private registries.
+		withoutFIPS := func(o *ecrpublic.Options) { o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled }
+		client := ecrpublic.NewFromConfig(cfg, withoutFIPS)
+		if out, err = client.GetAuthorizationToken(ctx, nil); err == nil && out.AuthorizationData != nil {
 			token.AuthorizationToken, token.ExpiresAt = out.AuthorizationData.AuthorizationToken, out.AuthorizationData.ExpiresAt
 		}
 	} else {
