@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -42,6 +43,19 @@ func TestManualShowsDefaults(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("deploy/config.yaml must show the defaults of config.Default: correct one of them, or turn the value into an example with a #\n"+
 			"got  %+v\nwant %+v", got, want)
+	}
+}
+
+// If a package changes a configuration file that the operator has edited, even in a comment, dpkg asks which one to keep. Without a
+// terminal the upgrade then fails, and the wrong answer replaces the configuration.
+func TestPackagedConfigurationIsUnchanged(t *testing.T) {
+	const released = "9edef96090065331f541cf57f5c482f11850ce43e5e64db8887e613ad3ef431d"
+	text, err := os.ReadFile("package/config.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if fmt.Sprintf("%x", sha256.Sum256(text)) != released {
+		t.Error("deploy/package/config.yaml differs from the released one, which breaks unattended upgrades: change deploy/config.yaml instead")
 	}
 }
 
