@@ -92,3 +92,23 @@ func TestSetupLine(t *testing.T) {
 		t.Errorf("a file that was there was changed: %s %v", text, err)
 	}
 }
+
+// An installer without the CA would remove it from clients that have it. Public CAs' chains lack their root, and clients trust those already.
+func TestInstallerHasAPrivateCAThatTheServerTrusts(t *testing.T) {
+	needs(t, "curl")
+	dir := t.TempDir()
+	bin, err := program()
+	must(t, err)
+	run(t, nil, bin, "cert", "--dir", dir, "tidepool.test")
+	ca := filepath.Join(dir, "ca.crt")
+	chain := read(t, filepath.Join(dir, "tidepool.test/tls.crt"))
+	for cert, want := range map[string]bool{chain: true, strings.Replace(chain, read(t, ca), "", 1): false} {
+		p := prepare(t, "--tls-cert", mustWrite(t, filepath.Join(t.TempDir(), "tls.crt"), cert), "--tls-key", filepath.Join(dir, "tidepool.test/tls.key"))
+		p.env = []string{"SSL_CERT_FILE=" + ca}
+		p.restart()
+		script := run(t, nil, "curl", "-sSfk", "--noproxy", "*", "https://"+p.addr+"/setup/containerd")
+		if got := strings.Contains(script, "BEGIN CERTIFICATE"); got != want {
+			t.Errorf("with %d certificates in the chain, the installer has the CA: %v", strings.Count(cert, "BEGIN"), got)
+		}
+	}
+}
