@@ -69,11 +69,11 @@ func (v view) once(ctx context.Context) error {
 	if v.json {
 		return cli.PrintJSON(v.out, raw)
 	}
-	return v.screen(ctx, v.out, s)
+	return v.screen(v.out, s)
 }
 
 // screen writes a status as text to out, in the form for v.out. It includes what is wrong with clients of this machine.
-func (v view) screen(ctx context.Context, out io.Writer, s health.Status) error {
+func (v view) screen(out io.Writer, s health.Status) error {
 	if s.Problems == nil {
 		return errors.New("the server is too old to list its problems: upgrade it, or use its own binary")
 	}
@@ -106,7 +106,7 @@ func (v view) watch(ctx context.Context) error {
 		case err != nil:
 			v.missing(err)
 		default:
-			if err := v.show(ctx, s, raw); err != nil {
+			if err := v.show(s, raw); err != nil {
 				return err
 			}
 		}
@@ -128,14 +128,14 @@ func (v view) missing(err error) {
 	_, _ = io.WriteString(v.trouble, text) // what cannot be said is no reason to end
 }
 
-func (v view) show(ctx context.Context, s health.Status, raw json.RawMessage) error {
+func (v view) show(s health.Status, raw json.RawMessage) error {
 	var b bytes.Buffer
 	if v.json {
 		if err := json.Compact(&b, raw); err != nil {
 			return err
 		}
 		b.WriteByte('\n')
-	} else if err := v.screen(ctx, &b, s); err != nil {
+	} else if err := v.screen(&b, s); err != nil {
 		return err
 	}
 	text := b.String()

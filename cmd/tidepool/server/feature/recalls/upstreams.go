@@ -26,8 +26,6 @@ const (
 	pollEvery = 55 * time.Second
 	// renewHintEvery keeps the hint from expiring.
 	renewHintEvery = 24 * time.Hour
-	// pollEarlierEvery is for an upstream of an earlier version, which logs each request as a failure.
-	pollEarlierEvery = 15 * time.Minute
 	// pollTimeout is enough for a long first list on a slow link.
 	pollTimeout = 5 * time.Minute
 	// maxInherited limits what one upstream can make this server store.
@@ -48,7 +46,6 @@ type follower struct {
 
 type poll struct {
 	known content.Digest // of the last list
-	next  time.Time
 	err   error
 }
 
@@ -101,13 +98,8 @@ func (f *follower) pollAll(ctx context.Context, origins []string) {
 	var failure error
 	for _, origin := range origins {
 		p := f.polls[origin]
-		if !time.Now().Before(p.next) {
-			p.known, p.err = f.read(ctx, origin, p.known)
-			if errors.Is(p.err, content.ErrNotFound) {
-				p.next = time.Now().Add(pollEarlierEvery)
-			}
-			f.polls[origin] = p
-		}
+		p.known, p.err = f.read(ctx, origin, p.known)
+		f.polls[origin] = p
 		failure = cmp.Or(failure, p.err)
 	}
 	if failure == nil {

@@ -47,12 +47,3 @@ func (e EndpointStatus) Describe() string {
 	}
 	return e.State + ": " + e.Reason
 }
-
-// Complete adds the state of each endpoint that has none yet.
-func (u *UpstreamStatus) Complete() {
-	for i, e := range u.Endpoints {
-		if e.State == "" {
-			u.Endpoints[i].State, u.Endpoints[i].Reason = u.stateOf(e)
-		}
-	}
-}
