@@ -253,10 +253,7 @@ func (s *Saved) Written() []byte {
 	}
 	s.changed = false
 	s.addRecent()
-	b, err := json.Marshal(s.sums)
-	if err != nil {
-		return nil // cannot happen with numbers and strings
-	}
+	b, _ := json.Marshal(s.sums) // it has only numbers and strings
 	return b
 }
 

@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -129,13 +130,7 @@ func (c *limitedConn) ReadFrom(src io.Reader) (n int64, err error) {
 		return true
 	})
 	p.N -= n
-	if err == nil {
-		err = reading
-	}
-	if err == nil {
-		err = sending
-	}
-	return n, err
+	return n, cmp.Or(err, reading, sending)
 }
 
 // sendNow sends up to n bytes from the current offset of one descriptor to the other without waiting. Fewer bytes

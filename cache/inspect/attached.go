@@ -110,9 +110,7 @@ func (r reader) layersOf(ctx context.Context, digest, platform, expected string)
 	for _, l := range m.Layers {
 		what := l.MediaType
 		for _, key := range []string{predicateBuildKit, predicateCosign} {
-			if said := l.Annotations[key]; said != "" {
-				what = said
-			}
+			what = cmp.Or(l.Annotations[key], what)
 		}
 		all = append(all, Attached{kindOf(what), what, platform, digest, l.DigestText})
 	}
@@ -128,9 +126,7 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 	}
 	for _, x := range list.Manifests {
 		what := x.ArtifactType
-		if said := x.Annotations[predicateBundle]; said != "" {
-			what = said
-		}
+		what = cmp.Or(x.Annotations[predicateBundle], what)
 		// Some clients write the list without the type, with a wrong one, or without the annotation that says what a bundle is.
 		if kindOf(what) == Other || strings.Contains(what, sigstoreBundle) {
 			m, err := r.manifest(ctx, x.DigestText)

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"encoding/binary"
+	"maps"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
@@ -67,11 +68,7 @@ func (j *eventLog) add(w loggedEvent, now time.Time) {
 }
 
 func (j *eventLog) expire(now time.Time) {
-	for subject, w := range j.entries {
-		if now.Sub(w.At) >= j.ttl {
-			delete(j.entries, subject)
-		}
-	}
+	maps.DeleteFunc(j.entries, func(_ string, w loggedEvent) bool { return now.Sub(w.At) >= j.ttl })
 }
 
 // append encodes the events for another member, as many as fit.

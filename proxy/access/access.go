@@ -53,9 +53,7 @@ type rule struct {
 
 // New returns Callers for the options. It does not fetch anything yet.
 func New(o Options) (*Callers, error) {
-	if o.Log == nil {
-		o.Log = zap.NewNop()
-	}
+	o.Log = cmp.Or(o.Log, zap.NewNop())
 	c := &Callers{tls: o.ListenerTLS, rules: map[string][]rule{}}
 	for name, i := range o.Issuers {
 		c.issuers = append(c.issuers, newIssuer(name, i, o.Log))

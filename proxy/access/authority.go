@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
 )
 
@@ -109,9 +110,7 @@ func (a *Authority) Sign(hosts []string, validity time.Duration) (*tls.Certifica
 // SignKey is Sign for a key that the server has already.
 func (a *Authority) SignKey(key crypto.Signer, hosts []string, validity time.Duration) (*tls.Certificate, error) {
 	until := time.Now().Add(validity)
-	if until.After(a.cert.NotAfter) {
-		until = a.cert.NotAfter
-	}
+	until = system.Earlier(until, a.cert.NotAfter)
 	leaf := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "tidepool"}, NotBefore: time.Now().Add(-maxClockSkew), NotAfter: until,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -140,11 +141,7 @@ type endpointErrors struct {
 
 func (v *endpointErrors) add(err error) {
 	v.all = append(v.all, err)
-	keep := func(at *error) {
-		if *at == nil {
-			*at = err
-		}
-	}
+	keep := func(at *error) { *at = cmp.Or(*at, err) }
 	switch {
 	case errors.Is(err, content.ErrNotFound):
 		keep(&v.missing)

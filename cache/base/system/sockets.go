@@ -3,6 +3,7 @@
 package system
 
 import (
+	"cmp"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -11,10 +12,6 @@ import (
 // setTCP sets an option of TCP for one socket.
 func setTCP(socket syscall.RawConn, option, value int) error {
 	var err error
-	if e := socket.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value)
-	}); e != nil {
-		return e
-	}
-	return err
+	failed := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value) })
+	return cmp.Or(failed, err)
 }

@@ -40,3 +40,15 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Follow calls do now and after each change, until ctx ends. changed returns a channel that is closed at the next change.
+func Follow(ctx context.Context, changed func() <-chan struct{}, do func()) {
+	for ctx.Err() == nil {
+		next := changed() // before do, so that no change is missed
+		do()
+		select {
+		case <-next:
+		case <-ctx.Done():
+		}
+	}
+}

@@ -155,10 +155,7 @@ func (d *Store) KeepReserve() (whole bool) {
 }
 
 // IsSystemError reports whether err comes from the operating system.
-func IsSystemError(err error) bool {
-	var number syscall.Errno
-	return errors.As(err, &number)
-}
+func IsSystemError(err error) bool { return errors.As(err, new(syscall.Errno)) }
 
 // NoRoom reports whether err means that there is no more space, no free inode, or that a quota is used up.
 func NoRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

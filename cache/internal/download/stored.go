@@ -1,6 +1,7 @@
 package download
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,9 +91,7 @@ func (m Memory) send(_ context.Context, b *Blob, out *clientWriter) error {
 	r, before := &b.reader, out.sent
 	err := b.sendChecked(out, m[r.off:min(r.end, int64(len(m)))], true)
 	r.off += out.sent - before
-	if err == nil {
-		err = io.EOF
-	}
+	err = cmp.Or(err, io.EOF)
 	return err
 }
 

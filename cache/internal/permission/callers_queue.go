@@ -63,10 +63,7 @@ func (q *saveQueue) add(req Request, answers []Record) bool {
 			u.byName[r.Name] = r.Merge(queued)
 		}
 	}
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	system.Wake(q.wake)
 	return true
 }
 

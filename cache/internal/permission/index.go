@@ -3,6 +3,8 @@ package permission
 import (
 	"slices"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // index has what can be known without hashing any credentials. It only grows between two calls of Prune.
@@ -36,9 +38,7 @@ func (x *index) add(r Record) {
 	wasLost := a.isLost()
 	a.isGranted = a.isGranted || r.IsAllowed()
 	a.wasGranted = a.wasGranted || !r.Allowed.IsZero()
-	if r.Denied.After(a.denied) {
-		a.denied = r.Denied
-	}
+	a.denied = system.Later(a.denied, r.Denied)
 	x.answers[r.subject()] = a
 	if r.Name != "" && a.isLost() && !wasLost {
 		x.lost[repo] = append(x.lost[repo], r.Name)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -93,9 +94,7 @@ func (r Record) Merge(other Record) Record {
 		r.Allowed = other.Allowed
 		r.Target = other.Target
 	}
-	if other.Denied.After(r.Denied) {
-		r.Denied = other.Denied
-	}
+	r.Denied = system.Later(r.Denied, other.Denied)
 	return r
 }
 

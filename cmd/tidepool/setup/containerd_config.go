@@ -258,13 +258,9 @@ func (c client) imported(by string, patterns []string, r release) (names []strin
 // service does not know.
 func pullsLocally(images map[string]any, r release) bool {
 	registry := at(images, []string{"registry"})
-	if r < containerd21 {
+	isSet := func(key string) bool { return len(at(registry, []string{key})) > 0 }
+	if r < containerd21 || isSet("mirrors") || isSet("configs") || isSet("auths") {
 		return true
-	}
-	for _, key := range []string{"mirrors", "configs", "auths"} {
-		if len(at(registry, []string{key})) > 0 {
-			return true
-		}
 	}
 	downloads, said := images["max_concurrent_downloads"]
 	return said && downloads != int64(3) || images["disable_snapshot_annotations"] == false ||

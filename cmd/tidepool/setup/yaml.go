@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -106,9 +107,7 @@ func (f *yamlFile) prune(keep map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(at(f.said, []string{"mirrors"}))) {
 		path := []string{"mirrors", name, "endpoint"}
 		urls, err := listAt(f.said, path)
-		if f.err == nil {
-			f.err = err
-		}
+		f.err = cmp.Or(f.err, err)
 		kept, _ := listAt(keep, path)
 		for _, u := range urls {
 			if u := strings.TrimSuffix(fmt.Sprint(u), "/"); strings.HasPrefix(u+"/", urlOf(f.address)+"/") && !slices.Contains(kept, any(u)) {
@@ -123,9 +122,7 @@ func (f *yamlFile) add(path []string, value string, inList bool) {
 	want := any(value)
 	if inList {
 		urls, err := listAt(f.said, path)
-		if f.err == nil {
-			f.err = err
-		}
+		f.err = cmp.Or(f.err, err)
 		if indexURL(urls, value) >= 0 {
 			return
 		}

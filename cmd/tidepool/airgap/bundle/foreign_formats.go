@@ -81,10 +81,7 @@ func (a *Foreign) onlySaved(f *files, index content.Manifest) (images []dockerIm
 
 // layoutName returns the name of an entry of index.json, as it is written there.
 func layoutName(d content.Descriptor) string {
-	if name := d.Annotations[containerd]; name != "" {
-		return name
-	}
-	return d.Annotations[refName]
+	return cmp.Or(d.Annotations[containerd], d.Annotations[refName])
 }
 
 // haulerKind is the annotation in which hauler says what an entry is. A signature has the name of its image there.

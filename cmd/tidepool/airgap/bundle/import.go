@@ -210,9 +210,7 @@ func isMissingOrDamaged(err error) bool {
 
 // isDamage returns err if it means that an archive is damaged.
 func isDamage(err error) error {
-	var part *PartError
-	var damage *DamageError
-	if errors.As(err, &part) || errors.As(err, &damage) {
+	if errors.As(err, new(*PartError)) || errors.As(err, new(*DamageError)) {
 		return err
 	}
 	return nil

@@ -54,9 +54,7 @@ func (n *naming) complete(text string) string {
 	if at := strings.LastIndexByte(base, ':'); at > strings.LastIndexByte(base, '/') {
 		base, tag = base[:at], base[at+1:]
 	}
-	if text != "" {
-		tag = text
-	}
+	tag = cmp.Or(text, tag)
 	if base == "" || tag == "" {
 		n.unnamed = append(n.unnamed, cmp.Or(text, "an image without a tag"))
 		return ""

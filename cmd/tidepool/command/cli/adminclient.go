@@ -243,6 +243,15 @@ func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (s
 	return t.AskFor(ctx, method, path, said, most)
 }
 
+// CallLong is Call for an answer of up to MaxInventory bytes, without a time limit of its own.
+func (t *AdminClient) CallLong(ctx context.Context, method, path string, said, doc any) (json.RawMessage, error) {
+	status, body, err := t.AskFor(ctx, method, path, said, MaxInventory)
+	if err != nil {
+		return nil, err
+	}
+	return t.Read(path, status, body, doc)
+}
+
 // AskFor is ask for an answer of up to so many bytes, without a time limit of its own.
 func (t *AdminClient) AskFor(ctx context.Context, method, path string, said any, most int) (status int, body []byte, err error) {
 	began := time.Now()

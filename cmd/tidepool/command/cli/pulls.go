@@ -38,10 +38,7 @@ func AskPulls(ctx context.Context, find AdminFinder, digests []string) (doc reca
 	}
 	ctx, cancel := context.WithTimeout(ctx, pullsTime)
 	defer cancel()
-	status, body, err := t.AskFor(ctx, http.MethodPost, pullsPath, admin.PullsOrder{Images: digests}, MaxInventory)
-	if err == nil {
-		_, err = t.Read(pullsPath, status, body, &doc)
-	}
+	_, err = t.CallLong(ctx, http.MethodPost, pullsPath, admin.PullsOrder{Images: digests}, &doc)
 	return doc, err
 }
 

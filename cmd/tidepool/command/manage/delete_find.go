@@ -65,10 +65,7 @@ func listPushed(ctx context.Context, registry *remote.Flags, cfg config.Loaded) 
 		return nil, err
 	}
 	var doc backup.Pushed
-	status, body, err := admin.AskFor(ctx, http.MethodGet, backup.Path, nil, cli.MaxInventory)
-	if err == nil {
-		_, err = admin.Read(backup.Path, status, body, &doc)
-	}
+	_, err = admin.CallLong(ctx, http.MethodGet, backup.Path, nil, &doc)
 	if err == nil && len(doc.Silent) > 0 {
 		err = fmt.Errorf("%s did not respond", strings.Join(doc.Silent, ", "))
 	}

@@ -41,12 +41,7 @@ func sendNodes(ctx context.Context, server *cli.AdminClient, listPath string, c 
 			c.NotKept[c.BootImages[i]] = x.Error
 		}
 	}
-	path := listPath + nodes.Suffix
-	status, body, err := server.AskFor(ctx, http.MethodPut, path, c, cli.MaxInventory)
-	if err == nil {
-		_, err = server.Read(path, status, body, &struct{}{})
-	}
-	if err != nil {
+	if _, err := server.CallLong(ctx, http.MethodPut, listPath+nodes.Suffix, c, &struct{}{}); err != nil {
 		return fmt.Errorf("the list was replaced, but not its nodes: %w", err)
 	}
 	return nil

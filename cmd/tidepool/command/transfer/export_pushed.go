@@ -107,11 +107,8 @@ func (x *exporting) everything(ctx context.Context) (r bundle.Request, err error
 
 // requestCatalog returns the request for what a route lists. Each tag has the digest that was pushed to it, whatever a pull would get.
 func requestCatalog(ctx context.Context, t *cli.AdminClient, path string) (r bundle.Request, err error) {
-	status, body, err := t.AskFor(ctx, http.MethodGet, path, nil, cli.MaxInventory)
 	var doc backup.Catalog
-	if err == nil {
-		_, err = t.Read(path, status, body, &doc)
-	}
+	body, err := t.CallLong(ctx, http.MethodGet, path, nil, &doc)
 	if err != nil {
 		return r, err
 	}

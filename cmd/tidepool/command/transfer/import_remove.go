@@ -39,11 +39,7 @@ func (x *importing) replacedImages(ctx context.Context, query string) replacedIm
 	var doc images.Replaced
 	t, err := x.siteAdmin()
 	if err == nil {
-		var status int
-		var body []byte
-		if status, body, err = t.AskFor(ctx, http.MethodGet, images.ReplacedPath+query, nil, cli.MaxInventory); err == nil {
-			_, err = t.Read(images.ReplacedPath, status, body, &doc)
-		}
+		_, err = t.CallLong(ctx, http.MethodGet, images.ReplacedPath+query, nil, &doc)
 	}
 	switch {
 	case err != nil:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -116,9 +117,7 @@ func (s *service) oneOf(name string, by map[string]memberImage) memberImage {
 		}
 		one.Pinned, one.Pushed = one.Pinned || by[member].Pinned, one.Pushed || by[member].Pushed
 		one.Retention = max(one.Retention, other.Retention)
-		if at := by[member].Pulled; at.After(one.Pulled) {
-			one.Pulled = at
-		}
+		one.Pulled = system.Later(one.Pulled, by[member].Pulled)
 	}
 	return one
 }

@@ -5,6 +5,7 @@ package members
 import (
 	"context"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -29,7 +30,7 @@ func (s *service) Start() error {
 	if s.Cluster != nil {
 		s.Cluster.Peer.Doing = s.load
 		s.lost = shared.OpenStatements(s.Lists, s.Config.Data, s.Now, shared.Options[shared.Statement[lostMember]]{Name: "lost"})
-		s.Go(s.followLost)
+		s.Go(func(ctx context.Context) { system.Follow(ctx, s.lost.Changed, s.applyLost) })
 	}
 	return nil
 }

@@ -17,18 +17,6 @@ type lostMember struct {
 	Version uint64 `json:"version"`
 }
 
-// followLost has the claims follow the list, until ctx ends.
-func (s *service) followLost(ctx context.Context) {
-	for ctx.Err() == nil {
-		changed := s.lost.Changed()
-		s.applyLost()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
-}
-
 func (s *service) applyLost() {
 	for _, x := range s.lost.All() {
 		if !x.Undone {

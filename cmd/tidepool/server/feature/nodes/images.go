@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -61,18 +62,6 @@ func (s *service) watchBootImages() {
 		images = append(images, f.Cluster.BootImages...)
 	}
 	s.watched.Store(new(watchFor(s.Live().Finder(), images)))
-}
-
-// followClusters calls watchBootImages when other members have got a list, until ctx ends.
-func (s *service) followClusters(ctx context.Context) {
-	for ctx.Err() == nil {
-		changed := s.clusters.Changed()
-		s.watchBootImages()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
 }
 
 // dryRunsAtOnce limits the requests to other members.
@@ -141,8 +130,5 @@ func (s *service) whyUnsafe(ctx context.Context, image string, places []content.
 			return ""
 		}
 	}
-	if why := c.NotKept[image]; why != "" {
-		return why
-	}
-	return "it could not be served: send the list again, or see tidepool why --outage"
+	return cmp.Or(c.NotKept[image], "it could not be served: send the list again, or see tidepool why --outage")
 }

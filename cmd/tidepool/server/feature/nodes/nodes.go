@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
@@ -43,7 +44,7 @@ func (s *service) Start() error {
 	s.clusters = s.openFacts("nodes")
 	s.sightings = s.openFacts("nodes-seen")
 	s.watchBootImages()
-	s.Go(s.followClusters)
+	s.Go(func(ctx context.Context) { system.Follow(ctx, s.clusters.Changed, s.watchBootImages) }) // other members may get a list
 	s.Go(s.maintainSightings)
 	return nil
 }

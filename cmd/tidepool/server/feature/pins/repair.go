@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/retry"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
@@ -26,8 +27,8 @@ var afterFailure = retry.Backoff{First: 5 * time.Second, Longest: 5 * time.Minut
 
 // followRemovals removes the pins that records have ended, until ctx ends.
 func (k *keeper) followRemovals(ctx context.Context) {
-	for handled := uint64(0); ctx.Err() == nil; {
-		changed := k.records.Changed()
+	var handled uint64
+	system.Follow(ctx, k.records.Changed, func() {
 		records, version := k.records.Since(handled)
 		for range afterFailure.Tries(ctx) {
 			err := k.removeEnded(records)
@@ -37,18 +38,13 @@ func (k *keeper) followRemovals(ctx context.Context) {
 			k.Log.Warn("cannot remove a pin that was removed at another member", zap.Error(err))
 		}
 		handled = version.Change
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
+	})
 }
 
 // followRollbacks has the cache forget a tag whenever this member learns that its rollback has begun or ended, until ctx ends. The order of
 // events at this member decides what is out of date, because the times of the record and of the tag may come from different clocks.
 func (k *keeper) followRollbacks(ctx context.Context, handled uint64) {
-	for ctx.Err() == nil {
-		changed := k.records.Changed()
+	system.Follow(ctx, k.records.Changed, func() {
 		records, version := k.records.Since(handled)
 		for _, x := range records {
 			if p, ok := feature.DecisionOf(x); ok && p.Owner == cache.HeldOwner {
@@ -56,11 +52,7 @@ func (k *keeper) followRollbacks(ctx context.Context, handled uint64) {
 			}
 		}
 		handled = version.Change
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
+	})
 }
 
 func (k *keeper) removeEnded(records []feature.Pin) (failure error) {

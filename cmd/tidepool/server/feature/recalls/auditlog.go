@@ -76,10 +76,8 @@ func (s *pullSearch) read(ctx context.Context, path string) error {
 	}
 	for first := true; ctx.Err() == nil; {
 		line, err := lines.ReadSlice('\n')
-		if err == nil || len(line) > 0 {
-			if s.take(line, first) {
-				first = false
-			}
+		if len(line) > 0 && s.take(line, first) {
+			first = false
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
@@ -83,8 +84,8 @@ func (h histories) add(other histories) {
 
 // followHistories completes this member's tag histories from the records, until ctx ends.
 func (s *service) followHistories(ctx context.Context) {
-	for handled := uint64(0); ctx.Err() == nil; {
-		changed := s.list.Changed()
+	var handled uint64
+	system.Follow(ctx, s.list.Changed, func() {
 		records, version := s.list.Since(handled)
 		handled = version.Change
 		for _, r := range records {
@@ -94,9 +95,5 @@ func (s *service) followHistories(ctx context.Context) {
 				}
 			}
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
+	})
 }

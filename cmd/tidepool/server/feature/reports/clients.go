@@ -62,10 +62,7 @@ func (s *seenClients) written() []byte {
 		return nil
 	}
 	s.changed = false
-	b, err := json.Marshal(s.all)
-	if err != nil {
-		return nil // cannot happen with numbers and strings
-	}
+	b, _ := json.Marshal(s.all) // it has only numbers and strings
 	return b
 }
 

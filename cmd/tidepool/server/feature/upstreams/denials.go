@@ -2,6 +2,7 @@ package upstreams
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -109,14 +110,10 @@ func (s *service) hasNoPullsLeft(u upstream.Stats) bool {
 	if conf := s.Live().Config.Upstreams[u.Registry]; conf != nil && conf.Together {
 		accounts = max(1, len(conf.Credentials))
 	}
+	hasPulls := func(a upstream.AccountStats) bool { return a.Remaining != 0 && a.Blocked.IsZero() }
 	for _, e := range u.Endpoints {
-		if len(e.Accounts) < accounts {
+		if len(e.Accounts) < accounts || slices.ContainsFunc(e.Accounts, hasPulls) {
 			return false
-		}
-		for _, a := range e.Accounts {
-			if a.Remaining != 0 && a.Blocked.IsZero() {
-				return false
-			}
 		}
 	}
 	return len(u.Endpoints) > 0 && !u.Offline
