@@ -197,10 +197,10 @@ func (s *suite) referrers() {
 
 func (s *suite) referring(subject content.Digest) {
 	s.Helper()
-	var want, got []content.Digest
+	var want, got []string
 	for _, m := range s.Repos[0].Manifests {
 		if m.subject == subject {
-			want = append(want, m.Digest)
+			want = append(want, m.Digest.String())
 		}
 	}
 	var doc struct {
@@ -217,25 +217,16 @@ func (s *suite) referring(subject content.Digest) {
 		s.Errorf("the referrers of %s are no index: %+v", subject, doc)
 	}
 	for _, d := range doc.Manifests {
-		got = append(got, d.Digest)
+		got = append(got, d.Digest.String())
 		if d.ArtifactType == "" || d.Annotations["number"] == "" || d.MediaType != typeImage || d.Size == 0 {
 			s.Errorf("%+v lacks something", d)
 		}
 	}
-	if !equalSets(got, want) {
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		s.Errorf("the referrers of %s are %v, want %v", subject, got, want)
 	}
-}
-
-func equalSets(a, b []content.Digest) bool {
-	text := func(ds []content.Digest) (out []string) {
-		for _, d := range ds {
-			out = append(out, d.String())
-		}
-		slices.Sort(out)
-		return out
-	}
-	return slices.Equal(text(a), text(b))
 }
 
 // list opens a list twice, compares the bytes, and parses them.

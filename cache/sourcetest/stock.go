@@ -1,11 +1,8 @@
 package sourcetest
 
 import (
-	"crypto/sha512"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -80,7 +77,7 @@ var stock = sync.OnceValue(func() *Stock {
 func app() Repo {
 	empty := blob([]byte("{}"))
 	config := blob([]byte(`{"architecture":"amd64","os":"linux","rootfs":{"type":"layers","diff_ids":[]}}`))
-	layer, nothing := blob(noise(large)), blob(nil)
+	layer, nothing := blob(origintest.Synthetic(0, large).Bytes()), blob(nil)
 	strong := blob512([]byte("named by its sha512"))
 	image := manifest(typeImage, document{
 		Config: config.descriptor("application/vnd.oci.image.config.v1+json"),
@@ -143,30 +140,13 @@ func (b Blob) descriptor(mediaType string) *descriptor {
 
 func manifest(mediaType string, d document) Manifest {
 	d.SchemaVersion, d.MediaType = 2, mediaType
-	b, err := json.Marshal(d)
-	if err != nil {
-		panic(err) // cannot happen
-	}
+	b, _ := json.Marshal(d) // it has only strings and numbers
 	return Manifest{MediaType: mediaType, Digest: content.Sum(b), Data: b}
 }
 
 func (m Manifest) descriptor() descriptor { return descriptor{m.MediaType, m.Digest, len(m.Data)} }
 
-func sum512(b []byte) content.Digest {
-	sum := sha512.Sum512(b)
-	d, err := content.ParseDigest("sha512:" + hex.EncodeToString(sum[:]))
-	if err != nil {
-		panic(err)
-	}
-	return d
-}
-
-// noise returns n random bytes that are always the same.
-func noise(n int) []byte {
-	b := make([]byte, n)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // never fails
-	return b
-}
+func sum512(b []byte) content.Digest { return origintest.Bytes(b).SHA512().Digest() }
 
 // tagged returns the manifest that has tags.
 func (s *Stock) tagged() Manifest {

@@ -1,7 +1,6 @@
 package origintest
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -56,10 +55,7 @@ func refuse(status int, code, message string) *answer {
 		Code    string `json:"code"`
 		Message string `json:"message"`
 	}
-	body, err := json.Marshal(map[string][]fault{"errors": {{code, message}}})
-	if err != nil {
-		panic(err) // strings can be marshalled
-	}
+	body := marshal(map[string][]fault{"errors": {{code, message}}})
 	a := document("application/json", append(body, '\n'))
 	a.status = status
 	a.noRange = true

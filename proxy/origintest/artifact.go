@@ -27,9 +27,7 @@ func BuildArtifact(subject Descriptor, artifactType string, payload ...*Content)
 		m.Layers = []Descriptor{v.Config.Descriptor}
 	}
 	v.Manifest = s.item(OCIManifest, Bytes(marshal(m)))
-	img := &Image{Top: v.Manifest}
-	img.add(v)
-	return img
+	return single(v)
 }
 
 // PutArtifact makes up an artifact and puts it beside its subject, without a tag.

@@ -58,9 +58,6 @@ type grant struct {
 func (o *Origin) Account(user, password string, repos ...string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.guard.accounts == nil {
-		o.guard.accounts = map[string]account{}
-	}
 	o.guard.accounts[user] = account{password, repos}
 }
 
@@ -68,9 +65,6 @@ func (o *Origin) Account(user, password string, repos ...string) {
 func (o *Origin) Private(repos ...string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.guard.private == nil {
-		o.guard.private = map[string]bool{}
-	}
 	for _, r := range repos {
 		o.guard.private[r] = true
 	}
@@ -152,7 +146,7 @@ func (g *guard) challenge(req *Request, r *http.Request, realm, problem string) 
 		a.header.Set("WWW-Authenticate", `Basic realm="`+service+`"`)
 		return a
 	}
-	c := fmt.Sprintf("Bearer realm=%q,service=%q", g.realm(r, realm), cmp.Or(g.server.Service, service))
+	c := fmt.Sprintf("Bearer realm=%q,service=%q", cmp.Or(realm, g.server.Realm, base(r)+"/token"), cmp.Or(g.server.Service, service))
 	if req.Repo != "" {
 		c += fmt.Sprintf(",scope=%q", "repository:"+req.Repo+":pull")
 	}
@@ -161,17 +155,6 @@ func (g *guard) challenge(req *Request, r *http.Request, realm, problem string) 
 	}
 	a.header.Set("WWW-Authenticate", c)
 	return a
-}
-
-func (g *guard) realm(r *http.Request, realm string) string {
-	switch {
-	case realm != "":
-		return realm
-	case g.server.Realm != "":
-		return g.server.Realm
-	default:
-		return base(r) + "/token"
-	}
 }
 
 // base is the address that a request was sent to, without its path.

@@ -2,6 +2,7 @@ package origintest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,12 +71,10 @@ func (s Spec) item(mediaType string, c *Content) Item {
 
 // Build makes up an image.
 func Build(s Spec) *Image {
-	img := &Image{}
 	if len(s.Platforms) == 0 {
-		img.add(s.variant("linux/amd64", 0, s.Subject))
-		img.Top = img.Manifests[0]
-		return img
+		return single(s.variant("linux/amd64", 0, s.Subject))
 	}
+	img := &Image{}
 	top := manifestJSON{
 		SchemaVersion: 2, MediaType: s.types().index, ArtifactType: s.ArtifactType,
 		Manifests: []Descriptor{}, Subject: s.Subject, Annotations: s.padding(),
@@ -92,22 +91,21 @@ func Build(s Spec) *Image {
 	return img
 }
 
+func single(v Variant) *Image {
+	img := &Image{Top: v.Manifest}
+	img.add(v)
+	return img
+}
+
 // add takes a variant into the lists.
 func (img *Image) add(v Variant) {
 	img.Variants = append(img.Variants, v)
 	img.Manifests = append(img.Manifests, v.Manifest)
 	for _, b := range append([]Item{v.Config}, v.Layers...) {
-		img.addBlob(b)
-	}
-}
-
-func (img *Image) addBlob(b Item) {
-	for _, have := range img.Blobs {
-		if have.Digest == b.Digest {
-			return
+		if !slices.ContainsFunc(img.Blobs, func(have Item) bool { return have.Digest == b.Digest }) {
+			img.Blobs = append(img.Blobs, b)
 		}
 	}
-	img.Blobs = append(img.Blobs, b)
 }
 
 // Size is how many bytes a client that has nothing takes for all platforms together.

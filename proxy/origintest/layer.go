@@ -5,7 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
-	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 
@@ -25,21 +25,14 @@ func (l Layer) pack(seed uint64) (c *Content, diff content.Digest) {
 	// Writing to memory cannot fail.
 	_ = archive(io.MultiWriter(sum, packer), seed, l.Size)
 	_ = packer.Close()
-	diff, err := content.ParseDigest("sha256:" + hex.EncodeToString(sum.Sum(nil)))
-	if err != nil {
-		panic(err)
-	}
-	return Bytes(buf.Bytes()), diff
+	return Bytes(buf.Bytes()), content.SHA256([sha256.Size]byte(sum.Sum(nil)))
 }
 
 // writer packs what goes into it. Noise does not become smaller, so no time is spent on trying.
 func (f Form) writer(w io.Writer) io.WriteCloser {
 	switch f {
 	case TarGzip:
-		z, err := gzip.NewWriterLevel(w, gzip.NoCompression)
-		if err != nil {
-			panic(err) // the level exists
-		}
+		z, _ := gzip.NewWriterLevel(w, gzip.NoCompression) // the level exists
 		return z
 	case TarZstd:
 		return newStored(w)
@@ -91,10 +84,7 @@ func archive(w io.Writer, seed uint64, size int64) error {
 	file := &tar.Header{
 		Typeflag: tar.TypeReg, Name: fmt.Sprintf("data/%016x", seed), Mode: 0o644, ModTime: created, Size: size,
 	}
-	if err := t.WriteHeader(dir); err != nil {
-		return err
-	}
-	if err := t.WriteHeader(file); err != nil {
+	if err := errors.Join(t.WriteHeader(dir), t.WriteHeader(file)); err != nil {
 		return err
 	}
 	if _, err := io.Copy(t, io.NewSectionReader(newNoise(seed, size), 0, size)); err != nil {

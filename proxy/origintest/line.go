@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Line is a slow line that connections share. It limits and counts what they receive. The zero value has no limit.
@@ -60,10 +62,7 @@ func (c lineConn) Read(p []byte) (int, error) {
 	l.Bytes.Add(int64(n))
 	if rate > 0 {
 		l.mu.Lock()
-		if now := time.Now(); l.free.Before(now) {
-			l.free = now
-		}
-		l.free = l.free.Add(time.Duration(n) * time.Second / time.Duration(rate))
+		l.free = system.Later(l.free, time.Now()).Add(time.Duration(n) * time.Second / time.Duration(rate))
 		wait := time.Until(l.free)
 		l.mu.Unlock()
 		time.Sleep(wait)

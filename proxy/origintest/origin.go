@@ -63,7 +63,7 @@ type manifest struct {
 func New() *Origin {
 	secret := make([]byte, 32)
 	rand.Read(secret) // never fails
-	return &Origin{secret: secret, repos: map[string]*repo{}}
+	return &Origin{secret: secret, repos: map[string]*repo{}, guard: guard{accounts: map[string]account{}, private: map[string]bool{}}}
 }
 
 // Behave sets the origin's manners.

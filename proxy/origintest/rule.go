@@ -3,6 +3,8 @@ package origintest
 import (
 	"sync"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Rule spoils the answers to the requests that match it, all of them unless Once, Times, After or Nth say otherwise.
@@ -136,11 +138,7 @@ func (r *Rule) hold(x *exchange) {
 
 // sleep waits for d or the end of the request.
 func (x *exchange) sleep(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-x.r.Context().Done():
+	if system.Sleep(x.r.Context(), d) != nil {
 		x.abort()
 	}
 }

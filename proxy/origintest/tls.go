@@ -11,6 +11,8 @@ import (
 	"math/big"
 	"net"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // TLS says how to serve over TLS. The zero value is a good server for 127.0.0.1, ::1 and localhost with a CA of its own.
@@ -78,10 +80,7 @@ func (ca *CA) Issue(notAfter time.Time, names ...string) (tls.Certificate, error
 }
 
 func template(name string, notAfter time.Time) *x509.Certificate {
-	from := notAfter // of one that is over too
-	if now := time.Now(); now.Before(from) {
-		from = now
-	}
+	from := system.Earlier(notAfter, time.Now()) // it may have expired
 	serial := new(big.Int).SetInt64(time.Now().UnixNano())
 	return &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name},

@@ -62,9 +62,7 @@ func ImageOf(layers ...[]byte) *Image {
 	v.Config = s.item(t.config, Bytes(marshal(cfg)))
 	m.Config = &v.Config.Descriptor
 	v.Manifest = s.item(t.manifest, Bytes(marshal(m)))
-	img := &Image{Top: v.Manifest}
-	img.add(v)
-	return img
+	return single(v)
 }
 
 func formOf(layer []byte) Form {

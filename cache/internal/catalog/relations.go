@@ -76,8 +76,11 @@ func (c *Catalog) SizeOf(blob content.Digest, trusts func(parent content.Digest)
 }
 
 // Children returns the recorded parts of a manifest.
-func (c *Catalog) Children(d content.Digest) []content.Digest {
-	return slices.Collect(c.related(childPrefix, d))
+func (c *Catalog) Children(d content.Digest) (all []content.Digest) {
+	for child := range c.related(childPrefix, d) {
+		all = append(all, child)
+	}
+	return all
 }
 
 // PartsOf returns the parts of a manifest. If the manifest itself is no longer stored, they have only a digest and a kind.

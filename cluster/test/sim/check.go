@@ -101,12 +101,9 @@ func (s *Sim) quiet() bool {
 	s.mu.Lock()
 	waiting := len(s.pending)
 	s.mu.Unlock()
-	for _, r := range s.live() {
-		if waiting > 0 || r.member.lie.Load() != honest || r.store.Stats().Flights > 0 || !s.wellSince(r.member, time.Now()) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.live(), func(r *running) bool {
+		return waiting > 0 || r.member.lie.Load() != honest || r.store.Stats().Flights > 0 || !s.wellSince(r.member, time.Now())
+	})
 }
 
 // sides are the parts of the cluster whose members reach each other.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -179,14 +180,8 @@ func (q *request) exists() bool {
 
 // plain says whether an error says what is the matter.
 func plain(err error) bool {
-	for _, kind := range []error{
-		content.ErrNotFound, content.ErrUnavailable, content.ErrLimited, content.ErrCorrupt, // and not of another's end
-	} {
-		if errors.Is(err, kind) {
-			return true
-		}
-	}
-	return false
+	kinds := []error{content.ErrNotFound, content.ErrUnavailable, content.ErrLimited, content.ErrCorrupt} // and not of another's end
+	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // judge says whether a client may go without.

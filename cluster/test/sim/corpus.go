@@ -61,10 +61,7 @@ func (c *corpus) push(r *rand.Rand, repo string) content.Ref {
 		list = append(list, map[string]any{"mediaType": "application/octet-stream", "digest": l.Digest.String(), "size": len(c.bytes[l.Digest])})
 	}
 	m["layers"] = list
-	b, err := json.Marshal(m)
-	if err != nil {
-		panic(err) // it is made of strings
-	}
+	b, _ := json.Marshal(m) // it has only strings and numbers
 	ref := c.put(content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}, b)
 	c.layers[ref.Digest] = layers
 	tag := content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest, Tag: "latest"}

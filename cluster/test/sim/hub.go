@@ -91,13 +91,12 @@ func (h *hub) state() (behavior, time.Time) {
 type ledger struct {
 	sent  map[content.Digest]int64 // bytes of bodies that a member took
 	opens map[content.Digest]int   // GETs
-	heads map[content.Ref]int      // questions about names
 	by    map[content.Digest][]string
 	gets  int
 }
 
 func newLedger() *ledger {
-	return &ledger{sent: map[content.Digest]int64{}, opens: map[content.Digest]int{}, heads: map[content.Ref]int{}, by: map[content.Digest][]string{}}
+	return &ledger{sent: map[content.Digest]int64{}, opens: map[content.Digest]int{}, by: map[content.Digest][]string{}}
 }
 
 // account returns what was noted since the last time.
@@ -159,15 +158,12 @@ type handling struct {
 }
 
 // arrive is a request that comes in.
-func (u *uplink) arrive(ref content.Ref, d content.Digest, get bool) handling {
+func (u *uplink) arrive(d content.Digest, get bool) handling {
 	h := u.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.asked++
-	switch {
-	case !get:
-		h.ledger.heads[ref]++
-	default:
+	if get {
 		h.ledger.gets++
 		h.ledger.opens[d]++
 		h.ledger.by[d] = append(h.ledger.by[d], u.host)
@@ -227,7 +223,7 @@ func (u *uplink) ask(ctx context.Context, ref content.Ref, get bool) (content.An
 		return content.Answer{}, nil, handling{}, u.worked(fmt.Errorf("%s: the hub cannot be reached: %w", ref, content.ErrUnavailable), true)
 	}
 	d, b, found := u.hub.corpus.now(ref)
-	does := u.arrive(ref, d, get)
+	does := u.arrive(d, get)
 	var err error
 	wait := 20 * time.Millisecond
 	switch does.behavior {

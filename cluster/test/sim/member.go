@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/disktest"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
@@ -116,7 +116,7 @@ func (s *Sim) start(m *member) error {
 	}
 	r.copies = &cluster.Copies{Router: r.router, Changed: r.changes, Log: log}
 	options := cache.Options{
-		Dir: m.dir, Disk: 1 << 30, Memory: 1 << 20, ScrubRate: -1, Absence: -1, FS: disk{}, Log: log,
+		Dir: m.dir, Disk: 1 << 30, Memory: 1 << 20, ScrubRate: -1, Absence: -1, FS: disktest.Steady{}, Log: log,
 		Keep: r.router.Keep, ReportCorrupt: r.router.ReportCorrupt, Owns: r.router.Owns, Landed: r.copies.Landed, Named: r.copies.Named,
 		Aging: func(content.Ref) cache.Aging { return cache.Aging{Fresh: fresh, Stale: cache.Forever} },
 		Now:   func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) },
@@ -220,7 +220,7 @@ func (s *Sim) crash(m *member, dark bool) error {
 	r := m.run
 	s.settle() // nobody is in the middle of a write to a file: the copy is of one moment
 	after := filepath.Join(s.dir, fmt.Sprintf("m%d-%d", m.number, m.starts+1))
-	if err := copyAll(after, m.dir); err != nil {
+	if err := os.CopyFS(after, os.DirFS(m.dir)); err != nil {
 		return err
 	}
 	r.die()
@@ -314,27 +314,3 @@ const drainTime = 10 * time.Second
 
 // handOverTime is how long it may take to hand over pushed images: the default of --drain.
 const handOverTime = 30 * time.Second
-
-func copyAll(to, from string) error {
-	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(from, path)
-		if err != nil {
-			return err
-		}
-		dst := filepath.Join(to, rel)
-		switch {
-		case d.IsDir():
-			return os.MkdirAll(dst, 0o700)
-		case !d.Type().IsRegular():
-			return nil
-		}
-		b, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(dst, b, 0o600)
-	})
-}

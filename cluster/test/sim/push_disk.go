@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/disktest"
 )
 
 // diskFaults are the faults of a member's disk. They outlive its process.
@@ -41,7 +42,7 @@ func (f *diskFaults) works() bool { return !f.full.Load() && f.frozen.Load() == 
 
 // faultyDisk applies diskFaults where a new file is created. The store holds no mutex there, so virtual time can advance meanwhile.
 type faultyDisk struct {
-	disk
+	disktest.Steady
 	faults *diskFaults
 }
 
@@ -49,7 +50,7 @@ type faultyDisk struct {
 func (d faultyDisk) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, error) {
 	dir := filepath.Base(filepath.Dir(name))
 	if flag&os.O_CREATE == 0 || dir == "pins" {
-		return d.disk.OpenFile(name, flag, perm)
+		return d.Steady.OpenFile(name, flag, perm)
 	}
 	if d.faults.full.Load() {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.ENOSPC}
@@ -60,7 +61,7 @@ func (d faultyDisk) OpenFile(name string, flag int, perm fs.FileMode) (cache.Fil
 		}
 		time.Sleep(time.Duration(d.faults.perFile.Load()))
 	}
-	return d.disk.OpenFile(name, flag, perm)
+	return d.Steady.OpenFile(name, flag, perm)
 }
 
 // Remove implements cache.FS.
@@ -68,7 +69,7 @@ func (d faultyDisk) Remove(name string) error {
 	if filepath.Base(filepath.Dir(name)) == "pins" {
 		time.Sleep(time.Duration(d.faults.perRemoval.Load()))
 	}
-	return d.disk.Remove(name)
+	return d.Steady.Remove(name)
 }
 
 // Space implements cache.FS.

@@ -154,7 +154,7 @@ func (s *Sim) restoreSnapshot() error {
 	m := s.busiest()
 	other, snapshot := s.members[m.number%len(s.members)], m.dir+"-snapshot"
 	s.settle()
-	if err := copyAll(snapshot, m.dir); err != nil {
+	if err := os.CopyFS(snapshot, os.DirFS(m.dir)); err != nil {
 		return err
 	}
 	time.Sleep(outage)
@@ -173,7 +173,7 @@ func (s *Sim) startClone() error {
 	m, clone := s.busiest(), s.found()
 	clone.name, clone.dir, clone.retired = m.name, m.dir+"-clone", true
 	s.settle()
-	if err := errors.Join(copyAll(clone.dir, m.dir), s.start(clone)); err != nil {
+	if err := errors.Join(os.CopyFS(clone.dir, os.DirFS(m.dir)), s.start(clone)); err != nil {
 		return err
 	}
 	clone.run.serves.Store(false)

@@ -138,7 +138,7 @@ const missingPatience = 10 * time.Minute
 // checkCopies checks that each tag that a member has is, with its layer, at as many members as an image has copies.
 func (s *Sim) checkCopies(repo *repository) {
 	for tag := range tagsPerRepo {
-		name := content.Ref{Registry: HostedRegistry, Repo: repo.name, Kind: content.KindManifest, Tag: fmt.Sprintf("t%d", tag)}
+		name := repo.ref().Tagged(fmt.Sprintf("t%d", tag))
 		copies := map[content.Digest]int{}
 		for _, r := range s.live() {
 			if p, ok := r.store.FindPin(cache.PushOwner, name); ok && r.store.Holds(p.Parts[len(p.Parts)-1].Digest) {

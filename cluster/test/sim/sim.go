@@ -109,11 +109,8 @@ func Run(ctx context.Context, o Options) (Result, error) {
 func newSim(ctx context.Context, o Options) (s *Sim, err error) {
 	s = &Sim{
 		o: o, ctx: ctx, random: rand.New(rand.NewPCG(o.Seed, 11)), began: time.Now(), corpus: newCorpus(), net: &networktest.Net{Travel: travel},
-		air: clustertest.New(o.Seed), log: o.Log, pending: map[*request]bool{}, uplinks: map[*member]time.Time{},
+		air: clustertest.New(o.Seed), log: cmp.Or(o.Log, zap.NewNop()), pending: map[*request]bool{}, uplinks: map[*member]time.Time{},
 		wanted: map[content.Digest]int{}, tainted: map[content.Digest]bool{},
-	}
-	if s.log == nil {
-		s.log = zap.NewNop()
 	}
 	s.o.Length = cmp.Or(s.o.Length, time.Hour)
 	if s.o.Members == 0 {

@@ -102,12 +102,7 @@ const most = 20
 func (s *Sim) event() func() error {
 	live := s.live()
 	r := s.one(live)
-	var down []*member
-	for _, m := range s.members {
-		if m.run == nil {
-			down = append(down, m)
-		}
-	}
+	down := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m.run != nil })
 	switch n := s.random.IntN(100); {
 	case n < 45:
 		return nil
@@ -280,10 +275,7 @@ func (s *Sim) lie(m *member) func() error {
 func (s *Sim) mark() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.liars = false
-	for _, m := range s.members {
-		s.liars = s.liars || m.lie.Load() == flips
-	}
+	s.liars = slices.ContainsFunc(s.members, func(m *member) bool { return m.lie.Load() == flips })
 	for q := range s.pending {
 		d, _, _ := s.corpus.now(q.ref)
 		s.taint(d)

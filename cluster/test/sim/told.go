@@ -97,12 +97,7 @@ func (t *told) changes() <-chan struct{} {
 
 // agreed says whether each member knows those whom it can reach, and nobody else.
 func (s *Sim) agreed() bool {
-	for _, r := range s.live() {
-		if !maps.EqualFunc(s.around(r), r.view().Members, same) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.live(), func(r *running) bool { return !maps.EqualFunc(s.around(r), r.view().Members, same) })
 }
 
 func same(a, b cluster.Member) bool {

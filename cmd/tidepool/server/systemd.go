@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -27,20 +28,17 @@ func (r *Server) Wait(ctx context.Context) error {
 	}
 	r.tell(daemon.SdNotifyReady, "STATUS=serving pulls at "+r.Addr.String())
 	beating, stop := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		if within > 0 {
-			watchdog(beating, within, r.beat)
-		}
-	}()
+	var beats sync.WaitGroup
+	if within > 0 {
+		beats.Go(func() { watchdog(beating, within, r.beat) })
+	}
 	err = nil
 	select {
 	case <-ctx.Done():
 	case err = <-r.serveErrors:
 	}
 	stop() // while a service stops, systemd expects no answers of its watchdog
-	<-ended
+	beats.Wait()
 	r.tell(daemon.SdNotifyStopping, "STATUS=draining requests for at most "+time.Duration(r.live.Load().Config.Drain).String())
 	return err
 }

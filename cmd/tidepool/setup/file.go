@@ -1,8 +1,6 @@
 package setup
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // maxSize is a hundred times what such files have.
@@ -38,10 +37,7 @@ type record struct {
 	IsSelection bool `json:"selection,omitempty"` // see deploy.Server
 }
 
-func sum(text string) string {
-	s := sha256.Sum256([]byte(text))
-	return "sha256:" + hex.EncodeToString(s[:])
-}
+func sum(text string) string { return content.Sum([]byte(text)).String() }
 
 // open reads a file, and what is recorded of it. It is never nil.
 func open(name string) (*file, error) {

@@ -5,15 +5,14 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
+	"github.com/tidepool-oci/tidepool/cache/test/disktest"
 )
 
 // BreakableDisk is a file system for Environment.FS that a test can make fail.
 type BreakableDisk struct {
-	agingtest.SteadyDisk
+	disktest.Steady
 	failure atomic.Uintptr
 }
 
@@ -25,8 +24,5 @@ func (d *BreakableDisk) OpenFile(name string, flag int, perm fs.FileMode) (cache
 	if failure := d.failure.Load(); failure != 0 && flag&(os.O_WRONLY|os.O_RDWR) != 0 {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.Errno(failure)}
 	}
-	return d.SteadyDisk.OpenFile(name, flag, perm)
+	return d.Steady.OpenFile(name, flag, perm)
 }
-
-// CheckInterval has the disk checked as often as a real one.
-func (*BreakableDisk) CheckInterval() time.Duration { return 0 }

@@ -19,10 +19,10 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/disktest"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	member "github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -127,7 +127,7 @@ func (c *site) start(i int) {
 	s.copies = &cluster.Copies{Router: s.router, Changed: c.nextChange}
 	yes := func() bool { return true }
 	o := cache.Options{
-		Dir: c.dirs[i], Disk: c.setup.disk, Memory: 1 << 20, ScrubRate: -1, FS: agingtest.SteadyDisk{}, Offline: s.registries.IsOffline,
+		Dir: c.dirs[i], Disk: c.setup.disk, Memory: 1 << 20, ScrubRate: -1, FS: disktest.Steady{CheckEvery: time.Hour}, Offline: s.registries.IsOffline,
 		Private: func(string) bool { return c.setup.credentials }, KeepVanished: func() time.Duration { return 30 * day },
 		InUse: &cache.InUseOptions{Complete: yes, Prefetch: func() bool { return c.setup.prefetch }, HasPulls: func(string) bool { return true }},
 	}

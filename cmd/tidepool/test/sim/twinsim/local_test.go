@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/test/disktest"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/agingtest"
 )
 
 const (
@@ -89,7 +89,7 @@ func hangSecrets(w *world, how manner) (end func()) {
 
 // volume is the file system of the one server whose disk fails.
 type volume struct {
-	agingtest.SteadyDisk
+	disktest.Steady
 	spoil atomic.Pointer[func(diskCall) error]
 }
 
@@ -143,7 +143,7 @@ func (v *volume) OpenFile(name string, flag int, perm fs.FileMode) (cache.File, 
 	if flag&os.O_CREATE != 0 {
 		kind = diskWrite
 	}
-	f, err := call(v, kind, func() (cache.File, error) { return v.SteadyDisk.OpenFile(name, flag, perm) })
+	f, err := call(v, kind, func() (cache.File, error) { return v.Steady.OpenFile(name, flag, perm) })
 	if err != nil {
 		return nil, err
 	}
