@@ -31,7 +31,7 @@ func (s *Sim) takePushes(r *running, o *cache.Options) {
 		},
 	})
 	o.Claims, o.FS = r.claims, faultyDisk{faults: &r.member.disk}
-	o.PushRule = func(ref content.Ref) cache.PushRule {
+	o.TagRule = func(ref content.Ref) cache.PushRule {
 		return cache.PushRule{Name: "the simulation", Immutable: strings.HasPrefix(ref.Repo, "releases/")}
 	}
 }

@@ -6,7 +6,6 @@
 package setup
 
 import (
-	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -26,44 +25,31 @@ type Done struct {
 	Besides []Done   // the client's other files
 }
 
-// Change is one way in which a file can fare.
+// Change says what has happened to a file, as users read it.
 type Change string
 
 // What Write does.
 const (
 	Created   Change = "written"
 	Added     Change = "tidepool added"
-	Replaced  Change = "written in the place of what was there"
-	Updated   Change = "what tidepool wrote before brought up to date"
-	Unchanged Change = "nothing to change: it leads to tidepool already"
+	Replaced  Change = "replaced"
+	Updated   Change = "updated tidepool's earlier configuration"
+	Unchanged Change = "nothing to change: it already points to tidepool"
 )
 
 // What Undo does, and Write to files that are no longer needed.
 const (
-	Restored Change = "as it was before tidepool again"
-	Removed  Change = "removed: there was nothing but tidepool in it"
-	Dropped  Change = "removed, with what others had added to it"
-	TakenOut Change = "tidepool taken out; what else was changed since is kept"
-	Absent   Change = "nothing of tidepool's is in it any more"
-	NotOurs  Change = "left as it is: tidepool has written nothing there"
+	Restored Change = "restored to its state before tidepool"
+	Removed  Change = "removed: it contained only tidepool's configuration"
+	Dropped  Change = "removed, including what others had added to it"
+	TakenOut Change = "tidepool removed; other changes made since are kept"
+	Absent   Change = "it no longer contains tidepool's configuration"
+	NotOurs  Change = "left unchanged: tidepool has not written to it"
 )
-
-// messages has the text that users see for a change, where it differs from the value. The values are exported, so they cannot be reworded.
-var messages = map[Change]string{
-	Replaced:  "replaced",
-	Updated:   "updated tidepool's earlier configuration",
-	Unchanged: "nothing to change: it already points to tidepool",
-	Restored:  "restored to its state before tidepool",
-	Removed:   "removed: it contained only tidepool's configuration",
-	Dropped:   "removed, including what others had added to it",
-	TakenOut:  "tidepool removed; other changes made since are kept",
-	Absent:    "it no longer contains tidepool's configuration",
-	NotOurs:   "left unchanged: tidepool has not written to it",
-}
 
 // String is d in one line, without the other files.
 func (d Done) String() string {
-	line := d.File + ": " + cmp.Or(messages[d.Change], string(d.Change))
+	line := d.File + ": " + string(d.Change)
 	if d.Backup != "" {
 		line += "; previous content: " + d.Backup
 	}
