@@ -108,10 +108,7 @@ func (r reader) layersOf(ctx context.Context, digest, platform, expected string)
 		return nil, nil
 	}
 	for _, l := range m.Layers {
-		what := l.MediaType
-		for _, key := range []string{predicateBuildKit, predicateCosign} {
-			what = cmp.Or(l.Annotations[key], what)
-		}
+		what := cmp.Or(l.Annotations[predicateCosign], l.Annotations[predicateBuildKit], l.MediaType)
 		all = append(all, Attached{kindOf(what), what, platform, digest, l.DigestText})
 	}
 	return all, err
@@ -125,8 +122,7 @@ func (r reader) referrers(ctx context.Context, d content.Digest, platform string
 		return nil, err
 	}
 	for _, x := range list.Manifests {
-		what := x.ArtifactType
-		what = cmp.Or(x.Annotations[predicateBundle], what)
+		what := cmp.Or(x.Annotations[predicateBundle], x.ArtifactType)
 		// Some clients write the list without the type, with a wrong one, or without the annotation that says what a bundle is.
 		if kindOf(what) == Other || strings.Contains(what, sigstoreBundle) {
 			m, err := r.manifest(ctx, x.DigestText)

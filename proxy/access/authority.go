@@ -109,8 +109,7 @@ func (a *Authority) Sign(hosts []string, validity time.Duration) (*tls.Certifica
 
 // SignKey is Sign for a key that the server has already.
 func (a *Authority) SignKey(key crypto.Signer, hosts []string, validity time.Duration) (*tls.Certificate, error) {
-	until := time.Now().Add(validity)
-	until = system.Earlier(until, a.cert.NotAfter)
+	until := system.Earlier(time.Now().Add(validity), a.cert.NotAfter)
 	leaf := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "tidepool"}, NotBefore: time.Now().Add(-maxClockSkew), NotAfter: until,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},

@@ -91,8 +91,7 @@ func (m Memory) send(_ context.Context, b *Blob, out *clientWriter) error {
 	r, before := &b.reader, out.sent
 	err := b.sendChecked(out, m[r.off:min(r.end, int64(len(m)))], true)
 	r.off += out.sent - before
-	err = cmp.Or(err, io.EOF)
-	return err
+	return cmp.Or(err, io.EOF)
 }
 
 func (m Memory) prove(context.Context, *Blob) error { return nil }

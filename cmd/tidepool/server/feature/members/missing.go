@@ -17,6 +17,7 @@ type lostMember struct {
 	Version uint64 `json:"version"`
 }
 
+// applyLost has the claims follow the list.
 func (s *service) applyLost() {
 	for _, x := range s.lost.All() {
 		if !x.Undone {
