@@ -39,15 +39,19 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	r.query("! ls $RIG/node-*/containerd/certs.d/*/hosts.toml")
 }
 
+const (
+	singleRegistry = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,service.type=NodePort,service.nodePort=30500," +
+		`config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
+	pushed = "10.0.0.11:30500/apps.corp/app:1"
+)
+
 // TestUpgradeFromTheLastChart installs the last release on a volume that is only a directory, pushes an image, and upgrades.
 func TestUpgradeFromTheLastChart(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
 	first := r.publishLastRelease()
 	image := r.publish("2.0.0")
-	const values = "--set replicas=1,shutdownDelaySeconds=0,containerd.configureNodes=true,persistence.size=16Mi,service.type=NodePort," +
-		`service.nodePort=30500,config.access.open=true --set-json 'config.upstreams={"apps.corp": {"type": "hosted"}}'`
-	const pushed = "10.0.0.11:30500/apps.corp/app:1"
+	const values = singleRegistry + " --set persistence.size=16Mi"
 	r.rig("image", "quay.io/acme/small:1", "2")
 	install := func(flags string) {
 		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
@@ -77,6 +81,19 @@ func TestUpgradeFromTheLastChart(t *testing.T) {
 			t.Errorf("want a note that the image was not upgraded, got:\n%s", notes)
 		}
 	}
+}
+
+// TestScaleOutFromOneReplica adds members beside a pod that runs without clustering, which is replaced only when they are ready.
+func TestScaleOutFromOneReplica(t *testing.T) {
+	long(t)
+	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
+	image := r.publish("2.0.0")
+	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace " + singleRegistry)
+	r.awaitRollout()
+	r.rig("image", "quay.io/acme/small:1", "2")
+	r.awaitOutput("crane copy --insecure quay.io/acme/small:1 "+pushed+" 2>&1 || true", "digest:")
+	r.upgrade("--reuse-values --set replicas=3", image)
+	r.awaitOutput("crane validate --insecure --remote "+pushed+" 2>&1 || true", "PASS")
 }
 
 func (r *release) staysWithinItsClaim() {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -38,7 +39,7 @@ func (r *Server) awaitOutsider(ctx context.Context) (hasWaited bool) {
 			stop()
 		}
 	})
-	if len(h.Config.Cluster.Join) == 0 || !r.isEmpty(ctx) {
+	if join := h.Config.Cluster.Join; len(join) == 0 || slices.ContainsFunc(join, isKubernetesService) || !r.isEmpty(ctx) {
 		return false
 	}
 	var outsider netip.Addr
@@ -61,6 +62,13 @@ func (r *Server) awaitOutsider(ctx context.Context) (hasWaited bool) {
 		hasWaited = true
 		releaseClients()
 	}
+}
+
+// isKubernetesService reports whether a name under --join leads to the pods of a workload. Waiting for one of those would never end, because
+// a rollout replaces the old pods only when the new ones are ready.
+func isKubernetesService(address string) bool {
+	host, _, _ := strings.Cut(address, ":")
+	return strings.Contains(host+".", ".svc.")
 }
 
 // isEmpty reports whether the store has no content. One that takes long to scan has some.
