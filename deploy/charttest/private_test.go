@@ -13,16 +13,17 @@ import (
 func TestPrivateImagesNeedADecision(t *testing.T) {
 	const ecr = "upstreams: {1.dkr.ecr.eu-west-1.amazonaws.com: {credentials: [{aws: {}, endpoint: 1.dkr.ecr.eu-west-1.amazonaws.com}]}}"
 	const undecided, users = "set clientNetworks", "access: {htpasswd: /run/users}"
+	const keepsPushes = "): set config.access.pull_private" // the rules for clientNetworks would deny users their pushes
 	for text, says := range map[string]string{
 		"config: {" + ecr + "}":                                                                            undecided,
 		"config: {upstreams: {r.corp: {docker_config: /run/r}}}":                                           "(r.corp)",
 		"config: {upstreams: {r.corp: {cert_file: /run/c, key_file: /run/k}}}":                             undecided,
-		"config: {upstreams: {r.corp: {type: hosted}}, " + users + "}":                                     undecided,
-		"config: {upstreams: {r.corp: {push: true}}, access: {tokens: /run/tokens}}":                       undecided,
-		"config: {upstreams: {r.corp: {offline: true}}, access: {htpasswd: /run/users}}":                   undecided,
-		"config: {offline: true, " + users + "}":                                                           undecided,
+		"config: {upstreams: {r.corp: {type: hosted}}, " + users + "}":                                     keepsPushes,
+		"config: {upstreams: {r.corp: {push: true}}, access: {tokens: /run/tokens}}":                       keepsPushes,
+		"config: {upstreams: {r.corp: {offline: true}}, access: {htpasswd: /run/users}}":                   keepsPushes,
+		"config: {offline: true, " + users + "}":                                                           keepsPushes,
 		"extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, valueFrom: {secretKeyRef: {name: a, key: b}}}]":      undecided,
-		"extraEnv: [{name: TIDEPOOL_HOSTED, value: r.corp}, {name: TIDEPOOL_HTPASSWD, value: /run/users}]": undecided,
+		"extraEnv: [{name: TIDEPOOL_HOSTED, value: r.corp}, {name: TIDEPOOL_HTPASSWD, value: /run/users}]": keepsPushes,
 		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_OPEN, value: 'false'}]":                  undecided,
 		"config: {access: {pull_private: users}}\nclientNetworks: [10.0.0.0/8]":                            "users has no effect",
 		"config: {access: {pull_private: everyone}}":                                                       "pull_private",
