@@ -117,6 +117,7 @@ func TestInterrupted(t *testing.T) {
 		for _, seed := range seeds {
 			r := rand.New(rand.NewPCG(seed, 1))
 			fetched, done := int64(0), false
+			now := time.Unix(1e9, 0) // the bundle keeps the time of the first run that writes
 			for runs := 0; !done; runs++ {
 				ctx, cancel := context.WithCancel(t.Context())
 				src := &interrupted{registries(t, url, false), r.Int64N(2 << 20), cancel}
@@ -124,7 +125,8 @@ func TestInterrupted(t *testing.T) {
 				plan, err := bundle.NewPlan(ctx, bundle.Request{Source: src, Images: []bundle.Wanted{{Name: nameOf(t, app+":1")}}})
 				if ctx.Err() == nil { // planning reads small blobs, so it can be interrupted too
 					must(t, err)
-					_, _, _, err = plan.Write(ctx, bundle.Output{File: broken, PartSize: part, Now: time.Unix(1e9+int64(runs), 0)})
+					_, _, _, err = plan.Write(ctx, bundle.Output{File: broken, PartSize: part, Now: now})
+					now = now.Add(time.Second)
 				}
 				fetched += budget - src.left
 				done = err == nil
