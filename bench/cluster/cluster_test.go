@@ -3,33 +3,10 @@ package main
 import (
 	"math"
 	"os"
-	"path/filepath"
 	"testing"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/tidepool-oci/tidepool/bench/netns"
-	"github.com/tidepool-oci/tidepool/cache"
 )
-
-func TestReadTrace(t *testing.T) {
-	const text = "v2\nv2/a/b/manifests/latest\n\n/v2/c/blobs/0f42edfc\nv2/a/tags/list\nv2/a/b/manifests/two\n"
-	want := []ask{{"trace/a/b", cache.KindManifest, "latest"}, {"trace/c", cache.KindBlob, "0f42edfc"}}
-	packer, err := zstd.NewWriter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, b := range map[string][]byte{"plain": []byte(text), "packed": packer.EncodeAll([]byte(text), nil)} {
-		file := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(file, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		got, err := readTrace(file, 2)
-		if err != nil || len(got) != 2 || got[0] != want[0] || got[1] != want[1] {
-			t.Errorf("%s: %v, %v", name, got, err)
-		}
-	}
-}
 
 func TestZipf(t *testing.T) {
 	times := map[string]int{}
@@ -69,20 +46,6 @@ func wantAtMost(t *testing.T, f figure, limit float64) {
 	if math.Round(f.Value*scale)/scale > limit {
 		t.Errorf("%s, with %d members: got %s, want at most %v", f.What, f.Members, f.number(), limit)
 	}
-}
-
-func TestMoves(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: left out under -short")
-	}
-	r := &report{}
-	if err := moves(t.Context(), options{short: true}, r); err != nil || len(r.Figures) != 6 {
-		t.Fatalf("%d figures, %v", len(r.Figures), err)
-	}
-	for _, toNewMember := range r.Figures[:5] {
-		wantAtMost(t, toNewMember, 1.1)
-	}
-	wantAtMost(t, r.Figures[5], 0)
 }
 
 // TestPulls has a small cluster of real processes measured.

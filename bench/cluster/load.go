@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
@@ -13,35 +11,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 )
 
-const (
-	// clients ask at the same time, each any member for each request, as behind a balancer.
-	clients = 32
-)
-
-// load plays traces to ten members.
-func load(ctx context.Context, o options, r *report) error {
-	n, within := 30_000, 30*time.Second
-	if o.short {
-		n, within = 6_000, 8*time.Second
-	}
-	traces := map[string][]ask{"Zipf(1.0)": zipf(n)}
-	if o.trace == "" {
-		r.skip("the requests of a real trace, of which none was given by -trace FILE")
-	} else {
-		real, err := readTrace(o.trace, 400_000)
-		if err != nil {
-			return err
-		}
-		traces["the trace"] = real
-	}
-	for _, name := range slices.Sorted(maps.Keys(traces)) {
-		trace := traces[name]
-		if err := play(ctx, o, r, name, trace[:min(n, len(trace))], within); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	return nil
-}
+// clients ask at the same time, each any member for each request, as behind a balancer.
+const clients = 32
 
 // played is what came of a trace.
 type played struct {
@@ -49,19 +20,23 @@ type played struct {
 	owned    []int // by the member that owns the requested object
 }
 
-// play has ten members asked for a trace, and reads at each how much it has served that no other had.
-func play(ctx context.Context, o options, r *report, name string, trace []ask, within time.Duration) error {
+// load plays a trace to ten members, and reads at each how much it has served that no other had.
+func load(ctx context.Context, o options, r *report) error {
+	n, within := 30_000, 30*time.Second
+	if o.short {
+		n, within = 6_000, 8*time.Second
+	}
 	p, err := startPool(ctx, o, 10)
 	if err != nil {
 		return err
 	}
 	defer p.stop()
-	done, err := p.ask(ctx, stock(p.origin, trace, size), within)
+	done, err := p.ask(ctx, stock(p.origin, zipf(n), size), within)
 	if err != nil {
 		return err
 	}
 	by, err := p.served()
-	r.add(figure{What: "requests served by the busiest member / mean, " + name, Members: len(p.members), Value: unevenness(by), Digits: 2,
+	r.add(figure{What: "requests served by the busiest member / mean, Zipf(1.0)", Members: len(p.members), Value: unevenness(by), Digits: 2,
 		Note: fmt.Sprintf("%d requests; %.2f if only owners served", done.requests, unevenness(done.owned))})
 	return err
 }

@@ -1,11 +1,9 @@
 // Command cluster runs one, three, five and ten members as processes on one host, and prints what clustering saves and costs. All content
 // is verified against its digest, and the registry itself counts what it sends.
 //
-//	go run ./bench/cluster                            # under three minutes
-//	go run ./bench/cluster -short                     # fewer members and pulls, under 40 seconds
-//	go run ./bench/cluster -trace FILE                # with a trace of requests, a path a line, zstd or plain
-//	go run ./bench/cluster -trace FILE -earlier BINARY  # also on full disks, beside an earlier release
-//	go run ./bench/cluster -write FILE                # also write the table to a file
+//	go run ./bench/cluster              # under three minutes
+//	go run ./bench/cluster -short       # fewer members and pulls
+//	go run ./bench/cluster -write FILE  # also write the table to a file
 //
 // Two subcommands have flags of their own, which -h lists:
 //
@@ -31,16 +29,13 @@ import (
 // options are what the command line asks for.
 type options struct {
 	netns.Options
-	rows     []string // empty: all
-	short    bool
-	trace    string   // a file; empty: none
-	earlier  []string // binaries to compare with
-	zones    int      // 0: zoneCount
-	requests int      // of the trace, for full disks
-	disk     int64    // of each member; 0: ample
-	output   string   // "table" or "json"
-	write    string   // a file that gets the table; empty: none
-	profile  string   // a directory for perf's records of the two members of a hop; empty: none
+	rows    []string // empty: all
+	short   bool
+	zones   int    // 0: zoneCount
+	disk    int64  // of each member; 0: ample
+	output  string // "table" or "json"
+	write   string // a file that gets the table; empty: none
+	profile string // a directory for perf's records of the two members of a hop; empty: none
 }
 
 func main() { rig.Subcommands{"": compareSizes, "rollout": rollout.Main, "ring": ring.Main}.Main() }
@@ -61,12 +56,6 @@ func parse(args []string) (options, error) {
 	f := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	f.StringVar(&rows, "rows", "", "what to measure, of "+strings.Join(keys(), ",")+" (all)")
 	f.BoolVar(&o.short, "short", false, "fewer members and pulls")
-	f.StringVar(&o.trace, "trace", "", "a trace of requests: a path a line, zstd or plain")
-	f.Func("earlier", "the binary of an earlier release, to compare with on full disks; repeatable", func(binary string) error {
-		o.earlier = append(o.earlier, binary)
-		return nil
-	})
-	f.IntVar(&o.requests, "requests", 15_000, "how many of the trace's blob requests to replay on full disks")
 	o.AddFlags(f)
 	netns.AddOutput(f, &o.output)
 	f.StringVar(&o.write, "write", "", "also write the table to this file")
@@ -94,7 +83,7 @@ type subject struct {
 
 // subjects are in the order of the table.
 var subjects = []subject{
-	{"pulls", pulls}, {"hop", hop}, {"repeats", repeats}, {"full", fullDisks}, {"copies", copyCosts}, {"load", load}, {"moves", moves},
+	{"pulls", pulls}, {"hop", hop}, {"repeats", repeats}, {"copies", copyCosts}, {"load", load},
 }
 
 func keys() (all []string) {

@@ -20,7 +20,6 @@ type report struct {
 	Commit  string   `json:"commit"`
 	Short   bool     `json:"short"`
 	Figures []figure `json:"figures"`
-	LeftOut []string `json:"left_out,omitempty"`
 }
 
 // figure is one measurement.
@@ -34,9 +33,6 @@ type figure struct {
 }
 
 func (r *report) add(f figure) { r.Figures = append(r.Figures, f) }
-
-// skip says why something was not measured.
-func (r *report) skip(why string) { r.LeftOut = append(r.LeftOut, why) }
 
 func (f figure) number() string {
 	return strings.TrimSpace(strconv.FormatFloat(f.Value, 'f', f.Digits, 64) + " " + f.Unit)
@@ -59,7 +55,4 @@ func (r *report) table(w io.Writer) {
 		fmt.Fprint(w, "- short: fewer members and pulls\n")
 	}
 	fmt.Fprint(w, "- Members, registry and clients share the cores.\n")
-	for _, why := range r.LeftOut {
-		fmt.Fprintf(w, "- Left out: %s\n", why)
-	}
 }

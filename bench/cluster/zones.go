@@ -1,16 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -117,97 +113,4 @@ func repeatRate(ctx context.Context, o options, r *report) error {
 	r.add(figure{What: "repeat pulls: rate through one member / a single server", Members: 3, Value: median(ratios), Digits: 2,
 		Note: fmt.Sprintf("%.2f to %.2f for nine layers", ratios[0], ratios[len(ratios)-1])})
 	return nil
-}
-
-// fullDisks replays the blob requests of a trace on disks that hold only a part of them, beside an earlier release.
-func fullDisks(ctx context.Context, o options, r *report) error {
-	if o.trace == "" || len(o.earlier) == 0 {
-		r.skip("full disks, which need -trace FILE and -earlier BINARY")
-		return nil
-	}
-	trace, err := readTrace(o.trace, 400_000)
-	if err != nil {
-		return err
-	}
-	trace = slices.DeleteFunc(trace, func(a ask) bool { return a.kind != content.KindBlob })
-	trace = trace[:min(len(trace), o.requests)]
-	sizes := map[string]int64{}
-	for _, a := range trace {
-		sizes[a.name] = scaledSize(quantileOf(a.name))
-	}
-	var footprint int64
-	for _, size := range sizes {
-		footprint += size
-	}
-	for _, n := range []int{3, 30} {
-		for _, percent := range []int64{5, 20, 100} {
-			o.disk = footprint * percent / 100 / int64(n)
-			now, err := replayOn(ctx, o, o.Binary, n, trace, scaledSize)
-			if err != nil {
-				return err
-			}
-			then, err := replayOn(ctx, o, o.earlier[0], n, trace, scaledSize)
-			if err != nil {
-				return err
-			}
-			compareCosts(r, fmt.Sprintf("disks hold %d %%: ", percent), n, now, then)
-		}
-	}
-	return nil
-}
-
-// costs are per byte pulled, except for the busiest member's requests, which are relative to the mean.
-type costs struct{ registry, zones, busiest float64 }
-
-func compareCosts(r *report, prefix string, n int, now, then costs) {
-	note := func(now, then float64) string { return fmt.Sprintf("%.3f vs. %.3f", now, then) }
-	r.add(figure{What: prefix + "bytes between zones / previous release", Members: n, Value: now.zones / then.zones, Digits: 2,
-		Note: note(now.zones, then.zones)})
-	r.add(figure{What: prefix + "increase in upstream traffic", Members: n, Value: 100 * (now.registry - then.registry), Unit: "points",
-		Digits: 1, Note: note(now.registry, then.registry)})
-	r.add(figure{What: prefix + "load of the busiest member / previous release", Members: n, Value: now.busiest / then.busiest, Digits: 2,
-		Note: note(now.busiest, then.busiest)})
-}
-
-// replayOn sends each request to a random member. The first third only warms the cache.
-func replayOn(ctx context.Context, o options, binary string, n int, trace []ask, sizeAt func(float64) int64) (c costs, err error) {
-	o.Binary = binary
-	p, err := startPool(ctx, o, n)
-	if err != nil {
-		return c, err
-	}
-	defer p.stop()
-	random := rand.New(rand.NewPCG(1, 1))
-	zones := cmp.Or(o.zones, zoneCount)
-	var pulled, viaOwner, warmup float64
-	for i, x := range stock(p.origin, trace, sizeAt) {
-		if i == len(trace)/3 {
-			p.origin.Forget()
-			if warmup, err = p.sum(crossZoneMetric); err != nil {
-				return c, err
-			}
-		}
-		at := random.IntN(n)
-		a, err := p.members[at].Registry.Verify(ctx, x.path, x.content.Digest())
-		if err != nil {
-			return c, err
-		}
-		if i < len(trace)/3 {
-			continue
-		}
-		pulled += float64(a.Size)
-		isLocal := tierOf(a) == cache.FromMemory.String() || tierOf(a) == cache.FromDisk.String()
-		if !isLocal && p.owner(x.ref)%zones != at%zones {
-			viaOwner += float64(a.Size)
-		}
-	}
-	crossed, err := p.sum(crossZoneMetric)
-	if err != nil {
-		return c, err
-	}
-	if crossed == 0 { // a release without the metric always asks the owner
-		crossed = viaOwner
-	}
-	load, err := p.served()
-	return costs{float64(p.origin.Bytes(origintest.Blob)) / pulled, (crossed - warmup) / pulled, unevenness(load)}, err
 }

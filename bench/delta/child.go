@@ -16,7 +16,7 @@ const childWord = "child"
 
 var codec = cache.DeltaCodec{Format: 2}
 
-// child takes the digest and the size of the new layer, and then the arguments of a program of -beside.
+// child takes the digest and the size of the new layer, and then make DELTA NEW OLD, or apply DELTA - OLD, which prints the digest.
 func child(args []string) (err error) {
 	if len(args) != 6 {
 		return errors.New("it takes DIGEST SIZE make|apply DELTA NEW OLD")

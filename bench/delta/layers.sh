@@ -25,7 +25,7 @@ unpack() {
   rm -rf files/usr/share/{doc,man,info,locale}
 }
 
-[ -e debian/new/3-python.tar ] || "$here/link-layers.sh" debian
+[ -e debian/new/3-python.tar ] || "$here/debian-layers.sh" debian
 for layer in 1-base 2-install 3-python; do
   name=${layer#*-}
   [ ! -e "$name/2.tar" ] || continue

@@ -61,8 +61,8 @@ func cachedLayer(tar string, isZstd bool) ([]byte, error) {
 
 // monthResult has the sizes of the layers that were new after the first week, and what the link has carried for them.
 type monthResult struct {
-	transfer
-	withBase, withoutBase int64
+	withBase, withoutBase, bytes int64
+	took                         time.Duration
 }
 
 func measureMonth(ctx context.Context, o linkOptions) error {

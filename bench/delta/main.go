@@ -5,10 +5,9 @@
 //	go run ./bench/delta -pairs base,node -compressors go,zlib
 //	go run ./bench/delta -visit
 //
-// The subcommand link measures how long an update takes at sites behind a slow link, with and without deltas. With -month, it measures
-// the traffic of one site's updates over four weeks. It needs Linux, root, ip, tc, unshare and nsenter.
+// The subcommand link measures the traffic of four weekly updates at a site behind a slow link. It needs Linux, root, ip, tc, unshare and
+// nsenter.
 //
-//	bench/delta/link-layers.sh /tmp/layers && go run ./bench/delta link -layers /tmp/layers
 //	go run ./bench/delta link -month /tmp/month
 package main
 
@@ -34,7 +33,6 @@ type options struct {
 	pairs       []string
 	compressors []string
 	images      []string
-	beside      string
 	reps        int
 	visit       bool
 }
@@ -59,7 +57,6 @@ func sizesMain(args []string) {
 	choose(&o.pairs, "pairs", pairNames)
 	choose(&o.compressors, "compressors", compressorNames)
 	choose(&o.images, "images", imageNames)
-	flag.StringVar(&o.beside, "beside", "", "`program` to compare with: it takes make DELTA NEW OLD, and apply DELTA - OLD, which prints the digest")
 	flag.IntVar(&o.reps, "reps", 3, "how often each delta is applied; the shortest time counts")
 	flag.BoolVar(&o.visit, "visit", false, "measure three exports of -images with receipts, in place of -pairs")
 	_ = flag.CommandLine.Parse(args) // it exits on an error

@@ -57,28 +57,22 @@ type method struct {
 	made, applied cost
 }
 
-// measure makes the deltas, and applies them in turns, so that a change of the machine's load meets all of them.
-func measure(ctx context.Context, reps int, methods ...*method) (err error) {
-	for _, m := range methods {
-		if m.made, err = run(ctx, "", m.make...); err != nil {
-			return err
-		}
-		if m.size, err = sizeOf(m.delta); err != nil {
-			return err
-		}
+// measure makes the delta, and applies it several times.
+func (m *method) measure(ctx context.Context, reps int) (err error) {
+	if m.made, err = run(ctx, "", m.make...); err != nil {
+		return err
 	}
 	for range reps {
-		for _, m := range methods {
-			c, err := run(ctx, m.says, m.apply...)
-			if err != nil {
-				return err
-			}
-			if m.applied.time == 0 || c.time < m.applied.time {
-				m.applied = c
-			}
+		c, err := run(ctx, m.says, m.apply...)
+		if err != nil {
+			return err
+		}
+		if m.applied.time == 0 || c.time < m.applied.time {
+			m.applied = c
 		}
 	}
-	return nil
+	m.size, err = sizeOf(m.delta)
+	return err
 }
 
 func measurePairs(ctx context.Context, o options) error {
@@ -89,7 +83,7 @@ func measurePairs(ctx context.Context, o options) error {
 		zstd := []string{"zstd", "-q", "-f", "--long=31", "--patch-from", o.tar(name, oldVersion(name))}
 		ofTars := &method{name: "zstd, of the tars", delta: delta,
 			make: slices.Concat(zstd, []string{"-9", o.tar(name, 3), "-o", delta}), apply: slices.Concat(zstd, []string{"-t", delta})}
-		if err := measure(ctx, 1, ofTars); err != nil {
+		if err := ofTars.measure(ctx, 1); err != nil {
 			return err
 		}
 		for _, compressor := range o.compressors {
@@ -118,20 +112,14 @@ func measurePair(ctx context.Context, o options, name, compressor string, ofTars
 	if err != nil {
 		return err
 	}
-	by := func(name string, program ...string) *method {
-		delta := filepath.Join(o.Dir, name)
-		return &method{name: name, delta: delta, says: digest,
-			make: slices.Concat(program, []string{"make", delta, layer, old}), apply: slices.Concat(program, []string{"apply", delta, "-", old})}
-	}
-	ours := by("tidepool", self, childWord, digest, fmt.Sprint(size))
-	methods := []*method{ours}
-	if o.beside != "" {
-		methods = append(methods, by("-beside", o.beside))
-	}
-	if err := measure(ctx, o.reps, methods...); err != nil {
+	delta := filepath.Join(o.Dir, "tidepool")
+	child := []string{self, childWord, digest, fmt.Sprint(size)}
+	ours := &method{name: "tidepool", delta: delta, says: digest,
+		make: slices.Concat(child, []string{"make", delta, layer, old}), apply: slices.Concat(child, []string{"apply", delta, "-", old})}
+	if err := ours.measure(ctx, o.reps); err != nil {
 		return err
 	}
-	for _, m := range append(methods, ofTars) {
+	for _, m := range []*method{ours, ofTars} {
 		relative := fmt.Sprintf("%.3f, %.2f", float64(ours.size)/float64(m.size), ours.applied.time.Seconds()/m.applied.time.Seconds())
 		netns.Row(os.Stdout, name, compressor, megabytes(size), m.name, share(m.size, size), m.made.String(), m.applied.String(), relative)
 	}

@@ -54,9 +54,11 @@ func (f *fleet) start(ctx context.Context) error {
 	if err := rig.Run(f.route(bridge)); err != nil {
 		return err
 	}
-	if err := serve(f.registry, registryAddr); err != nil {
+	listener, err := net.Listen("tcp", registryAddr)
+	if err != nil {
 		return err
 	}
+	go func() { _ = f.registry.Serve(listener) }() // until it is closed
 	for i := range f.nodes {
 		host, err := f.addHost(ctx)
 		if err != nil {
@@ -76,14 +78,6 @@ func (f *fleet) start(ctx context.Context) error {
 		return err
 	}
 	return f.members.Start(ctx)
-}
-
-func serve(server *http.Server, addr string) error {
-	listener, err := net.Listen("tcp", addr)
-	if err == nil {
-		go func() { _ = server.Serve(listener) }() // until it is closed
-	}
-	return err
 }
 
 // addHost creates a namespace with a limited link to the bridge.
@@ -147,7 +141,7 @@ func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 			return 0, errKilled
 		}
 		return took, err
-	}, f.slow)
+	})
 	killer.Wait()
 	r.registry = (registrySent() - registryBefore) / float64(f.size)
 	after, err := f.readCounters(ctx)
@@ -165,7 +159,7 @@ func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 var errKilled = errors.New("the member was killed")
 
 // timeAll runs a download for each member concurrently, and summarizes how long they took.
-func (f *fleet) timeAll(download func(i int) (time.Duration, error), ignoreSlowest bool) (r result) {
+func (f *fleet) timeAll(download func(i int) (time.Duration, error)) (r result) {
 	var mu sync.Mutex
 	var downloads sync.WaitGroup
 	var times []float64
@@ -185,7 +179,7 @@ func (f *fleet) timeAll(download func(i int) (time.Duration, error), ignoreSlowe
 	downloads.Wait()
 	slices.Sort(times)
 	r.median = rig.Percentile(times, 50)
-	if ignoreSlowest && len(times) > 1 {
+	if f.slow && len(times) > 1 { // the member with the slow link is last
 		times = times[:len(times)-1]
 	}
 	if len(times) > 0 {

@@ -6,7 +6,7 @@
 //	go run ./bench/cluster rollout -nodes 40 -kill 4                # these members crash halfway
 //	go run ./bench/cluster rollout -nodes 12 -old ./tidepool-old    # every second member runs this binary
 //
-// It needs root, iproute2, unshare and nsenter, and aria2 for the comparison with BitTorrent.
+// It needs root, iproute2, unshare and nsenter.
 package rollout
 
 import (
@@ -14,7 +14,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math"
 	"os"
 	"strings"
 	"time"
@@ -39,7 +38,6 @@ type options struct {
 	killOwner  bool
 	slow       bool
 	old        string
-	torrent    bool
 }
 
 // Main runs the benchmark.
@@ -66,7 +64,6 @@ func parse(args []string) (o options, err error) {
 	f.BoolVar(&o.killOwner, "kill-owner", false, "the member that owns the largest blob crashes halfway through a run")
 	f.BoolVar(&o.slow, "slow", false, "one member has a tenth of the rate")
 	f.StringVar(&o.old, "old", "", "another tidepool binary, for every second member")
-	f.BoolVar(&o.torrent, "torrent", true, "measure a blob by BitTorrent too, if aria2 is installed")
 	o.AddFlags(f)
 	_ = f.Parse(args) // it exits on an error
 	bytes, sizeErr := humanize.ParseBytes(*size)
@@ -125,15 +122,6 @@ func run(ctx context.Context, o options) error {
 		"failed pulls")
 	addRow(table, "tidepool", results)
 	addRow(table, "tidepool, the first run after the start", results[:1]) // the median would hide a slow start
-	if !o.torrent || o.image {
-		return nil
-	}
-	results, err := f.torrents(ctx)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "BitTorrent is left out:", err)
-		return nil
-	}
-	addRow(table, "BitTorrent (aria2)", results)
 	return nil
 }
 
@@ -149,11 +137,7 @@ func addRow(table rig.Table, name string, results []result) {
 	}
 	cells := []string{name}
 	for _, column := range columns {
-		cell := "–"
-		if median := rig.Percentile(column, 50); !math.IsNaN(median) {
-			cell = fmt.Sprintf("%.2f", median)
-		}
-		cells = append(cells, cell)
+		cells = append(cells, fmt.Sprintf("%.2f", rig.Percentile(column, 50)))
 	}
 	table.Row(append(cells, fmt.Sprint(failed))...)
 }

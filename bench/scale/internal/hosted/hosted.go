@@ -3,10 +3,6 @@
 //
 //	go run ./bench/scale hosted              # twenty minutes, and 5 GB of disk
 //	go run ./bench/scale hosted -most 10000
-//
-// With -cluster it measures what a cluster adds to a push, and what the restart of a member costs pulls.
-//
-//	go run ./bench/scale hosted -cluster -beside ./tidepool-before
 package hosted
 
 import (
@@ -30,10 +26,6 @@ type options struct {
 	most   int
 	rounds int
 	output string
-
-	cluster               bool
-	members, repositories int
-	beside                string
 }
 
 // Main runs the benchmark.
@@ -42,16 +34,12 @@ func Main(args []string) {
 	f := flag.NewFlagSet("hosted", flag.ExitOnError)
 	f.IntVar(&o.most, "most", 100_000, "number of tags of the largest registries")
 	f.IntVar(&o.rounds, "rounds", 5, "how often each rate is measured; medians are printed")
-	f.BoolVar(&o.cluster, "cluster", false, "measure clusters in place of large registries")
-	f.IntVar(&o.members, "members", 20, "with -cluster: how many members there are when one restarts; 0: none does")
-	f.IntVar(&o.repositories, "repositories", 10_000, "with -cluster: how many repositories they have")
-	f.StringVar(&o.beside, "beside", "", "with -cluster: another tidepool to measure in the same run")
 	netns.AddOutput(f, &o.output)
 	o.AddFlags(f)
 	_ = f.Parse(args) // it exits on an error
 	b := netns.Bench{Name: "hosted", Options: &o.Options, Build: true}
-	if o.most <= few || min(o.rounds, o.repositories) < 1 || f.NArg() > 0 {
-		b.Misused(fmt.Errorf("expected only flags, with -most above %d, and -rounds and -repositories at least 1", few))
+	if o.most <= few || o.rounds < 1 || f.NArg() > 0 {
+		b.Misused(fmt.Errorf("expected only flags, with -most above %d, and -rounds at least 1", few))
 	}
 	b.Main(func(ctx context.Context) error { return run(ctx, o) })
 }
@@ -72,9 +60,6 @@ type figures struct {
 }
 
 func run(ctx context.Context, o options) (err error) {
-	if o.cluster {
-		return runCluster(ctx, o)
-	}
 	r := report{Schema: 1}
 	var servers []*server
 	for _, tags := range slices.Compact([]int{few, min(10_000, o.most), o.most}) {

@@ -2,7 +2,7 @@
 # Makes the layers of a Python service on Debian 12 in two versions, as DIR/old/*.tar and DIR/new/*.tar: from the last two versions of
 # each package that apt knows. All files of the last layer have a new time, as after pip install.
 set -euo pipefail
-mkdir -p "${1:?usage: link-layers.sh DIR}"/{debs,old,new} && cd "$1"
+mkdir -p "${1:?usage: debian-layers.sh DIR}"/{debs,old,new} && cd "$1"
 
 layer() { # NAME PACKAGE...
   local name=$1 back=2 side package version changed
