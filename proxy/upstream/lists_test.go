@@ -343,11 +343,16 @@ func TestFullPageWithoutALinkIsContinued(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ has, want int }{
 		"obeys last": {1350, 1350}, "two full pages": {2000, 2000}, "ignores last": {1350, 1000}, "rejects last": {1000, 1000},
+		"garbles last": {1000, 1000},
 	} {
 		h := tagServer(t, func(w http.ResponseWriter, r *http.Request) {
 			tags, last := all[:c.has], r.URL.Query().Get("last")
 			if last != "" && name == "rejects last" {
 				http.Error(w, `{"errors":[{"code":"UNSUPPORTED"}]}`, http.StatusBadRequest)
+				return
+			}
+			if last != "" && name == "garbles last" {
+				fmt.Fprint(w, `{"tags":]}`)
 				return
 			}
 			if name != "ignores last" {
@@ -357,6 +362,40 @@ func TestFullPageWithoutALinkIsContinued(t *testing.T) {
 		})
 		if _, got := tagsOf(t, h); len(got) != c.want {
 			t.Errorf("%s: %d tags, want %d", name, len(got), c.want)
+		}
+		if got, err := countTagsInPages(t, h); err != nil || got != c.want {
+			t.Errorf("%s: %d tags in pages, %v; want %d", name, got, err, c.want)
+		}
+	}
+}
+
+func TestInvalidPageBehindALinkFailsTheList(t *testing.T) {
+	h := tagServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("last") {
+			fmt.Fprint(w, `{"tags":]}`)
+			return
+		}
+		w.Header().Set("Link", `<?last=v1>; rel="next"`)
+		fmt.Fprint(w, `{"tags":["v1"]}`)
+	})
+	_, _, whole := slurp(soon(t), h, tagsRef(), cache.Whole)
+	_, paged := countTagsInPages(t, h)
+	if !errors.Is(whole, cache.ErrUnavailable) || !errors.Is(paged, cache.ErrUnavailable) {
+		t.Errorf("the whole list: %v; in pages: %v", whole, paged)
+	}
+}
+
+func countTagsInPages(t *testing.T, h cache.Source) (n int, err error) {
+	want := cache.Whole
+	for want.Page = 1000; ; {
+		var list content.TagList
+		_, body, err := slurp(soon(t), h, tagsRef(), want)
+		if err == nil {
+			err = json.Unmarshal(body, &list)
+		}
+		n += len(list.Tags)
+		if want.After = list.Next; err != nil || list.Next == "" {
+			return n, err
 		}
 	}
 }

@@ -40,7 +40,12 @@ const (
 // longLists is what a registry client remembers about long lists.
 type longLists struct {
 	until simplelru.LRUCache[string, time.Time] // by repository
-	links simplelru.LRUCache[pageKey, string]   // the query of the page after a tag
+	links simplelru.LRUCache[pageKey, pageLink] // to the page after a tag
+}
+
+type pageLink struct {
+	query   string
+	isGuess bool // the registry has sent a full page without a link
 }
 
 type pageKey struct {
@@ -51,7 +56,7 @@ type pageKey struct {
 
 func newLongLists() (l longLists) {
 	l.until, _ = lru.New[string, time.Time](1000) // fails only for a size below 1
-	l.links, _ = lru.New[pageKey, string](1000)
+	l.links, _ = lru.New[pageKey, pageLink](1000)
 	return l
 }
 
@@ -99,7 +104,7 @@ func (c *registryClient) tagPage(ctx context.Context, e *endpoint, ref content.R
 	if page.isCut || page.next != "" {
 		list.Next = page.tags[len(page.tags)-1]
 		key.after = list.Next
-		c.long.links.Add(key, page.next)
+		c.long.links.Add(key, pageLink{page.next, page.isNextGuessed && !page.isCut})
 	}
 	return listAnswer("application/json", list)
 }
@@ -107,7 +112,11 @@ func (c *registryClient) tagPage(ctx context.Context, e *endpoint, ref content.R
 // pageAfter fetches a page by the link that is remembered for it, or else as the specification says.
 func (c *registryClient) pageAfter(ctx context.Context, key pageKey) (fetchedPage, error) {
 	if link, ok := c.long.links.Get(key); ok {
-		return c.fetchPage(ctx, key, link)
+		page, err := c.fetchPage(ctx, key, link.query)
+		if link.isGuess && refutesGuess(err) {
+			return fetchedPage{tags: []string{}}, nil
+		}
+		return page, err
 	}
 	params := url.Values{"n": {strconv.Itoa(min(key.size, largestPage))}}
 	if key.after != "" {
@@ -128,6 +137,8 @@ type fetchedPage struct {
 	tags   []string // never nil
 	listed int      // how many tags were read, also before these
 	isCut  bool     // the response has more
+
+	isNextGuessed bool
 }
 
 func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params string) (fetchedPage, error) {
@@ -148,12 +159,12 @@ func (c *registryClient) fetchPage(ctx context.Context, key pageKey, params stri
 	_, _ = buffered.Peek(1) // the body repeats its error
 	r.releaseSlot()
 	if err := page.read(inflight.Reader(ctx, buffered, true), key.after); err != nil && !errors.Is(err, content.ErrUnavailable) {
-		return page, invalidList("%s sent an invalid list of tags", e.origin)
+		return page, noTagList(e)
 	} else if err != nil {
 		return page, err
 	}
 	if size := min(key.size, largestPage); page.next == "" && page.listed == size && len(page.tags) == size {
-		page.next = pageAfterQuery(size, page.tags[len(page.tags)-1])
+		page.next, page.isNextGuessed = pageAfterQuery(size, page.tags[len(page.tags)-1]), true
 	}
 	return page, nil
 }
