@@ -120,7 +120,7 @@ func (p *pusher) check(tag, when string) {
 	var header http.Header
 	eventually(p.t, "members answer", func() bool { // those that may have the tag can be dead
 		status, header = p.do("HEAD", "/v2/"+p.repo+"/manifests/"+tag, nil, "")
-		return status > 0 && status < 500
+		return status > 0 && status < 500 || p.t.Context().Err() != nil
 	})
 	switch got := header.Get("Docker-Content-Digest"); {
 	case want == "" && status == 200:
@@ -142,6 +142,7 @@ func TestPushesAmongDeaths(t *testing.T) {
 	c := gather(t, 3, "http://127.0.0.1:1", "--hosted", hosted, "--replicas", "2", "--offline")
 	var all []*pusher
 	var running sync.WaitGroup
+	t.Cleanup(running.Wait) // a pusher that fails after the test has ended would abort all other tests
 	var done atomic.Int64
 	for i := range pushers {
 		p := &pusher{t: t, members: c.members, client: &http.Client{Timeout: patience}, r: rand.New(rand.NewPCG(7, uint64(i))),
