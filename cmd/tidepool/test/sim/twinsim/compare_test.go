@@ -18,7 +18,7 @@ const (
 	wholeListWait  = 5 * time.Second
 	requestTimeout = 5 * time.Minute
 
-	diskStall     = 10 * time.Second // of a write
+	diskStall     = 8 * time.Second  // of a write
 	diskVerdict   = 25 * time.Second // until a disk is known to hang
 	bucketSilence = time.Second      // if something else can be served
 	bucketTimeout = 20 * time.Second

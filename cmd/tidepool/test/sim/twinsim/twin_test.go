@@ -34,7 +34,7 @@ var (
 
 	quickLocalSeeds = []uint64{0, 5, 11, 20}
 
-	localSeedsThatFoundBugs = []uint64{2, 50, 75, 192}
+	localSeedsThatFoundBugs = []uint64{2, 50, 75, 170, 192}
 )
 
 func TestAHangIsNoWorseThanAnOutage(t *testing.T) {
