@@ -70,3 +70,15 @@ func TestPeekBeforeScan(t *testing.T) {
 	}
 	_ = file.Close()
 }
+
+// TestZeroDigestDuringTheScan looks up the digest that callers pass when they know no manifest, while lookups still go to the file system.
+func TestZeroDigestDuringTheScan(t *testing.T) {
+	d, err := OpenStore(t.TempDir(), 1<<20, OS{}, zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Scanned.Store(false)
+	if _, ok := d.Peek(content.Digest{}); ok {
+		t.Error("the zero digest is stored")
+	}
+}
