@@ -66,9 +66,9 @@ type running struct {
 	line    *networktest.Listener
 	alive   context.Context // ends when it is about to end, by a crash or in good order
 	die     context.CancelFunc
-	told    *told // who is there, where the simulation tells
-	gossip  *membership.Members
-	stop    context.CancelFunc // of what runs in the background
+	told    *told                              // who is there, where the simulation tells
+	gossip  atomic.Pointer[membership.Members] // the others send requests while it joins
+	stop    context.CancelFunc                 // of what runs in the background
 	work    sync.WaitGroup
 
 	claims    *cluster.Claims // nil: clients push nothing
@@ -80,16 +80,16 @@ type running struct {
 
 // changes is closed when what it knows of the others changes.
 func (r *running) changes() <-chan struct{} {
-	if r.gossip != nil {
-		return r.gossip.Changed()
+	if gossip := r.gossip.Load(); gossip != nil {
+		return gossip.Changed()
 	}
 	return r.told.changes()
 }
 
 // view is what it knows of the others.
 func (r *running) view() *membership.View {
-	if r.gossip != nil {
-		return r.gossip.View()
+	if gossip := r.gossip.Load(); gossip != nil {
+		return gossip.View()
 	}
 	return r.told.view.Load()
 }
@@ -193,14 +193,16 @@ func (s *Sim) enter(r *running, log *zap.Logger) error {
 		Join: s.seeds(), PeerAddr: r.member.addr(), Zone: r.member.zone,
 		Transport: transport, Log: log,
 	}
-	if r.gossip, err = membership.Join(s.ctx, o); err != nil {
+	gossip, err := membership.Join(s.ctx, o)
+	if err != nil {
 		return err
 	}
+	r.gossip.Store(gossip)
 	for !r.store.Stats().Scanned {
 		time.Sleep(10 * time.Millisecond)
 	}
 	r.state.Store(uint32(cluster.Ready))
-	r.gossip.SetState(cluster.Ready)
+	gossip.SetState(cluster.Ready)
 	return nil
 }
 
@@ -255,8 +257,8 @@ func (r *running) end() error {
 	r.work.Wait()
 	r.awaitClients()
 	var err error
-	if r.gossip != nil {
-		err = r.gossip.Close()
+	if gossip := r.gossip.Load(); gossip != nil {
+		err = gossip.Close()
 	}
 	err = errors.Join(err, r.server.Close(), r.line.Close(), r.router.Remotes.Close(), r.store.Close())
 	<-r.served
@@ -269,8 +271,8 @@ func (s *Sim) leave(m *member) error {
 	r := m.run
 	r.serves.Store(false)
 	r.state.Store(uint32(membership.Draining))
-	if r.gossip != nil {
-		r.gossip.SetState(membership.Draining)
+	if gossip := r.gossip.Load(); gossip != nil {
+		gossip.SetState(membership.Draining)
 	}
 	s.tell(r)
 	if r.claims == nil {
@@ -282,8 +284,8 @@ func (s *Sim) leave(m *member) error {
 	r.awaitClients()
 	s.runs(m, nil)
 	s.tell(nil)
-	if r.gossip != nil {
-		if err := r.gossip.Leave(s.ctx); err != nil {
+	if gossip := r.gossip.Load(); gossip != nil {
+		if err := gossip.Leave(s.ctx); err != nil {
 			s.logf("%s: %v", m.name, err)
 		}
 	}

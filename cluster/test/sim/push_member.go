@@ -24,8 +24,8 @@ func (s *Sim) takePushes(r *running, o *cache.Options) {
 		Takes:    func(string) bool { return true },
 		Namesake: func() string { return s.namesake(r) },
 		Seeking: func() bool {
-			if r.gossip != nil {
-				return r.gossip.Seeking()
+			if gossip := r.gossip.Load(); gossip != nil {
+				return gossip.Seeking()
 			}
 			return len(r.view().Members) == 1 && (s.o.Members > 1 || r.member.number > 1)
 		},
@@ -83,8 +83,8 @@ func (r *running) isReady() bool { return r.claims.Ready() == nil }
 
 // namesake returns the address of another member with the name of r, as gossip would.
 func (s *Sim) namesake(r *running) string {
-	if r.gossip != nil {
-		return r.gossip.Namesake()
+	if gossip := r.gossip.Load(); gossip != nil {
+		return gossip.Namesake()
 	}
 	for _, other := range s.live() {
 		if other != r && other.member.name == r.member.name {

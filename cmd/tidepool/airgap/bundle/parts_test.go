@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -75,6 +76,7 @@ func TestParts(t *testing.T) {
 // interrupted is a source that ends the process, as far as the writer can tell, after a number of bytes.
 type interrupted struct {
 	content.Source
+	mu   sync.Mutex // planning reads small blobs concurrently
 	left int64
 	end  context.CancelFunc
 }
@@ -93,6 +95,8 @@ type cutBody struct {
 }
 
 func (b *cutBody) Read(p []byte) (int, error) {
+	b.s.mu.Lock()
+	defer b.s.mu.Unlock()
 	if b.s.left <= 0 {
 		b.s.end()
 		return 0, errors.New("interrupted")
@@ -120,7 +124,7 @@ func TestInterrupted(t *testing.T) {
 			now := time.Unix(1e9, 0) // the bundle keeps the time of the first run that writes
 			for runs := 0; !done; runs++ {
 				ctx, cancel := context.WithCancel(t.Context())
-				src := &interrupted{registries(t, url, false), r.Int64N(2 << 20), cancel}
+				src := &interrupted{Source: registries(t, url, false), left: r.Int64N(2 << 20), end: cancel}
 				budget := src.left
 				plan, err := bundle.NewPlan(ctx, bundle.Request{Source: src, Images: []bundle.Wanted{{Name: nameOf(t, app+":1")}}})
 				if ctx.Err() == nil { // planning reads small blobs, so it can be interrupted too
