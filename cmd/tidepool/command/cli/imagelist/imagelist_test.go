@@ -63,6 +63,8 @@ func repeated(part string, times int) string {
 	return text.String()
 }
 
+var allocationsAreExact = true
+
 // FuzzRepetitions checks that a file takes memory in proportion to its size, and that what is printed about it is short.
 func FuzzRepetitions(f *testing.F) {
 	for _, x := range hostile {
@@ -74,7 +76,7 @@ func FuzzRepetitions(f *testing.F) {
 		var l *List
 		var err error
 		allocated := testenv.Allocated(func() { l, err = Read([]string{"-"}, strings.NewReader(file)) })
-		if allocated > 4*maxSize+1000*len(file) {
+		if allocationsAreExact && allocated > 4*maxSize+1000*len(file) {
 			t.Errorf("%d bytes take %d bytes of memory (%v)", len(file), allocated, err)
 		}
 		if err == nil && len(fmt.Sprint(l.notes.lines(), l.Err())) > (maxErrors+maxNotes)*4*maxMessage {
