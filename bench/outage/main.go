@@ -3,8 +3,8 @@
 //
 //	go run ./bench/outage [-tidepool BINARY] [-registry BINARY] [-seed N]
 //
-// The month takes seconds: each cache revalidates a tag after one second, and is otherwise configured by default. It needs Linux, nginx
-// and distribution.
+// The month takes seconds: each cache revalidates a tag after one second, and is otherwise configured by default. The whole run takes about
+// a quarter of an hour, mostly waiting for pulls to time out. It needs Linux, nginx and distribution.
 package main
 
 import (

@@ -4,7 +4,7 @@
 // Its invariant: no figure is printed for an answer whose length was not checked, and every contestant has proven by
 // a whole pull, hashed at the client, that it serves the right bytes before anything is timed.
 //
-//	go run ./bench/versus                        # everything, in a quarter of an hour
+//	go run ./bench/versus                        # everything, in about half an hour
 //	go run ./bench/versus -rows hot,cold -reps 9
 //	go run ./bench/versus -write bench/RESULTS.md
 //	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about 15 minutes
