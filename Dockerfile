@@ -2,7 +2,7 @@
 # docker run --read-only -p 127.0.0.1:5000:5000 -v tidepool:/var/lib/tidepool tidepool
 
 # Only BuildKit sets BUILDPLATFORM. For the legacy builder, "linux" means the host's architecture.
-FROM --platform=${BUILDPLATFORM:-linux} golang:1.26-bookworm AS build
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.27-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

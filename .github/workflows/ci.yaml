@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 150
     # .ci/run installs Debian's packages. Its tests create network namespaces and mounts, and run real container runtimes.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init # without an init process, the daemons that tests stop would remain as zombies
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

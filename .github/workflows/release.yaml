@@ -26,7 +26,7 @@ jobs:
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           # The newest patch release. go.mod has the oldest supported one, and the runner's own copy may lag behind.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - name: Check the tag against the version

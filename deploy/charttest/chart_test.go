@@ -13,10 +13,11 @@ import (
 	"testing"
 
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/lint"
-	"helm.sh/helm/v3/pkg/lint/support"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/lint"
+	"helm.sh/helm/v4/pkg/chart/v2/lint/support"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
@@ -186,7 +187,7 @@ func must(t *testing.T, err error) {
 // values are those of a set, over the chart's own.
 func values(t *testing.T, text string) map[string]any {
 	t.Helper()
-	v, err := chartutil.ReadValues([]byte(text))
+	v, err := common.ReadValues([]byte(text))
 	must(t, err)
 	return v
 }
@@ -196,7 +197,7 @@ func render(t *testing.T, text string, has ...runtime.Object) (map[string]string
 	t.Helper()
 	c, err := loader.Load(dir)
 	must(t, err)
-	v, err := chartutil.ToRenderValues(c, values(t, text), chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true}, nil)
+	v, err := util.ToRenderValues(c, values(t, text), common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -278,7 +279,7 @@ func TestLint(t *testing.T) {
 	defer log.SetOutput(os.Stderr)
 	for name, text := range sets {
 		t.Run(name, func(t *testing.T) {
-			for _, m := range lint.All(dir, values(t, text), namespace, true).Messages {
+			for _, m := range lint.RunAll(dir, values(t, text), namespace).Messages {
 				if m.Severity > support.InfoSev {
 					t.Error(m)
 				}

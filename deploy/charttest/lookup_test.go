@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/engine"
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
@@ -18,14 +18,14 @@ import (
 )
 
 // withCluster renders as helm does with a cluster at hand that has these objects, and the namespace that every cluster has.
-func withCluster(t *testing.T, has ...runtime.Object) func(*chart.Chart, chartutil.Values) (map[string]string, error) {
+func withCluster(t *testing.T, has ...runtime.Object) func(chart.Charter, common.Values) (map[string]string, error) {
 	t.Helper()
 	s := runtime.NewScheme()
 	must(t, core.AddToScheme(s))
 	must(t, apps.AddToScheme(s))
 	must(t, batch.AddToScheme(s))
 	client := fake.NewSimpleDynamicClient(s, append(has, &core.Namespace{ObjectMeta: meta.ObjectMeta{Name: "default"}})...)
-	return func(c *chart.Chart, v chartutil.Values) (map[string]string, error) {
+	return func(c chart.Charter, v common.Values) (map[string]string, error) {
 		return engine.RenderWithClientProvider(c, v, cluster{client})
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 
@@ -148,10 +149,10 @@ func TestHiddenClients(t *testing.T) {
 // TestLabelOfRelease has the cluster of each release keep to itself, whatever its secret is.
 func TestLabelOfRelease(t *testing.T) {
 	seen := map[string]bool{}
-	for _, r := range []chartutil.ReleaseOptions{{Name: "pool", Namespace: "a"}, {Name: "pool", Namespace: "b"}, {Name: "other", Namespace: "a"}} {
+	for _, r := range []common.ReleaseOptions{{Name: "pool", Namespace: "a"}, {Name: "pool", Namespace: "b"}, {Name: "other", Namespace: "a"}} {
 		c, err := loader.Load(dir)
 		must(t, err)
-		v, err := chartutil.ToRenderValues(c, values(t, "cluster: {existingSecret: shared}"), r, nil)
+		v, err := util.ToRenderValues(c, values(t, "cluster: {existingSecret: shared}"), r, nil)
 		must(t, err)
 		texts, err := withCluster(t)(c, v)
 		must(t, err)

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
@@ -24,9 +25,9 @@ func upgraded(t *testing.T, text string, apis []string, has ...runtime.Object) [
 	t.Helper()
 	c, err := loader.Load(dir)
 	must(t, err)
-	capabilities := chartutil.DefaultCapabilities.Copy()
+	capabilities := common.DefaultCapabilities.Copy()
 	capabilities.APIVersions = slices.Concat(capabilities.APIVersions, apis)
-	v, err := chartutil.ToRenderValues(c, values(t, text), chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, capabilities)
+	v, err := util.ToRenderValues(c, values(t, text), common.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, capabilities)
 	must(t, err)
 	texts, err := withCluster(t, has...)(c, v)
 	must(t, err)
@@ -177,8 +178,8 @@ func TestUpgradeTakesTheNewImageUnlessOneWasChosen(t *testing.T) {
 		c, err := loader.Load(dir)
 		must(t, err)
 		c.Metadata.Annotations["tidepool/image-digest"] = released
-		options := chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}
-		v, err := chartutil.ToRenderValues(c, values(t, "image: {"+x.image+"}"), options, nil)
+		options := common.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}
+		v, err := util.ToRenderValues(c, values(t, "image: {"+x.image+"}"), options, nil)
 		must(t, err)
 		texts, err := withCluster(t)(c, v)
 		must(t, err)
@@ -207,7 +208,7 @@ func TestUpgradeRejectsAnOldImage(t *testing.T) {
 		c, err := loader.Load(dir)
 		must(t, err)
 		c.Metadata.Annotations["tidepool/image-repository"] = "tidepool"
-		v, err := chartutil.ToRenderValues(c, values(t, text), chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, nil)
+		v, err := util.ToRenderValues(c, values(t, text), common.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, nil)
 		must(t, err)
 		_, err = withCluster(t)(c, v)
 		if (err != nil) != isRejected || isRejected && !strings.Contains(err.Error(), "--set image.tag= ") {

@@ -3,8 +3,9 @@ package charttest
 import (
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	core "k8s.io/api/core/v1"
 )
 
@@ -18,9 +19,9 @@ func TestClientsStayInTheirZoneWhereKubernetesCan(t *testing.T) {
 	} {
 		c, err := loader.Load(dir)
 		must(t, err)
-		capabilities := chartutil.DefaultCapabilities.Copy()
+		capabilities := common.DefaultCapabilities.Copy()
 		capabilities.KubeVersion.Version = x.version
-		v, err := chartutil.ToRenderValues(c, values(t, x.values), chartutil.ReleaseOptions{Name: release, Namespace: namespace}, capabilities)
+		v, err := util.ToRenderValues(c, values(t, x.values), common.ReleaseOptions{Name: release, Namespace: namespace}, capabilities)
 		must(t, err)
 		texts, err := withCluster(t)(c, v)
 		must(t, err)
