@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/cache/internal/admission"
 )
 
 // BenchmarkRule pulls stored manifests without a rule and with one, in a repository with 10,000 tags: the same one again, and many others.
@@ -14,7 +12,7 @@ func BenchmarkRule(b *testing.B) {
 	for _, hasRule := range []bool{false, true} {
 		registry, o := newFakeRegistry(), Options{ScrubRate: -1}
 		if hasRule {
-			rule := &AdmitRule{Rule: admission.Rule{Name: "a", Age: 3 * day}}
+			rule := &AdmitRule{Name: "a", Age: 3 * day}
 			o.Admit = func(Ref) *AdmitRule { return rule }
 		}
 		c := open(b, registry, o)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/admission"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
@@ -113,7 +112,7 @@ func TestAgeOfImages(t *testing.T) {
 			testenv.ExtendedUnless(t, one.days <= 12)
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				x := &agedTag{t: t, registry: newFakeRegistry(), rule: &AdmitRule{Rule: admission.Rule{Name: "a", Age: 3 * day, Refuse: one.refuse}},
+				x := &agedTag{t: t, registry: newFakeRegistry(), rule: &AdmitRule{Name: "a", Age: 3 * day, Refuse: one.refuse},
 					since: map[Digest]time.Time{}, bad: map[Digest]bool{}}
 				x.member = x.open(t.TempDir())
 				image := 0

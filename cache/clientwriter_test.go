@@ -156,7 +156,7 @@ func TestSendfile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k := &sendfileConn{check: check{want: blob, off: part.From}}
+			k := &sendfileConn{want: blob, off: part.From}
 			err = b.SendRange(t.Context(), k, part.From, part.To-part.From)
 			if err := errors.Join(k.verdict(err, part.To-part.From), b.Close()); err != nil {
 				t.Errorf("%d bytes, %v", k.n, err)

@@ -25,7 +25,7 @@ func (l *corruptMember) Open(_ context.Context, ref Ref, _ Want) (Answer, error)
 	if d.IsZero() {
 		d = Sum([]byte("something else"))
 	}
-	a := Answer{Desc: Desc{MediaType: "application/vnd.oci.image.manifest.v1+json", Digest: d, Size: int64(len(body))}, Via: "another"}
+	a := Answer{MediaType: "application/vnd.oci.image.manifest.v1+json", Digest: d, Size: int64(len(body)), Via: "another"}
 	a.Body = io.NopCloser(bytes.NewReader(body))
 	return a, nil
 }

@@ -78,7 +78,7 @@ func newFullCluster(t *testing.T, w *fakeRegistry, n int) (*fakeCluster, []cache
 
 func (c *fakeCluster) add() *node {
 	c.t.Helper()
-	n := &node{t: c.t, net: c.net, Member: Member{Name: fmt.Sprintf("m%d", len(c.nodes)), Addr: fmt.Sprintf("10.0.0.%d:7947", len(c.nodes)+1), Weight: 1, State: Ready}}
+	n := &node{t: c.t, net: c.net, Name: fmt.Sprintf("m%d", len(c.nodes)), Addr: fmt.Sprintf("10.0.0.%d:7947", len(c.nodes)+1), Weight: 1, State: Ready}
 	id, err := membership.Identify(n.Name, c.secrets)
 	if err != nil {
 		c.t.Fatal(err)

@@ -91,7 +91,7 @@ func (w *fakeRegistry) find(ref cache.Ref, count map[string]int) (cache.Answer, 
 	case !ok:
 		return cache.Answer{}, nil, fmt.Errorf("%s: %w", ref, cache.ErrNotFound)
 	}
-	a := cache.Answer{Desc: cache.Desc{Digest: d, Size: int64(len(b))}}
+	a := cache.Answer{Digest: d, Size: int64(len(b))}
 	switch ref.Kind {
 	case cache.KindManifest:
 		a.MediaType = "application/vnd.oci.image.manifest.v1+json"

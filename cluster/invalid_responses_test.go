@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -84,9 +85,7 @@ func (e faultyMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	honest := httptest.NewRecorder()
 	honest.Code = 0
 	e.Handler.ServeHTTP(final{honest}, r)
-	for k, v := range honest.Header() {
-		w.Header()[k] = v
-	}
+	maps.Copy(w.Header(), honest.Header())
 	wrongs[int(e.answers.Add(1))%len(wrongs)](w, r, honest)
 }
 

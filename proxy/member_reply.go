@@ -107,7 +107,7 @@ func (w *memberReply) err() error {
 
 // decode reads an error response. That to a HEAD request has no code and no message.
 func (w *memberReply) decode() *httpError {
-	r := &httpError{errorKind: errorKind{status: w.status, cached: w.header.Get("Cache-Status")}, received: w.header.Get("Range")}
+	r := &httpError{status: w.status, cached: w.header.Get("Cache-Status"), received: w.header.Get("Range")}
 	for _, key := range []string{"Allow", "Content-Range", "Location", "Retry-After"} {
 		if value := w.header.Get(key); value != "" {
 			r.with(key, value)

@@ -4,8 +4,6 @@ import (
 	"math"
 	"os"
 	"testing"
-
-	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
 func TestZipf(t *testing.T) {
@@ -58,7 +56,7 @@ func TestPulls(t *testing.T) {
 		t.Skip("TIDEPOOL_BINARY names no tidepool")
 	}
 	r := &report{}
-	silent, err := pullBy(t.Context(), options{Options: netns.Options{Binary: binary, Dir: t.TempDir()}}, r, 2, 2)
+	silent, err := pullBy(t.Context(), options{Binary: binary, Dir: t.TempDir()}, r, 2, 2)
 	if err != nil || len(r.Figures) != 3 {
 		t.Fatalf("%d figures, %v", len(r.Figures), err)
 	}

@@ -18,7 +18,7 @@ const (
 // churn is the worst case for hits. They are spread over many tags, and other pulls keep changing the metadata, so that a server
 // gains little from remembering its last response. The CPU time includes those pulls.
 var churn = load{
-	key: "hits-churn", name: "500 hot tags during 20 misses and tag changes a second", setup: setup{aged: true}, metrics: hitMetrics,
+	key: "hits-churn", name: "500 hot tags during 20 misses and tag changes a second", aged: true, metrics: hitMetrics,
 	run: func(ctx context.Context, b *bench, s *server) ([]float64, error) {
 		paths, err := b.requestTags(ctx, s, churnTags)
 		if err != nil {

@@ -20,7 +20,7 @@ var (
 		metrics: []metric{timePerPull, requestsPerPull}}
 	fullDisk = load{key: "full", name: "releases and one-off builds on a full disk", ours: true, run: runFullDisk,
 		metrics: []metric{{name: "byte hit rate", unit: "%", digits: 1}, requestsPerPull}}
-	idle = load{key: "idle", name: "idle, aged cache", ours: true, setup: setup{aged: true}, run: runIdle,
+	idle = load{key: "idle", name: "idle, aged cache", ours: true, aged: true, run: runIdle,
 		metrics: []metric{{name: "CPU time", unit: "ms/s", digits: 2}, {name: "memory", unit: "MiB"}, {name: "upstream requests"}}}
 
 	timePerPull     = metric{name: "time", unit: "ms/pull", digits: 1}
@@ -107,7 +107,7 @@ func runRepeats(ctx context.Context, b *bench, s *server) ([]float64, error) {
 	}
 	var members []*server
 	for _, m := range c {
-		members = append(members, &server{site: site{listen: m.Listen}})
+		members = append(members, &server{listen: m.Listen})
 	}
 	before := s.requests.Load()
 	if _, err := timePulls(ctx, images, members...); err != nil {

@@ -49,7 +49,7 @@ func farLoad(name, key string, clients int, sizes ...int64) load {
 			b.origin.tag(tagOf(layers), manifestOf(layers...))
 			unix.Sync()
 			if b.straight[key] == 0 { // it is always the same, as the registry's pace decides
-				took, err := pullImage(&server{site: site{listen: b.origin.addr}}, layers, 1)
+				took, err := pullImage(&server{listen: b.origin.addr}, layers, 1)
 				if err != nil {
 					return nil, err
 				}

@@ -23,7 +23,7 @@ var hitMetrics = []metric{
 
 // oneTag repeats the cheapest request, on a full and aged cache, without TLS or tokens.
 var oneTag = load{
-	key: "hits", name: "one tag, without TLS or tokens", setup: setup{aged: true}, metrics: hitMetrics,
+	key: "hits", name: "one tag, without TLS or tokens", aged: true, metrics: hitMetrics,
 	run: func(_ context.Context, b *bench, s *server) ([]float64, error) {
 		return b.repeat(s, []string{b.manifestByName()})
 	},

@@ -12,13 +12,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/tidepool-oci/tidepool/bench/netns"
 )
 
 func testBench(t *testing.T) *bench {
 	t.Helper()
-	b, err := newBench(options{size: 3<<20 + 1, Options: netns.Options{Dir: t.TempDir()}})
+	b, err := newBench(options{size: 3<<20 + 1, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +158,7 @@ func TestRealClientsPullWholeImages(t *testing.T) {
 		}))
 		s.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context { connections.Add(1); return ctx }
 		s.Start()
-		n := c.at(&server{site: site{listen: s.Listener.Addr().String()}}, 0, 0)
+		n := c.at(&server{listen: s.Listener.Addr().String()}, 0, 0)
 		if err := n.pull(steps); err != nil || connections.Load() != c.connections || withToken.Load() != c.withToken {
 			t.Errorf("got %v, %d connections and %d requests with a token, want %+v", err, connections.Load(), withToken.Load(), c)
 		}
@@ -246,4 +244,4 @@ func TestParse(t *testing.T) {
 }
 
 // at returns the origin as a server that needs no login.
-func at(o *origin) *server { return &server{site: site{listen: o.addr}} }
+func at(o *origin) *server { return &server{listen: o.addr} }

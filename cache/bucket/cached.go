@@ -256,7 +256,7 @@ func (c *Cached) resolveLast(ctx context.Context, ref content.Ref) (a content.An
 		if err == nil {
 			err = c.allowed(ctx, ref, r.at)
 		}
-		return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: r.size}, Stale: true}, err
+		return content.Answer{Digest: ref.Digest, Size: r.size, Stale: true}, err
 	}
 	if a, err = c.find(ctx, ref, content.Whole); err == nil { // a tag without its manifest is useless
 		err = a.Body.Close()
@@ -293,7 +293,7 @@ func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (
 		c.copies.Remove(copyOf(ref))
 		return content.Answer{}, err
 	}
-	return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: o.Size}, Off: want.Off, Body: o.Body}, nil
+	return content.Answer{Digest: ref.Digest, Size: o.Size, Off: want.Off, Body: o.Body}, nil
 }
 
 func (c *Cached) findManifest(ctx context.Context, ref content.Ref) (a content.Answer, err error) {

@@ -33,7 +33,7 @@ func (b *Bucket) Resolve(ctx context.Context, ref content.Ref, want content.Want
 		if t.Digest.IsZero() {
 			return content.Answer{}, missing(ref)
 		}
-		return unlessKnown(content.Answer{Desc: content.Desc{MediaType: t.MediaType, Digest: t.Digest, Size: t.Size}}, nil, want)
+		return unlessKnown(content.Answer{MediaType: t.MediaType, Digest: t.Digest, Size: t.Size}, nil, want)
 	case ref.Kind == content.KindManifest:
 		doc, err := b.manifest(ctx, ref, shortPatience)
 		if err != nil {
@@ -52,7 +52,7 @@ func (b *Bucket) resolveBlob(ctx context.Context, ref content.Ref) (content.Answ
 	both.Go(func() { _, bytesError = b.statWithin(ctx, b.blobKey(ref.Digest), shortPatience) })
 	size, err := b.sizeOf(ctx, ref, shortPatience)
 	both.Wait()
-	return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: size}}, cmp.Or(err, bytesError)
+	return content.Answer{Digest: ref.Digest, Size: size}, cmp.Or(err, bytesError)
 }
 
 // Open implements content.Source.
@@ -114,7 +114,7 @@ func (b *Bucket) openBlob(ctx context.Context, ref content.Ref, want content.Wan
 	if err != nil {
 		return content.Answer{}, err
 	}
-	return content.Answer{Desc: content.Desc{Digest: ref.Digest, Size: o.Size}, Off: want.Off, Body: unavailableBody{o.Body}}, nil
+	return content.Answer{Digest: ref.Digest, Size: o.Size, Off: want.Off, Body: unavailableBody{o.Body}}, nil
 }
 
 // unavailableBody says that the bucket is the cause if reading fails.

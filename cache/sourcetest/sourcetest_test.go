@@ -92,7 +92,7 @@ func (s source) ask(ctx context.Context, method string, ref cache.Ref, want cach
 		resp.Body.Close()
 		return cache.Answer{}, err
 	}
-	a := cache.Answer{Desc: cache.Desc{Digest: d, Size: resp.ContentLength}, Body: resp.Body}
+	a := cache.Answer{Digest: d, Size: resp.ContentLength, Body: resp.Body}
 	if ref.Kind == cache.KindManifest {
 		a.MediaType = resp.Header.Get("Content-Type")
 	}
@@ -154,7 +154,7 @@ func (s source) list(ctx context.Context, ref cache.Ref, path, key string, want 
 		return cache.Answer{}, err
 	}
 	a := cache.Answer{
-		Desc: cache.Desc{MediaType: mediaType, Digest: cache.Sum(b), Size: int64(len(b))},
+		MediaType: mediaType, Digest: cache.Sum(b), Size: int64(len(b)),
 		Body: io.NopCloser(bytes.NewReader(b)),
 	}
 	if a.Digest == want.Known {

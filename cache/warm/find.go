@@ -154,7 +154,7 @@ func (f *finder) addBlob(ref content.Ref, d content.Descriptor) {
 		f.invalid = fmt.Errorf("%s lists %.150q: %w", ref, d.DigestText, content.ErrDigest)
 	case !d.Digest.IsZero() && !f.seen[blob]:
 		f.seen[blob] = true
-		f.blobs = append(f.blobs, wantedBlob{cache.Part{Ref: blob, Desc: content.Desc{Digest: d.Digest, Size: d.Size}}, d})
+		f.blobs = append(f.blobs, wantedBlob{cache.Part{Ref: blob, Digest: d.Digest, Size: d.Size}, d})
 	}
 }
 

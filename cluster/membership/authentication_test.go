@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"io"
 	"log"
+	"maps"
 	"net/netip"
 	"os"
 	"strings"
@@ -148,9 +149,7 @@ func TestRotationDropsNobody(t *testing.T) {
 		}
 		f.kill("m9")
 		f.join("m9", 9, func(o *membership.Options) { o.Secrets = secrets(secretB) }).SetState(membership.Ready)
-		for name, m := range members {
-			f.all[name] = m
-		}
+		maps.Copy(f.all, members)
 		f.until("one with the new secret is in", exchanged, f.agree)
 	})
 }

@@ -47,7 +47,7 @@ func TestSlowMembersAreNotBlamedOnUDP(t *testing.T) {
 		var c counts
 		core, logged := observer.New(zap.InfoLevel)
 		log := gossipLog(zap.New(core), &c)
-		for _, probe := range strings.Split(probes, "") {
+		for probe := range strings.SplitSeq(probes, "") {
 			if member := strings.ToLower(probe); member != probe {
 				c.udp.NotifyPingComplete(&memberlist.Node{Name: member}, 0, nil)
 			} else {

@@ -46,7 +46,7 @@ func TestConfigIsThatOfTheDockerfile(t *testing.T) {
 		case "VOLUME":
 			want.Volumes = map[string]struct{}{args: {}}
 		case "EXPOSE":
-			for _, port := range strings.Fields(args) {
+			for port := range strings.FieldsSeq(args) {
 				want.ExposedPorts[port+"/tcp"] = struct{}{}
 			}
 		case "HEALTHCHECK":

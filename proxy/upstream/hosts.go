@@ -127,10 +127,8 @@ var metadata = []netip.Addr{netip.MustParseAddr("fd00:ec2::254"), netip.MustPars
 
 func nearnessOf(a netip.Addr) nearness {
 	a = a.Unmap().WithZone("")
-	for _, m := range metadata {
-		if a == m {
-			return far
-		}
+	if slices.Contains(metadata, a) {
+		return far
 	}
 	switch {
 	case a.IsLoopback():

@@ -58,7 +58,7 @@ func (d *dns) answer(query []byte) []byte {
 	}
 	m.Response, m.Additionals = true, nil
 	q := m.Questions[0]
-	for _, text := range strings.Fields(d.next(q)) {
+	for text := range strings.FieldsSeq(d.next(q)) {
 		a := netip.MustParseAddr(text)
 		h := dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}
 		switch {

@@ -22,7 +22,7 @@ type Server struct {
 
 // NewServer returns a server that keeps its files in dir. Its fields can be changed until it starts.
 func NewServer(binary, dir string, flags ...string) *Server {
-	s := &Server{Server: programtest.Server{Binary: binary, Dir: dir, Flags: flags}}
+	s := &Server{Binary: binary, Dir: dir, Flags: flags}
 	s.Registry.Timeout = time.Minute
 	return s
 }

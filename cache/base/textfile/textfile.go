@@ -88,8 +88,8 @@ func Decode(b []byte) ([]byte, error) {
 
 func decode(b []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	if i := bytes.IndexByte(text, 0); i >= 0 {
-		return nil, &Error{1 + bytes.Count(text[:i], []byte("\n")), "this is not a text file: it has a zero byte; if it is text, save it as UTF-8"}
+	if before, _, ok := bytes.Cut(text, []byte{0}); ok {
+		return nil, &Error{1 + bytes.Count(before, []byte("\n")), "this is not a text file: it has a zero byte; if it is text, save it as UTF-8"}
 	}
 	return bytes.ReplaceAll(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n")), err
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/internal/admission"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 )
 
@@ -19,7 +18,7 @@ func (r *AdmitRule) forHosted() *AdmitRule {
 	}
 	if r.withoutAge.Load() == nil {
 		r.withoutAge.CompareAndSwap(nil, &AdmitRule{
-			Rule: admission.Rule{Name: r.Name, DryRun: r.DryRun}, SignedBy: r.SignedBy, SignaturesIn: r.SignaturesIn, HasExceptions: r.HasExceptions,
+			Name: r.Name, DryRun: r.DryRun, SignedBy: r.SignedBy, SignaturesIn: r.SignaturesIn, HasExceptions: r.HasExceptions,
 		})
 	}
 	return r.withoutAge.Load()

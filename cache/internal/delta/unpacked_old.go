@@ -127,7 +127,7 @@ type view struct {
 
 func (u *unpacked) view(cacheSize int) view {
 	return view{
-		Old:  predict.Old{Content: bytediff.NewPages(u.content, u.content.size(), cacheSize), Sequences: u.sequences.Open(&u.recorded)},
+		Content: bytediff.NewPages(u.content, u.content.size(), cacheSize), Sequences: u.sequences.Open(&u.recorded),
 		meta: bytediff.NewPages(&u.meta, u.meta.size, 1<<20),
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
@@ -33,7 +32,7 @@ func TestReadAhead(t *testing.T) {
 		if random.IntN(2) == 0 {
 			src = iotest.DataErrReader(src)
 		}
-		a := &response{Answer: content.Answer{Off: random.Int64N(ReadSize), Body: io.NopCloser(src)}, cancel: func() {}}
+		a := &response{Off: random.Int64N(ReadSize), Body: io.NopCloser(src), cancel: func() {}}
 		a.startReadAhead()
 		var got []byte
 		var err error
@@ -73,7 +72,7 @@ func (b bodyOf) Close() error { close(b.closed); return nil }
 // TestReadAheadClose checks that Close ends a request that sends nothing, and closes the body when nothing reads it.
 func TestReadAheadClose(t *testing.T) {
 	request, cancel := context.WithCancel(t.Context())
-	a := &response{Answer: content.Answer{Body: bodyOf{request, make(chan struct{}), t}}, cancel: cancel}
+	a := &response{Body: bodyOf{request, make(chan struct{}), t}, cancel: cancel}
 	a.startReadAhead()
 	if err := a.Close(); err != nil {
 		t.Fatal(err)

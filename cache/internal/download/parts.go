@@ -106,7 +106,7 @@ func (f *download) copyPart(r *request, body io.Reader) error {
 	if err := f.openFile(r); err != nil {
 		return err
 	}
-	answer := content.Answer{Desc: content.Desc{Size: -1}, Off: r.pos, Body: io.NopCloser(body)}
+	answer := content.Answer{Size: -1, Off: r.pos, Body: io.NopCloser(body)}
 	_, _, err := f.copyBody(r, &response{Answer: answer, pos: r.pos, end: r.end})
 	if err == nil || errors.Is(err, errEnough) {
 		return f.closeFile(r)

@@ -157,7 +157,7 @@ func (x *index) forget(old *stored) {
 
 // from calls fn with the pins from a name on, sorted by name and owner, until fn returns false.
 func (x *index) from(name content.Ref, fn func(*stored) bool) {
-	btreeOf(x.pins).AscendGreaterOrEqual(&stored{Pin: Pin{Ref: name}}, fn)
+	btreeOf(x.pins).AscendGreaterOrEqual(&stored{Ref: name}, fn)
 }
 
 // in calls fn with the pins of a repository that have a key, until fn returns false. Those of unused content are the last ones.

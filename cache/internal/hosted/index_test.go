@@ -37,7 +37,7 @@ func randomPin(r *rand.Rand, at time.Time) Pin {
 	some := func(kind content.Kind) Part {
 		ref := repo.At(content.Sum([]byte{byte(r.IntN(12)), byte(kind)}))
 		ref.Kind = kind
-		return Part{Ref: ref, Desc: content.Desc{Digest: ref.Digest, Size: 7}}
+		return Part{Ref: ref, Digest: ref.Digest, Size: 7}
 	}
 	manifest := some(content.KindManifest)
 	manifest.MediaType = "application/vnd.oci.image.manifest.v1+json"
@@ -217,7 +217,7 @@ func TestPages(t *testing.T) {
 	for i := range 30 {
 		p := randomPin(rand.New(rand.NewPCG(0, 0)), time.Now())
 		p.Ref = content.Ref{Registry: "apps.corp", Repo: fmt.Sprintf("app%d", i%3), Kind: content.KindManifest, Tag: fmt.Sprintf("v%02d", i)}
-		p.Owner, p.Subject, p.Parts = PushOwner, content.Digest{}, []Part{{Ref: p.Ref, Desc: content.Desc{Digest: content.Sum([]byte{byte(i)})}}}
+		p.Owner, p.Subject, p.Parts = PushOwner, content.Digest{}, []Part{{Ref: p.Ref, Digest: content.Sum([]byte{byte(i)})}}
 		if _, err := s.Put(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}
@@ -345,7 +345,7 @@ func deletedImages(n int) (s *Pins, layer content.Ref, newest time.Time) {
 	for i := range n {
 		p := Pin{Ref: repo.At(content.Sum(fmt.Append(nil, i))), Owner: UnusedOwner, Unused: Deleted, At: time.Unix(int64(min(i, n-i)), 0)}
 		newest = system.Later(newest, p.At)
-		p.Parts = []Part{{Ref: p.Ref, Desc: content.Desc{Digest: p.Ref.Digest}}, {Ref: layer, Desc: content.Desc{Digest: layer.Digest}}}
+		p.Parts = []Part{{Ref: p.Ref, Digest: p.Ref.Digest}, {Ref: layer, Digest: layer.Digest}}
 		s.index.set(newStored(p))
 	}
 	return s, layer, newest

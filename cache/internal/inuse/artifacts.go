@@ -49,7 +49,7 @@ func (o *observer) interpretFile(ctx context.Context, s sighted, recent map[Ref]
 	if _, isPart := o.indexesWith(ctx, s.manifest, recent)[s.last.Digest]; isPart || s.last.Digest == d {
 		o.recordArtifact(s.last.tag, s.last.Found, parts, s.isBulk)
 	} else if !o.renewArtifact(ctx, s) {
-		o.recordArtifact(s.manifest, store.Found{Desc: content.Desc{Digest: d}}, parts, s.isBulk)
+		o.recordArtifact(s.manifest, store.Found{Digest: d}, parts, s.isBulk)
 	}
 }
 

@@ -129,7 +129,7 @@ type testImage struct{ tag, manifest, config, layer Ref }
 func (i testImage) parts() []Ref { return []Ref{i.manifest, i.config, i.layer} }
 
 func (i testImage) found() store.Found {
-	return store.Found{Desc: content.Desc{Digest: i.manifest.Digest}, AsOf: time.Now()}
+	return store.Found{Digest: i.manifest.Digest, AsOf: time.Now()}
 }
 
 // memoryRegistry serves content by digest, and records the requests.

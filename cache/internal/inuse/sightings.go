@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
@@ -160,7 +159,7 @@ func (o *observer) interpretManifest(ctx context.Context, s sighted, recent map[
 		return
 	}
 	if !isCovered && !(s.attests && o.isSignature(s.manifest)) {
-		o.recordUse(Request{Ref: s.manifest, Client: s.client}, store.Found{Desc: content.Desc{Digest: d}}, "", s.isBulk)
+		o.recordUse(Request{Ref: s.manifest, Client: s.client}, store.Found{Digest: d}, "", s.isBulk)
 	}
 	for _, x := range o.recentlyGiven(s.manifest) {
 		o.recordKind(x.Ref(), false, s.attests)

@@ -91,7 +91,7 @@ func (w walk) roots() (all []wanted) {
 	for i, x := range w.images {
 		if !w.states[i].isComplete() {
 			w.states[i] = state{}
-			all = append(all, wanted{image: i, Entry: Entry{Digest: x.image.Digest, Kind: content.KindManifest}})
+			all = append(all, wanted{image: i, Digest: x.image.Digest, Kind: content.KindManifest})
 		}
 	}
 	return all

@@ -297,9 +297,7 @@ func TestTableLocked(t *testing.T) {
 // checkRecordsExcept is honest for a database with one more record.
 func checkRecordsExcept(t *DB, facts map[string]string, key string) (int, error) {
 	all := map[string]string{key: string(t.Get(key))}
-	for k, v := range facts {
-		all[k] = v
-	}
+	maps.Copy(all, facts)
 	n, err := checkRecords(t, all)
 	return n - 1, err
 }

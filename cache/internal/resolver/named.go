@@ -13,7 +13,7 @@ import (
 func (r *Resolver) named(ctx context.Context, req Request) (store.Result, error) {
 	if req.Caller == "" {
 		if tag, ok := r.pins.Tag(req.Ref); ok {
-			return store.Result{Found: store.Found{Desc: tag.Desc, From: store.FromDisk, AsOf: tag.AsOf, Reason: tags.SetHere}}, nil
+			return store.Result{Desc: tag.Desc, From: store.FromDisk, AsOf: tag.AsOf, Reason: tags.SetHere}, nil
 		}
 	}
 	a, err := r.tags.Latest(ctx, req)

@@ -22,7 +22,7 @@ type Result struct {
 
 // ResultOf returns the result for a document that came from a tier.
 func ResultOf(doc *Document, from Tier) Result {
-	return Result{Found: Found{Desc: doc.Desc, From: from}, Doc: doc}
+	return Result{Desc: doc.Desc, From: from, Doc: doc}
 }
 
 // DigestOnly returns a result of which nothing but the digest is known.

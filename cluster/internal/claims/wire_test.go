@@ -13,7 +13,7 @@ import (
 // Guards against CVE-2025-59352.
 func FuzzClaimRequest(f *testing.F) {
 	repo, d := content.Ref{Registry: "apps.corp", Repo: "app", Kind: content.KindManifest}, content.Sum([]byte("{}"))
-	pin := cache.Pin{Ref: repo.At(d), Owner: cache.PushOwner, At: time.Unix(1, 0), Parts: []cache.Part{{Ref: repo.At(d), Desc: content.Desc{Digest: d}}}}
+	pin := cache.Pin{Ref: repo.At(d), Owner: cache.PushOwner, At: time.Unix(1, 0), Parts: []cache.Part{{Ref: repo.At(d), Digest: d}}}
 	other, manual := pin, pin
 	other.Ref.Repo, manual.Owner = "other", "manual"
 	for _, p := range []cache.Pin{pin, other, manual} {

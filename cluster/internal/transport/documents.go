@@ -90,7 +90,7 @@ func (doc Pin) Decode() (p cache.Pin, err error) {
 		return p, err
 	}
 	for _, x := range doc.Parts {
-		y := cache.Part{AsOf: x.AsOf, Desc: content.Desc{MediaType: content.OneLine(x.Type), Size: x.Size}}
+		y := cache.Part{AsOf: x.AsOf, MediaType: content.OneLine(x.Type), Size: x.Size}
 		if y.Ref, err = x.AnyRef(); err != nil {
 			return p, err
 		}

@@ -249,7 +249,7 @@ func (u *uplink) ask(ctx context.Context, ref content.Ref, get bool) (content.An
 	if err != nil {
 		return content.Answer{}, nil, does, err
 	}
-	a := content.Answer{Desc: content.Desc{Digest: d, Size: int64(len(b))}}
+	a := content.Answer{Digest: d, Size: int64(len(b))}
 	if ref.Kind == content.KindManifest {
 		a.MediaType = manifestType
 	}

@@ -123,7 +123,7 @@ func TestOneFileForSeveralServers(t *testing.T) {
 		layers int
 	}{{"r1 r1b", 1}, {"r1 i1", 1}, {"r2 unnamed", 1}, {"r1 r2b", 3}, {"r1 r2 unnamed", 3}, {"r1 r2 r1b", 3}} {
 		line := slices.Clone(images)
-		for _, name := range strings.Fields(c.have) {
+		for name := range strings.FieldsSeq(c.have) {
 			line = append(line, "--have", g.file(name))
 		}
 		l, _ := g.exportOf(0, "1.tar", line...)

@@ -91,7 +91,7 @@ type Hours struct {
 func (c Config) Rules() []warm.Rule {
 	var all []warm.Rule
 	for _, w := range c.Warm {
-		r := warm.Rule{Order: warm.Order{Referrers: w.Referrers.Mean(), Newest: w.Newest}, Next: w.next()}
+		r := warm.Rule{Referrers: w.Referrers.Mean(), Newest: w.Newest, Next: w.next()}
 		for _, i := range w.Images {
 			r.Images = append(r.Images, string(i))
 		}

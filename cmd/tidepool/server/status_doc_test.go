@@ -14,7 +14,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/metrics"
-	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -25,7 +24,7 @@ func everything() health.Status {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	entries, scanned, pinned := 1234, true, int64(5<<30)
 	s := health.Status{
-		Schema: 1, Build: admin.Build{Version: "1.2.3", Revision: "abc", Go: "go1"}, Now: now, Started: now.Add(-50 * time.Hour),
+		Schema: 1, Version: "1.2.3", Revision: "abc", Go: "go1", Now: now, Started: now.Add(-50 * time.Hour),
 		Hits: health.Hits{Memory: 6000, Disk: 3000, Flight: 500, Peer: 200, Upstream: 300},
 		Saved: reports.SavedStatus{
 			Start: metrics.Sum{Pulls: 10, Bytes: 20 << 20}, Last: metrics.Sum{Pulls: 300, Bytes: 7 << 30}, Ever: metrics.Sum{Pulls: 40_000, Bytes: 1 << 40},

@@ -92,7 +92,7 @@ func nodeOf(o *object) reportedNode {
 	_ = json.Unmarshal(o.Status.Addresses, &addresses) // each may be missing
 	_ = json.Unmarshal(o.Status.Images, &images)
 	_ = json.Unmarshal(o.Status.Conditions, &conditions)
-	node := reportedNode{Node: Node{Name: o.Metadata.Name, Created: o.Metadata.CreationTimestamp}}
+	node := reportedNode{Name: o.Metadata.Name, Created: o.Metadata.CreationTimestamp}
 	node.isReady = slices.Contains(conditions, condition{"Ready", "True"})
 	for _, a := range addresses {
 		node.Addresses = append(node.Addresses, a.Address)

@@ -59,7 +59,7 @@ func write(dir, fullName string, created time.Time, binaries []string) (none v1.
 		if err != nil {
 			return none, err
 		}
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: platform}})
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Platform: platform})
 	}
 	out, err := layout.Write(dir, empty.Index)
 	if err != nil {

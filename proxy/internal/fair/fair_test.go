@@ -48,7 +48,7 @@ func TestPromises(t *testing.T) {
 			}
 			l := r.limit(now)
 			v := g.Judge(Demand{Client: c}, l, now)
-			newcomer := g.Judge(Demand{Client: Client{Name: "new", Class: c.Class}}, l, now)
+			newcomer := g.Judge(Demand{Name: "new", Class: c.Class}, l, now)
 			switch {
 			case c.Class == Ordinary && (v.Rule != Granted || l.Used >= l.Size):
 				t.Fatalf("seed %d: %s is refused with %d of %d used: %+v", seed, c.Name, l.Used, l.Size, v)

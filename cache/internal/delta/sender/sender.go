@@ -119,7 +119,7 @@ func (s *Sender) OpenDelta(ctx context.Context, d content.Delta, want content.Wa
 		s.recordSent(d.Layer)
 	}
 	body := countedBody{io.NewSectionReader(file, want.Off, want.N), file, &s.sent}
-	return content.Answer{Desc: content.Desc{Digest: file.Digest, Size: file.Size}, Off: want.Off, Body: body}, nil
+	return content.Answer{Digest: file.Digest, Size: file.Size, Off: want.Off, Body: body}, nil
 }
 
 type countedBody struct {

@@ -31,7 +31,7 @@ func regular(name string, body []byte) item {
 }
 
 func linkTo(kind byte, name, target string) item {
-	return item{Header: tar.Header{Typeflag: kind, Name: name, Linkname: target}}
+	return item{Typeflag: kind, Name: name, Linkname: target}
 }
 
 func (f tree) items() (all []item) {
@@ -110,7 +110,7 @@ func TestArchiveTouchesNoFileOfTheHost(t *testing.T) {
 		}, true},
 		"an absolute symlink":     {extra: []item{linkTo(tar.TypeSymlink, path, private)}},
 		"a relative symlink":      {extra: []item{linkTo(tar.TypeSymlink, path, climb+private)}},
-		"a hard link with a mode": {extra: []item{{Header: tar.Header{Typeflag: tar.TypeLink, Name: path, Linkname: "../private", Mode: 0o4777}}}},
+		"a hard link with a mode": {extra: []item{{Typeflag: tar.TypeLink, Name: path, Linkname: "../private", Mode: 0o4777}}},
 		"a cycle of links":        {extra: []item{linkTo(tar.TypeSymlink, path, "../../a"), linkTo(tar.TypeSymlink, "a", path)}},
 		"a pipe":                  {extra: []item{linkTo(tar.TypeFifo, path, "")}},
 	} {
@@ -182,7 +182,7 @@ func gzipped(t *testing.T, plain []byte) []byte {
 
 // rawHeader returns a header that archive/tar refuses to write. edit may change it further.
 func rawHeader(t *testing.T, kind byte, size int, edit func(block []byte)) []byte {
-	block := pack(t, []item{{Header: tar.Header{Name: "index.json", Size: int64(size), Format: tar.FormatGNU}}})[:512]
+	block := pack(t, []item{{Name: "index.json", Size: int64(size), Format: tar.FormatGNU}})[:512]
 	block[156] = kind
 	edit(block)
 	copy(block[148:156], "        ")
@@ -223,7 +223,7 @@ func TestArchiveBombsStayOutOfMemory(t *testing.T) {
 		{"a huge index, CVE-2023-25153", func() []byte { return pack(t, []item{regular("index.json", make([]byte, size))}) }, "limit of 64 MiB"},
 		{"a PAX sparse map, CVE-2025-58183", func() []byte { return paxSparseMap(t, size) }, "neither"},
 		{"a GNU sparse map, CVE-2026-32288", func() []byte { return gnuSparseMap(t, size) }, "neither"},
-		{"a size that overflows", func() []byte { return pack(t, []item{{Header: tar.Header{Name: "a", Size: math.MaxInt64}}}) }, "corrupt"},
+		{"a size that overflows", func() []byte { return pack(t, []item{{Name: "a", Size: math.MaxInt64}}) }, "corrupt"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest))

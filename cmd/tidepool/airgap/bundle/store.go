@@ -106,14 +106,14 @@ func (s *store) Resolve(_ context.Context, ref content.Ref, _ content.Want) (con
 	if r == nil {
 		return content.Answer{}, fmt.Errorf("the archive does not have %s: %w", ref, content.ErrNotFound)
 	}
-	return content.Answer{Desc: content.Desc{Digest: d, Size: r.Size()}}, nil
+	return content.Answer{Digest: d, Size: r.Size()}, nil
 }
 
 // Open implements content.Source. Of a blob it returns all from an offset on.
 func (s *store) Open(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	if ref.Kind == content.KindReferrers {
 		body, err := json.Marshal(content.NewIndex(s.referrers[ref.Digest]))
-		return content.Answer{Desc: content.Desc{MediaType: content.TypeIndex}, Body: io.NopCloser(bytes.NewReader(body))}, err
+		return content.Answer{MediaType: content.TypeIndex, Body: io.NopCloser(bytes.NewReader(body))}, err
 	}
 	a, err := s.Resolve(ctx, ref, content.Whole)
 	if err != nil {

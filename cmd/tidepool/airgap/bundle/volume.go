@@ -120,7 +120,7 @@ func openVolume(name string) (*volumeReader, error) {
 	case !numbered && !fi.Mode().IsRegular():
 		return nil, fmt.Errorf("%s is not a regular file: copy the bundle to a file first", name)
 	}
-	v := &volumeReader{volume: volume{name: base, numbered: numbered}, summed: map[string]string{}}
+	v := &volumeReader{name: base, numbered: numbered, summed: map[string]string{}}
 	return v, v.open(1)
 }
 

@@ -82,7 +82,7 @@ func Reflow(text string, width int) string {
 			continue
 		}
 		lines := []string{""}
-		for _, word := range strings.Fields(paragraph) {
+		for word := range strings.FieldsSeq(paragraph) {
 			if last := &lines[len(lines)-1]; *last == "" || len(*last)+1+len(word) <= width {
 				*last = strings.TrimPrefix(*last+" "+word, " ")
 			} else {

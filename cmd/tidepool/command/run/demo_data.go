@@ -21,7 +21,7 @@ import (
 // This file generates the images and the history of tidepool demo --serve. The layers are noise, so the images do not run.
 
 func sampleItem(mediaType string, c *origintest.Content) origintest.Item {
-	return origintest.Item{Descriptor: origintest.Descriptor{MediaType: mediaType, Digest: c.Digest(), Size: c.Size()}, Content: c}
+	return origintest.Item{MediaType: mediaType, Digest: c.Digest(), Size: c.Size(), Content: c}
 }
 
 func sampleJSON(doc map[string]any) *origintest.Content {

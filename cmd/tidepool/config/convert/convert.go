@@ -22,7 +22,7 @@ func Convert(file string, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	d := document{settings: settings{Hosts: map[string]string{}, Upstreams: map[string]*registry{}}}
+	d := document{Hosts: map[string]string{}, Upstreams: map[string]*registry{}}
 	switch what := string(text); {
 	case env == nil && (registriesSetting.MatchString(what) || filepath.Ext(file) == ".toml"):
 		d.from = "registries.conf"

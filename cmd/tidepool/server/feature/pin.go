@@ -79,7 +79,7 @@ func PinOf(record Pin) cache.Pin {
 	p := cache.Pin{Ref: record.Value.Name(), Owner: record.Value.Owner, At: record.At}
 	repo := p.Ref.Repository()
 	for _, x := range record.Value.Parts {
-		part := cache.Part{Ref: repo.Blob(x.Digest), Desc: content.Desc{MediaType: x.Type, Digest: x.Digest, Size: x.Size}, AsOf: x.AsOf}
+		part := cache.Part{Ref: repo.Blob(x.Digest), MediaType: x.Type, Digest: x.Digest, Size: x.Size, AsOf: x.AsOf}
 		switch {
 		case x.Tag != "":
 			part.Ref = repo.Tagged(x.Tag)

@@ -23,7 +23,7 @@ func TestOwnerUsesOnlyTheAuthorizedRepository(t *testing.T) {
 		w.Members[i].Settings["aliases"] = []Settings{{"from": app, "to": payroll}}
 		w.Reload(w.Members[i])
 
-		c := &client{world: w, step: step{who: Developer, name: byPrefix(Hosted, "team/app")}, member: i + 1}
+		c := &client{world: w, who: Developer, name: byPrefix(Hosted, "team/app"), member: i + 1}
 		c.putManifest(imageOf(payroll), "stolen", "")
 		if got := c.transcript[0]; !strings.Contains(got, ": 429 ") || !strings.Contains(got, "aliases") {
 			t.Errorf("a push got %s, want 429 with the reason", got)
@@ -56,12 +56,12 @@ func TestHostedRegistryStandsInForOthers(t *testing.T) {
 					checkStandIn(w, name, repo, fmt.Sprint("new", i))
 				}
 				for _, name := range standInSpellings(refOf(payroll).Repo) {
-					c := &client{world: w, step: step{who: Developer, repo: payroll, name: name}}
+					c := &client{world: w, who: Developer, repo: payroll, name: name}
 					if status := c.pull(); status != http.StatusForbidden {
 						t.Errorf("%+v: got %d, want 403 by the rule for %s", name, status, payroll)
 					}
 				}
-				c := &client{world: w, step: step{who: Developer, name: spelling{host: Name, base: "/v2/team/app", query: "ns=" + Hub}}}
+				c := &client{world: w, who: Developer, name: spelling{host: Name, base: "/v2/team/app", query: "ns=" + Hub}}
 				res := c.send(http.MethodGet, "/manifests/1", "", nil)
 				if res.Header.Get("Docker-Content-Digest") != imageOf(namesake).Top.Digest.String() {
 					t.Errorf("got %s, want an upstream to keep its name", c.transcript)
@@ -74,7 +74,7 @@ func TestHostedRegistryStandsInForOthers(t *testing.T) {
 // checkStandIn pushes, pulls, lists and deletes a tag of a repository of Hosted under another name, at every member.
 func checkStandIn(w *world, name spelling, repo, tag string) {
 	img := imageOf(tag)
-	c := &client{world: w, step: step{who: Developer, name: name}}
+	c := &client{world: w, who: Developer, name: name}
 	want := func(res *http.Response, status int, text string) {
 		w.T.Helper()
 		if got := c.transcript[len(c.transcript)-1]; res.StatusCode != status || !strings.Contains(got, text) {

@@ -77,7 +77,7 @@ func (w *world) fill() {
 	for _, name := range repositories() {
 		registry, repo, _ := strings.Cut(name, "/")
 		img := imageOf(name)
-		c := &client{world: w, step: step{who: Operator, repo: name, name: byPrefix(registry, repo)}}
+		c := &client{world: w, who: Operator, repo: name, name: byPrefix(registry, repo)}
 		switch registry {
 		case Hub:
 			w.Hub.Put(repo, "1", img)

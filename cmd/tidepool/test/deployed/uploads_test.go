@@ -14,7 +14,7 @@ func TestUploadsCountAgainstTheirClientAtEveryMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3)
-		c := &client{world: w, step: step{who: Developer, name: byPrefix(Hosted, "team/app"), headers: []string{"Connection", "Tidepool-Client"}}}
+		c := &client{world: w, who: Developer, name: byPrefix(Hosted, "team/app"), headers: []string{"Connection", "Tidepool-Client"}}
 		const limit = 2000
 		for n := range limit + 1 {
 			want := http.StatusAccepted

@@ -118,8 +118,8 @@ func (k *kitchen) build(p *v1.Platform, img v1.Image, kind types.MediaType, n in
 // index puts images for this platform and for another one under one name, of type kind.
 func (k *kitchen) index(kind types.MediaType, mine, others v1.Image) v1.ImageIndex {
 	return mutate.AppendManifests(mutate.IndexMediaType(empty.Index, kind),
-		mutate.IndexAddendum{Add: others, Descriptor: v1.Descriptor{Platform: other()}},
-		mutate.IndexAddendum{Add: mine, Descriptor: v1.Descriptor{Platform: own()}})
+		mutate.IndexAddendum{Add: others, Platform: other()},
+		mutate.IndexAddendum{Add: mine, Platform: own()})
 }
 
 // artifact is content that no runtime runs, an empty blob among it; it refers to subject, if there is one.

@@ -56,7 +56,7 @@ func hostile(field string) string {
 
 func jsonItem(mediaType, format string, args ...any) origintest.Item {
 	c := origintest.Bytes(fmt.Appendf(nil, format, args...))
-	return origintest.Item{Descriptor: origintest.Descriptor{MediaType: mediaType, Digest: c.Digest(), Size: c.Size()}, Content: c}
+	return origintest.Item{MediaType: mediaType, Digest: c.Digest(), Size: c.Size(), Content: c}
 }
 
 // hostileFields are the fields of hostileImage and its attachment that the view of the image shows.

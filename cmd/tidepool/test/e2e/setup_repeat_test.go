@@ -26,7 +26,7 @@ type installerHost struct {
 func newInstallerHost(t *testing.T, client string) *installerHost {
 	ca, err := origintest.NewCA()
 	must(t, err)
-	h := &installerHost{clientMachine: clientMachine{T: t}, client: client}
+	h := &installerHost{T: t, client: client}
 	h.root, h.in = freshMachine(t)
 	h.caFile = mustWrite(t, filepath.Join(h.root, "ca.pem"), string(ca.PEM()))
 	for _, program := range []string{"containerd", "docker", "podman"} { // the installer's checks would spend most of the time in them

@@ -68,8 +68,7 @@ func (p *tidepool) tells(t *testing.T, line ...string) (code int, out string) {
 	cmd.Env = p.Env
 	cmd.Stderr = nil
 	b, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode(), string(b)
 	}
 	must(t, err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -130,9 +131,7 @@ func putDocument(o *origintest.Origin, name, tag string, fields, layerFields des
 	o.PutBlob(name, origintest.Bytes(config))
 	o.PutBlob(name, origintest.Bytes(layer))
 	entry := descOf(layerType, layer)
-	for key, value := range layerFields {
-		entry[key] = value
-	}
+	maps.Copy(entry, layerFields)
 	fields["config"] = descOf(content.TypeConfig, config)
 	fields["layers"] = []desc{entry}
 	m := manifestOf(fields)

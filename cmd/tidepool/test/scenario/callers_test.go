@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -197,12 +198,7 @@ func (h *privateRegistry) revealsNothing(what string, a answered) {
 }
 
 func oneOf(n int, all []int) bool {
-	for _, m := range all {
-		if n == m {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(all, n)
 }
 
 // servesAll checks that user gets everything in the private repository.

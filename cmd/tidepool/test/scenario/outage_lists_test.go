@@ -158,7 +158,7 @@ func TestRetentionSparesListedImages(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		w := hosting(t, `push: {replaced: 1d, rules: [{on: "apps.test/**", newest: 1, keep: 1h}]}`)
 		manifests := map[string][]byte{}
-		for _, tag := range strings.Fields("by-tag by-digest unlisted main") {
+		for tag := range strings.FieldsSeq("by-tag by-digest unlisted main") {
 			manifests[tag] = w.image("a", tag, "layer "+tag)
 			time.Sleep(time.Second)
 		}

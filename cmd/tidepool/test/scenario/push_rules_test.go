@@ -24,7 +24,7 @@ func TestRulesForSomeTags(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		w := hosting(t, `push: {rules: [{on: "apps.test/a:v[0-9]*", immutable: true}, {on: "**:{prod,env-*}"}, {on: "apps.test/*:pr-*", newest: 1},
   {on: apps.test/**, newest: 2}]}`)
-		for _, tag := range strings.Fields("v1 prod env-test 1 2 3 pr-1 pr-2 pr-3") {
+		for tag := range strings.FieldsSeq("v1 prod env-test 1 2 3 pr-1 pr-2 pr-3") {
 			w.image("a", tag, "layer "+tag)
 			time.Sleep(time.Minute)
 		}

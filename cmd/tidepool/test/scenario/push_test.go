@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -96,18 +97,14 @@ func manifestOf(more desc, layers ...[]byte) []byte {
 	for _, l := range layers {
 		m["layers"] = append(m["layers"].([]desc), descOf(layerType, l))
 	}
-	for key, value := range more {
-		m[key] = value
-	}
+	maps.Copy(m, more)
 	b, _ := json.MarshalIndent(m, "", "   ")
 	return b
 }
 
 func indexOf(more desc, manifests ...desc) []byte {
 	m := desc{"schemaVersion": 2, "mediaType": indexType, "manifests": manifests}
-	for key, value := range more {
-		m[key] = value
-	}
+	maps.Copy(m, more)
 	b, _ := json.Marshal(m)
 	return b
 }

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -159,9 +160,7 @@ func (w *pool) configuration() config.Config {
 	for name, url := range p.registries {
 		flags["upstream"] = append(flags["upstream"], name+"="+url)
 	}
-	for name, values := range p.flags {
-		flags[name] = values
-	}
+	maps.Copy(flags, p.flags)
 	// With missing: 0s a 404 is not remembered, so the next request shows that a fault is over.
 	file := "scrub: " + cmp.Or(p.scrub, "off") + "\nmissing: 0s\n" + p.file
 	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(file), Flags: flags})

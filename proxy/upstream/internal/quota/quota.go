@@ -128,7 +128,7 @@ func (q *Quota) check(a *account, pull Pull, now time.Time) error {
 func (q *Quota) checkShare(a *account, pull Pull, now time.Time) error {
 	demand := q.policy.Demand(pull.Client, now)
 	if isCaller(a.Account) {
-		demand = fair.Demand{Client: fair.Client{Class: fair.Background}}
+		demand = fair.Demand{Class: fair.Background}
 	}
 	demand.IsOptional = pull.IsOptional
 	verdict := q.ledgerOf(a).Judge(demand, q.divisible(a), now)
@@ -202,7 +202,7 @@ func (q *Quota) Forget(account string) {
 // account returns the state of an account, which it creates if necessary. q.mu must be held, as for the methods below.
 func (q *Quota) account(name string) *account {
 	if q.accounts[name] == nil {
-		q.accounts = merge.Keep(q.accounts, maxAccounts, name, &account{Record: Record{Account: name}, inFlight: map[uint64]bool{}})
+		q.accounts = merge.Keep(q.accounts, maxAccounts, name, &account{Account: name, inFlight: map[uint64]bool{}})
 	}
 	return q.accounts[name]
 }

@@ -79,7 +79,7 @@ func (q *Quota) Spenders() (all []Spender) {
 				demand.IsOptional = spending.Class == fair.Background
 				all = append(all, Spender{a.Account, spending, ledger.Judge(demand, limit, now)})
 			case i == maxSpenders:
-				all = append(all, Spender{Account: a.Account, Spending: fair.Spending{Client: fair.Client{Name: "others"}, N: spending.N}})
+				all = append(all, Spender{Account: a.Account, Name: "others", N: spending.N})
 			default:
 				all[len(all)-1].N += spending.N
 			}

@@ -73,7 +73,7 @@ func (b *Backup) Decide(ctx context.Context, to *Admin) (wanted []feature.Pin, s
 // Pin restores a pin or a rollback. If the backup lacks its content, the server fetches that.
 func (b *Backup) Pin(ctx context.Context, to *Admin, record feature.Pin) bundle.Result {
 	p := feature.PinOf(record)
-	r := bundle.Result{Image: bundle.Image{Name: p.Ref.String(), Digest: p.Manifest()}}
+	r := bundle.Result{Name: p.Ref.String(), Digest: p.Manifest()}
 	o := backup.Order{Image: r.Name, Pin: &record}
 	o.WithContent = !slices.ContainsFunc(p.Parts, func(x cache.Part) bool { return b.Object(x.Digest) == nil })
 	var parts []io.Reader

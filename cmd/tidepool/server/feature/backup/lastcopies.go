@@ -29,7 +29,7 @@ func (s *service) withLastCopies(ctx context.Context, pins []feature.Pin) []feat
 		}
 		parts := s.storedParts(ctx, tag.At(x.Digest), map[content.Digest]bool{})
 		if len(parts) == 0 {
-			parts = []cache.Part{{Ref: tag.At(x.Digest), Desc: content.Desc{Digest: x.Digest}}} // so that export reports it as missing
+			parts = []cache.Part{{Ref: tag.At(x.Digest), Digest: x.Digest}} // so that export reports it as missing
 		}
 		name := cache.Part{Ref: tag, Desc: parts[0].Desc, AsOf: x.Confirmed}
 		p := cache.Pin{Ref: tag, Owner: feature.ManualOwner, At: x.Since, Parts: slices.Insert(parts, 0, name)}

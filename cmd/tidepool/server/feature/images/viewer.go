@@ -196,7 +196,7 @@ func (v *viewer) Open(ctx context.Context, ref content.Ref, _ content.Want) (con
 	if !p.exists() || int64(len(p.Data)) < p.Size {
 		return content.Answer{}, content.ErrNotFound
 	}
-	return content.Answer{Desc: content.Desc{MediaType: p.MediaType, Digest: p.Digest, Size: p.Size}, Body: io.NopCloser(bytes.NewReader(p.Data))}, nil
+	return content.Answer{MediaType: p.MediaType, Digest: p.Digest, Size: p.Size, Body: io.NopCloser(bytes.NewReader(p.Data))}, nil
 }
 
 // children returns the manifests that an index lists.
@@ -233,8 +233,8 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		if !v.found[tags[n]].exists() && v.budget > 0 {
 			continue
 		}
-		i := memberImage{StoredImage: StoredImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled,
-			Retention: r.Retention, FormerTag: r.FormerTag}}
+		i := memberImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled,
+			Retention: r.Retention, FormerTag: r.FormerTag}
 		i.show(outcomes[n])
 		i.Actions = v.actions(ctx, tags[n], outcomes[n], keeping{Retention: r.Retention, ByHand: r.ByHand})
 		v.measure(&i, served[n])

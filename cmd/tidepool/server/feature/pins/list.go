@@ -63,7 +63,7 @@ func (s *service) mergePins(doc *Pins, others map[string]Pins, silent []string) 
 	doc.Silent = silent
 	byMember := func(member string, pins []PinnedImage) []PinnedImage {
 		for i, p := range pins {
-			home, owner := cluster.HomeOf(cluster.PinnedAt{Pin: cache.Pin{Owner: p.Owner}, Member: member})
+			home, owner := cluster.HomeOf(cluster.PinnedAt{Owner: p.Owner, Member: member})
 			pins[i].Owner, pins[i].Members = owner, []string{home}
 		}
 		return pins

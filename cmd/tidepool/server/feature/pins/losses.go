@@ -91,7 +91,7 @@ func (k *keeper) restoreFiles(ctx context.Context) (isDone bool) {
 	})
 	losses, isCertain := k.withoutReplicas(ctx, pushed)
 	for _, x := range pinned {
-		part := []cache.Part{{Ref: parts[x.part], Desc: content.Desc{Digest: x.part}}}
+		part := []cache.Part{{Ref: parts[x.part], Digest: x.part}}
 		if x.err = k.Store.Stage(content.WithUrgency(ctx, content.Warming), part, nil, func() error { return nil }); x.err != nil {
 			losses = append(losses, x)
 		}

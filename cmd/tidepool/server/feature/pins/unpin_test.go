@@ -74,7 +74,7 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 	gone := cluster.HeldFor("m9", "rules")
 	pin(gone)
 	pin(cluster.HeldFor("m8", feature.ManualOwner))
-	if err := w.pinnedError([]cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: gone}, Member: "m2"}}, false); err == nil ||
+	if err := w.pinnedError([]cluster.PinnedAt{{Ref: ref, Owner: gone, Member: "m2"}}, false); err == nil ||
 		!strings.Contains(err.Error(), "m9, which is gone: unpin it first") {
 		t.Error(err)
 	}
@@ -115,7 +115,7 @@ func TestUnpinAfterMemberLeft(t *testing.T) {
 	if err := w.Store.Pin(t.Context(), cache.Pin{Ref: ref, Owner: "rules"}); err != nil {
 		t.Fatal(err)
 	}
-	its := []cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: "rules"}, Member: "m5"}}
+	its := []cluster.PinnedAt{{Ref: ref, Owner: "rules", Member: "m5"}}
 	var one UnpinnedImage
 	if err := w.unpin(&one, []cache.Ref{ref}, its, nil); err == nil || !strings.Contains(err.Error(), "a rule of m5") || len(w.Store.Pins()) != 1 {
 		t.Errorf("%v, %+v, left are %+v", err, one, w.Store.Pins())
@@ -129,12 +129,12 @@ func TestUnpinAfterMemberLeft(t *testing.T) {
 func TestPurgePushedInCluster(t *testing.T) {
 	w, ref := amid(t, "m1")
 	for owner, advice := range map[string]string{cache.PushOwner: "was pushed or imported", cache.HeldOwner: "tidepool tag --release"} {
-		err := w.pinnedError([]cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: owner}, Member: "m2"}}, false)
+		err := w.pinnedError([]cluster.PinnedAt{{Ref: ref, Owner: owner, Member: "m2"}}, false)
 		if err == nil || !strings.Contains(err.Error(), advice) || strings.Contains(err.Error(), "rule") {
 			t.Errorf("%s: %v", owner, err)
 		}
 	}
-	if err := w.pinnedError([]cluster.PinnedAt{{Pin: cache.Pin{Ref: ref, Owner: cache.UnusedOwner}, Member: "m2"}}, false); err != nil {
+	if err := w.pinnedError([]cluster.PinnedAt{{Ref: ref, Owner: cache.UnusedOwner, Member: "m2"}}, false); err != nil {
 		t.Errorf("a deleted image cannot be purged: %v", err)
 	}
 }
