@@ -3,7 +3,7 @@ package upstream
 import (
 	"bufio"
 	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"net/http"
@@ -191,27 +191,23 @@ func (p *fetchedPage) read(body io.Reader, after string) error {
 // token: Google's registries describe every manifest there.
 func eachTag(body io.Reader, yield func(tag string) bool) error {
 	limited := &io.LimitedReader{R: body}
-	tokens := json.NewDecoder(limited)
-	depth, isKey, inTags := 0, true, false
-	for {
+	tokens := jsontext.NewDecoder(limited, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for inTags := false; ; {
 		limited.N = 1 << 20 // for one token
-		token, err := tokens.Token()
+		token, err := tokens.ReadToken()
 		if err != nil {
 			return err
 		}
-		text, isText := token.(string)
+		depth := tokens.StackDepth()
+		root, position := tokens.StackIndex(min(depth, 1))
 		switch {
-		case depth == 0 && token != json.Delim('{'):
+		case depth == 0 && token.Kind() == jsontext.KindEndObject:
+			return nil
+		case root != jsontext.KindBeginObject:
 			return errors.New("not an object")
-		case token == json.Delim('{'), token == json.Delim('['):
-			depth, isKey = depth+1, true // it is read when this value has ended
-		case token == json.Delim('}'), token == json.Delim(']'):
-			if depth--; depth == 0 {
-				return nil
-			}
-		case depth == 1:
-			inTags, isKey = isKey && (text == "tags" || text == "Tags"), !isKey
-		case depth == 2 && inTags && isText && !yield(text):
+		case depth == 1 && position%2 == 1: // a key
+			inTags = token.String() == "tags" || token.String() == "Tags"
+		case depth == 2 && inTags && token.Kind() == jsontext.KindString && !yield(token.String()):
 			return nil
 		}
 	}

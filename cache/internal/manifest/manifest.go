@@ -4,6 +4,7 @@ package manifest
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
@@ -83,17 +84,17 @@ func (doc *Document) parseManifest() error {
 // topKeys returns the names of the top-level fields. It refuses a field that occurs twice, and one that differs only in
 // case from a field that is used here. Different programs would read such a document differently.
 func topKeys(data []byte) (map[string]bool, error) {
-	dec := json.NewDecoder(bytes.NewReader(data))
-	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
+	dec := jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	if t, err := dec.ReadToken(); err != nil || t.Kind() != jsontext.KindBeginObject {
 		return nil, errors.New("not a JSON object")
 	}
 	keys := map[string]bool{}
-	for dec.More() {
-		t, err := dec.Token()
+	for dec.PeekKind() != jsontext.KindEndObject {
+		t, err := dec.ReadToken()
 		if err != nil {
 			return nil, err
 		}
-		key, _ := t.(string)
+		key := t.String()
 		if keys[key] {
 			return nil, fmt.Errorf("%q is listed twice", key)
 		}
@@ -103,8 +104,7 @@ func topKeys(data []byte) (map[string]bool, error) {
 				return nil, fmt.Errorf("%q is not %q", key, want)
 			}
 		}
-		var value json.RawMessage
-		if err := dec.Decode(&value); err != nil {
+		if err := dec.SkipValue(); err != nil {
 			return nil, err
 		}
 	}

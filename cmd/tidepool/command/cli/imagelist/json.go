@@ -2,7 +2,7 @@ package imagelist
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -31,7 +31,7 @@ const maxJSONDepth = 1000
 type jsonReader struct {
 	eachItem func(*yaml.Node) // if set, it gets the elements of a top-level "items" array, which are then left out
 
-	decoder *json.Decoder
+	decoder *jsontext.Decoder
 	ahead   bytes.Buffer // what the decoder has read beyond the last token
 	line    int
 	values  int // that are held
@@ -40,27 +40,18 @@ type jsonReader struct {
 
 func newJSONReader(in io.Reader) *jsonReader {
 	r := &jsonReader{line: 1}
-	r.decoder = json.NewDecoder(io.TeeReader(in, &r.ahead))
-	r.decoder.UseNumber() // the tag 1.20 is not 1.2
+	r.decoder = jsontext.NewDecoder(io.TeeReader(in, &r.ahead), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	return r
 }
 
-// token returns the next token of a value that is nested in depth others. The error is io.EOF only between documents.
-func (r *jsonReader) token(depth int) (json.Token, error) {
-	from := r.decoder.InputOffset()
-	token, err := r.decoder.Token()
-	r.line += bytes.Count(r.ahead.Next(int(r.decoder.InputOffset()-from)), []byte("\n"))
-	if err == io.EOF && depth > 0 {
-		err = io.ErrUnexpectedEOF
-	}
-	return token, err
-}
-
-// node reads a value that is nested in depth others. It returns nil at the end of the enclosing object or array.
+// node reads a value that is nested in depth others. It returns nil at the end of the enclosing object or array. The error is io.EOF only
+// between documents.
 func (r *jsonReader) node(depth int) (*yaml.Node, error) {
-	token, err := r.token(depth)
+	from := r.decoder.InputOffset()
+	token, err := r.decoder.ReadToken()
+	r.line += bytes.Count(r.ahead.Next(int(r.decoder.InputOffset()-from)), []byte("\n"))
 	switch {
-	case err != nil || token == json.Delim('}') || token == json.Delim(']'):
+	case err != nil || r.decoder.StackDepth() < depth:
 		return nil, err
 	case depth == maxJSONDepth:
 		return nil, errors.New("it is nested too deeply")
@@ -69,19 +60,19 @@ func (r *jsonReader) node(depth int) (*yaml.Node, error) {
 	}
 	r.values++
 	n := &yaml.Node{Kind: yaml.ScalarNode, Line: r.line}
-	switch value := token.(type) {
-	case json.Delim:
-		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
-		if value == '{' {
-			n.Kind = yaml.MappingNode
-		}
+	switch token.Kind() {
+	case jsontext.KindBeginObject:
+		n.Kind, n.Style = yaml.MappingNode, yaml.FlowStyle
 		err = r.children(n, depth)
-	case string:
-		n.Tag, n.Value = "!!str", value
-	case nil:
+	case jsontext.KindBeginArray:
+		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
+		err = r.children(n, depth)
+	case jsontext.KindString:
+		n.Tag, n.Value = "!!str", token.String()
+	case jsontext.KindNull:
 		n.Tag = "!!null"
 	default:
-		n.Value = fmt.Sprint(value)
+		n.Value = token.String() // as written, because the tag 1.20 is not 1.2
 	}
 	return n, err
 }
