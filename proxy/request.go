@@ -136,15 +136,9 @@ func behindV2(path string) (rest string, ok bool) {
 
 // split reads from the end, because a name may have components called "blobs", "manifests" or "tags".
 func split(rest string) (name, verb, last string, ok bool) {
-	i := strings.LastIndexByte(rest, '/')
-	if i < 0 {
-		return "", "", "", false
-	}
-	j := strings.LastIndexByte(rest[:i], '/')
-	if j < 0 {
-		return "", "", "", false
-	}
-	return rest[:j], rest[j+1 : i], rest[i+1:], true
+	rest, last, _ = strings.CutLast(rest, "/")
+	name, verb, ok = strings.CutLast(rest, "/")
+	return name, verb, last, ok
 }
 
 // content parses the path after /v2/.

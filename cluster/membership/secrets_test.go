@@ -64,8 +64,7 @@ func TestFollowSecrets(t *testing.T) {
 		})
 		turn := func(text string) {
 			write(t, file, text)
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 		}
 		turn(secretA) // not changed
 		turn(secretB + "\n" + secretA)

@@ -197,11 +197,11 @@ func (o *Origin) token(r *http.Request) *answer {
 // pullable is the repository of the scope "repository:name:pull"; empty for any other.
 func pullable(scope string) string {
 	rest, ok := strings.CutPrefix(scope, "repository:")
-	i := strings.LastIndexByte(rest, ':')
-	if !ok || i < 0 || !slices.Contains(strings.Split(rest[i+1:], ","), "pull") {
+	repo, actions, _ := strings.CutLast(rest, ":")
+	if !ok || !slices.Contains(strings.Split(actions, ","), "pull") {
 		return ""
 	}
-	return rest[:i]
+	return repo
 }
 
 func (o *Origin) seal(g grant) string {

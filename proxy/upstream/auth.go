@@ -77,7 +77,7 @@ func (c *registryClient) send(ctx context.Context, e *endpoint, q query) (*respo
 	if q.isWrite() {
 		return send(ctx)
 	}
-	return hedged(ctx, c, e, send)
+	return c.hedged(ctx, e, send)
 }
 
 // sendWithLogins uses the first login that is accepted and has pulls left.

@@ -53,7 +53,7 @@ func (r *Registries) CheckLogin(ctx context.Context, registry string) error {
 	if len(endpoints) == 0 {
 		return fmt.Errorf("%s is unavailable: %w", registry, content.ErrUnavailable)
 	}
-	race := newSideRace(one, endpoints, func(ctx context.Context, e *endpoint) (struct{}, error) { return struct{}{}, one.checkLogin(ctx, e) })
+	race := one.newSideRace(endpoints, func(ctx context.Context, e *endpoint) (struct{}, error) { return struct{}{}, one.checkLogin(ctx, e) })
 	race.isFinal = func(_ *endpoint, err error) bool { return errors.Is(err, content.ErrDenied) }
 	_, err := race.run(waitingSince(ctx, time.Now()))
 	return err

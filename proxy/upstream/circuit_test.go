@@ -155,8 +155,7 @@ func TestSilenceOnOneQuestion(t *testing.T) {
 		go h.Resolve(t.Context(), tagsRef(), cache.Whole)
 		time.Sleep(10 * time.Second)
 		mustSlurp(t, h, tagRef("latest"))
-		time.Sleep(5 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Minute)
 		if s := h.Stats()[0]; s.Failures != 1 || s.Hedges != 10 || s.Endpoints[0].Circuit != "closed" {
 			t.Errorf("got %+v, want a closed circuit, and one failure for the request and its ten hedges", s)
 		}

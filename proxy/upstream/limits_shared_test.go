@@ -41,8 +41,7 @@ func gathered(t *testing.T, all ...*upstream.Registries) {
 
 // settle lets a second pass: what is to be told is.
 func settle() {
-	time.Sleep(time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Second)
 }
 
 // asked is how many requests that count as pulls came.

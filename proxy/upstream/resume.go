@@ -118,7 +118,7 @@ func (r *resumableBody) startRescue(stalled *body, stall *upstreamError) {
 	endpoints, _ := c.endpointsFor(r.ctx)
 	others := slices.DeleteFunc(endpoints, func(e *endpoint) bool { return e == own })
 	var refusals atomic.Int32
-	race := newRace(c, c.hedges.blobs, others, func(ctx context.Context, e *endpoint) (content.Answer, error) {
+	race := c.newRace(c.hedges.blobs, others, func(ctx context.Context, e *endpoint) (content.Answer, error) {
 		a, err := r.openRest(ctx, e, want)
 		if err == nil {
 			return a, nil

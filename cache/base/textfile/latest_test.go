@@ -107,8 +107,7 @@ func TestReplacedVolumeIsNoticedAlthoughTheOldReadStaysStuck(t *testing.T) {
 		synctest.Wait()
 		v.isFrozen.Store(false)
 		v.content.Store("new")
-		time.Sleep(minRetryInterval)
-		synctest.Wait()
+		synctest.Sleep(minRetryInterval)
 		if v.isHanging.Load() {
 			t.Error("the file is still reported, want the retry to have cleared that")
 		}

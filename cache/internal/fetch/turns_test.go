@@ -27,8 +27,7 @@ func TestHangingRequestsDelayOnlyTheirRegistryAndOnlyBriefly(t *testing.T) {
 		if waited := waitFor("slow.test"); waited != longestTurn {
 			t.Errorf("a request beyond the limit waited %v, want %v", waited, longestTurn)
 		}
-		time.Sleep(longestTurn)
-		synctest.Wait()
+		synctest.Sleep(longestTurn)
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		if len(all.queues) != 0 {

@@ -118,8 +118,7 @@ func (m *member) wantRequests(when string, want ...Ref) {
 
 // advance moves virtual time forward, and lets the work that was due finish.
 func advance(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func nodeRequest(node string, ref Ref) Request { return Request{Ref: ref, Client: node, Runtime: true} }

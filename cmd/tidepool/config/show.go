@@ -79,10 +79,10 @@ func byText(a, b reflect.Value) int { return strings.Compare(a.String(), b.Strin
 func (l Loaded) Origin(key string) Origin {
 	for {
 		at, ok := l.origins[key]
-		i := strings.LastIndexByte(key, '[')
-		if ok || i < 0 {
+		list, _, isItem := strings.CutLast(key, "[")
+		if ok || !isItem {
 			return at
 		}
-		key = key[:i]
+		key = list
 	}
 }

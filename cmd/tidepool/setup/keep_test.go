@@ -124,8 +124,7 @@ func TestKeep(t *testing.T) {
 		if err := os.Remove(name); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(checkEvery + time.Second)
-		synctest.Wait()
+		synctest.Sleep(checkEvery + time.Second)
 		if b, err := os.ReadFile(name); err != nil || !strings.Contains(string(b), "other:1") {
 			t.Errorf("a file that vanished is not written again: %v", err)
 		}
@@ -134,8 +133,7 @@ func TestKeep(t *testing.T) {
 			t.Fatal(err)
 		}
 		put(t, root, fileOf("containerd"), "# changed\n")
-		time.Sleep(3 * checkEvery)
-		synctest.Wait()
+		synctest.Sleep(3 * checkEvery)
 		if b, _ := os.ReadFile(name); string(b) != "# changed\n" || len(second.warned) != 1 || !strings.Contains(second.warned[0][0], "no longer points to other:1") {
 			t.Errorf("what others changed is %q, and this is said: %q", b, second.warned)
 		}

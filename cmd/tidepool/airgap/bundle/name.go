@@ -17,8 +17,8 @@ func parseName(name string) (ref content.Ref, err error) {
 		}
 	}
 	ref.Registry, ref.Repo, _ = strings.Cut(rest, "/")
-	if at := strings.LastIndexByte(ref.Repo, ':'); at >= 0 && !byDigest {
-		ref.Repo, ref.Tag = ref.Repo[:at], ref.Repo[at+1:]
+	if !byDigest {
+		ref.Repo, ref.Tag, _ = strings.CutLast(ref.Repo, ":")
 	}
 	if err := ref.Check(); err != nil {
 		return ref, fmt.Errorf("%.200q is not a fully qualified image name: %w", name, err)

@@ -25,7 +25,7 @@ func (h *Host) HasImported(registry string) bool {
 	if began := time.Now(); !began.Before(others.expires) {
 		type about struct{ Imported []string }
 		others.registries = nil
-		AddOthers(h.Ends, h, http.MethodGet, "/api/v1/about?here=true", nil, &about{}, func(_ *about, all map[string]about, _ []string) {
+		h.AddOthers(h.Ends, http.MethodGet, "/api/v1/about?here=true", nil, &about{}, func(_ *about, all map[string]about, _ []string) {
 			for _, one := range all {
 				others.registries = append(others.registries, one.Imported...)
 			}

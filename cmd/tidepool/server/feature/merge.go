@@ -61,18 +61,18 @@ func (h *Host) IsAboutAll(ctx context.Context, byDefault Scope) bool {
 type Merge[D any] = func(doc *D, others map[string]D, silent []string)
 
 // Merged returns the handler of a document that can be about all members. own returns that of this one.
-func Merged[D any](h *Host, byDefault Scope, own func(*http.Request) (D, error), merge Merge[D]) http.HandlerFunc {
+func (h *Host) Merged[D any](byDefault Scope, own func(*http.Request) (D, error), merge Merge[D]) http.HandlerFunc {
 	return admin.Answered(http.StatusBadRequest, func(r *http.Request) (D, error) {
 		doc, err := own(r)
 		if err == nil && h.IsAboutAll(r.Context(), byDefault) {
-			AddOthers(r.Context(), h, http.MethodGet, PathHere(r), nil, &doc, merge)
+			h.AddOthers(r.Context(), http.MethodGet, PathHere(r), nil, &doc, merge)
 		}
 		return doc, err
 	})
 }
 
 // AddOthers makes a request at all other members, and merges their documents into doc. That of a member that refuses it is empty.
-func AddOthers[D any](ctx context.Context, h *Host, method, path string, order any, doc *D, merge Merge[D]) {
+func (h *Host) AddOthers[D any](ctx context.Context, method, path string, order any, doc *D, merge Merge[D]) {
 	others, silent := shared.Gather(ctx, h.Cluster, h.Timing.MemberTimeout, func(ctx context.Context, member string, other *D) error {
 		if err := h.Cluster.Call(ctx, member, method, path, order, other); !node.IsRefusal(err) {
 			return err

@@ -41,7 +41,7 @@ func listOf(entries []note) *keyed.List[note] {
 func (n *network) startWith(name string, entries []note) *List[note] {
 	lists := NewLists(n.t.Context(), view{n, name}, Timing{}, zap.NewNop())
 	n.t.Cleanup(lists.Close)
-	l := Share(lists, listOf(entries), Options[note]{Name: "notes"})
+	l := lists.Share(listOf(entries), Options[note]{Name: "notes"})
 	n.change(func() { n.members[name] = Answer(l.Answer) })
 	return l
 }
@@ -115,7 +115,7 @@ func TestALargeExchangeIsPagedAndResumes(t *testing.T) {
 	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		passive := Share(NewLists(t.Context(), alone{}, Timing{}, zap.NewNop()), listOf(notes("b", 2500)), Options[note]{Name: "notes"})
+		passive := NewLists(t.Context(), alone{}, Timing{}, zap.NewNop()).Share(listOf(notes("b", 2500)), Options[note]{Name: "notes"})
 		requests := 0
 		n.members["b"] = Answer(func(ctx context.Context, q Question) (Reply, error) {
 			if requests++; requests%8 == 0 {

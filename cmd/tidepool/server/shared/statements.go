@@ -50,12 +50,12 @@ type Statements[V any] struct {
 }
 
 // OpenStatements shares the list that a directory has in NAME.jsonl. What cannot be read of it is logged.
-func OpenStatements[V any](lists *Lists, dir string, now func() time.Time, o Options[Statement[V]]) Statements[V] {
+func (s *Lists) OpenStatements[V any](dir string, now func() time.Time, o Options[Statement[V]]) Statements[V] {
 	own, err := keyed.Open[Statement[V]](filepath.Join(dir, o.Name+".jsonl"), nil)
 	if err != nil {
-		lists.log.Error("a part of a list cannot be read", zap.String("list", o.Name), zap.Error(err))
+		s.log.Error("a part of a list cannot be read", zap.String("list", o.Name), zap.Error(err))
 	}
-	return Statements[V]{Share(lists, own, o), now}
+	return Statements[V]{s.Share(own, o), now}
 }
 
 // Set gives a name a value at all members, and returns those that have not confirmed it. It counts even if it cannot be saved here,

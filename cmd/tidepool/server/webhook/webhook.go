@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -197,7 +196,6 @@ func Post(ctx context.Context, client *http.Client, url, tokenFile, contentType 
 	if err != nil {
 		return withoutURL(err)
 	}
-	_, _ = io.Copy(io.Discard, io.LimitReader(res.Body, 1<<16)) // so that the connection can be used again
 	if err := res.Body.Close(); err != nil {
 		return err
 	}

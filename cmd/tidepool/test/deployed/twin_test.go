@@ -88,8 +88,7 @@ func (w *world) play(s step) (seen []string) {
 		s.do(c)
 		seen = append(seen, c.transcript...)
 	}
-	time.Sleep(100 * time.Millisecond) // for what follows a response
-	synctest.Wait()
+	synctest.Sleep(100 * time.Millisecond) // for what follows a response
 	if s.changes {
 		stored := w.listStored()
 		w.checkChanges(s, stored)

@@ -24,9 +24,7 @@ func (g *Gate) Entra(host, tenant, client, secret, assertion string) http.Handle
 // EntraByCertificate is Entra for an application that signs with the key of a certificate.
 func (g *Gate) EntraByCertificate(host, tenant, client string, key *rsa.PublicKey) http.Handler {
 	return g.entra(host, tenant, func(form url.Values) bool {
-		assertion := form.Get("client_assertion")
-		dot := strings.LastIndexByte(assertion, '.')
-		text, signature := assertion[:max(dot, 0)], assertion[dot+1:]
+		text, signature, _ := strings.CutLast(form.Get("client_assertion"), ".")
 		b, err := base64.RawURLEncoding.DecodeString(signature)
 		hash := sha256.Sum256([]byte(text))
 		return form.Get("client_id") == client && err == nil && rsa.VerifyPSS(key, crypto.SHA256, hash[:], b, nil) == nil

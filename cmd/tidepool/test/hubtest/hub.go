@@ -193,8 +193,8 @@ func (b *breaking) Write(p []byte) (int, error) {
 // split reads "library/app/blobs/sha256:…".
 func split(path string) (repo, kind, ref string) {
 	for _, kind := range []string{"/manifests/", "/blobs/", "/tags/", "/referrers/"} {
-		if i := strings.LastIndex(path, kind); i >= 0 {
-			return path[:i], strings.Trim(kind, "/"), path[i+len(kind):]
+		if before, after, ok := strings.CutLast(path, kind); ok {
+			return before, strings.Trim(kind, "/"), after
 		}
 	}
 	return "", "", ""

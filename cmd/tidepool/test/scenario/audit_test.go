@@ -251,8 +251,7 @@ func TestAuditRotation(t *testing.T) {
 			for range n {
 				w.get(manifestPath("latest")).is(t, http.StatusOK)
 			}
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 		}
 		has := func(path string, n int) {
 			t.Helper()
@@ -306,8 +305,7 @@ func TestAuditOnFullDisk(t *testing.T) {
 		w := inBubble(t, o, p)
 		pull := func() {
 			w.get(manifestPath("latest")).is(t, http.StatusOK)
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 		}
 		for range 5 {
 			pull()

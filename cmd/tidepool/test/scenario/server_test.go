@@ -371,8 +371,7 @@ func (w *pool) keepsOnlyTruth() {
 	if w.plan.net == nil {
 		w.close()
 	} else {
-		time.Sleep(time.Second) // virtual: longer than a commit waits
-		synctest.Wait()
+		synctest.Sleep(time.Second) // virtual: longer than a commit waits
 	}
 	if err := sourcetest.Files(w.plan.dir); err != nil {
 		w.t.Errorf("the store: %v", err)

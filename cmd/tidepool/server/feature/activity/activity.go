@@ -37,10 +37,10 @@ func (s *service) Start() error {
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.ObserveUse(s.observe)
-	r.Handle("GET /api/v1/traffic", feature.Merged(s.Host, feature.AllMembers, s.traffic, mergeTraffic))
-	r.Handle("GET /api/v1/slow", feature.Merged(s.Host, feature.AllMembers, s.slow.list, mergeSlow))
+	r.Handle("GET /api/v1/traffic", s.Merged(feature.AllMembers, s.traffic, mergeTraffic))
+	r.Handle("GET /api/v1/slow", s.Merged(feature.AllMembers, s.slow.list, mergeSlow))
 	recent := func(*http.Request) (slowList, error) { return s.recent.list(&l.Config), nil }
-	r.Handle("GET /api/v1/recent", feature.Merged(s.Host, feature.AllMembers, recent, mergeSlow))
+	r.Handle("GET /api/v1/recent", s.Merged(feature.AllMembers, recent, mergeSlow))
 	r.Describe(description)
 	return nil
 }

@@ -81,7 +81,7 @@ func (s *timingService) Serve(l *feature.Live, r *feature.Routes) error {
 	find := l.ImportedFinder()
 	r.Describe(timingsDescription)
 	r.Observe(s.record)
-	r.Handle("GET "+TimingsPath, feature.Merged(s.Host, feature.AllMembers, func(req *http.Request) (Timings, error) {
+	r.Handle("GET "+TimingsPath, s.Merged(feature.AllMembers, func(req *http.Request) (Timings, error) {
 		_, places, err := find(req.URL.Query().Get("image"))
 		return s.of(places), err
 	}, mergeTimings))

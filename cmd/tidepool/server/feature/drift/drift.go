@@ -48,7 +48,7 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
 
 func (s *service) Start() error {
 	if s.Cluster != nil {
-		s.list = shared.OpenStatements(s.Lists, s.Config.Data, s.Now, shared.Options[shared.Statement[settings]]{Name: "settings"})
+		s.list = s.Lists.OpenStatements(s.Config.Data, s.Now, shared.Options[shared.Statement[settings]]{Name: "settings"})
 	}
 	return nil
 }

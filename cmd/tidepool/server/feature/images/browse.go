@@ -146,7 +146,7 @@ func (s *service) answerList(ctx context.Context, q listQuery) (listAnswer, erro
 func (s *service) gather(ctx context.Context, q listQuery, wereSilent []string) (rows []*row, more bool, silent []string) {
 	own := make(chan listAnswer, 1)
 	go func() { own <- s.ask(ctx, s.local, q) }()
-	answers, silent := askOthers[listAnswer](ctx, s, wereSilent, memberListPath, q)
+	answers, silent := s.askOthers[listAnswer](ctx, wereSilent, memberListPath, q)
 	answers[s.Cluster.Self()] = <-own
 	if s.Bucket != nil && !slices.Contains(silent, shared.TheBucket) {
 		answers[shared.TheBucket] = s.ask(ctx, s.inBucket, q)
@@ -175,7 +175,7 @@ func (s *service) gather(ctx context.Context, q listQuery, wereSilent []string) 
 }
 
 // askOthers is shared.AskAll that does not wait for a silent member twice.
-func askOthers[A any](ctx context.Context, s *service, wereSilent []string, path string, question any) (map[string]A, []string) {
+func (s *service) askOthers[A any](ctx context.Context, wereSilent []string, path string, question any) (map[string]A, []string) {
 	answers, silent := shared.Gather(ctx, s.Cluster, s.Timing.MemberTimeout, func(ctx context.Context, member string, a *A) error {
 		if slices.Contains(wereSilent, member) {
 			return shared.ErrSilent

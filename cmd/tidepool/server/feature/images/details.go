@@ -197,7 +197,7 @@ func (v *viewer) historyOf(ctx context.Context, ref content.Ref) HistoryPlace {
 	}
 	if v.Cluster != nil {
 		path := "/api/v1/history?here=true&image=" + url.QueryEscape(ref.String())
-		feature.AddOthers(ctx, v.Host, http.MethodGet, path, nil, &doc, v.mergeHistory)
+		v.AddOthers(ctx, http.MethodGet, path, nil, &doc, v.mergeHistory)
 	}
 	return doc.Places[0]
 }

@@ -65,10 +65,10 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Admin.Images = func(ctx context.Context, search string, most int) any {
 		return s.images(node.WithPatience(ctx), search, most)
 	}
-	r.Handle("GET /api/v1/history", feature.Merged(s.Host, feature.AllMembers, history, s.mergeHistory))
-	r.Handle("GET /api/v1/downloads", feature.Merged(s.Host, feature.ThisMember, s.downloads, mergeDownloads))
+	r.Handle("GET /api/v1/history", s.Merged(feature.AllMembers, history, s.mergeHistory))
+	r.Handle("GET /api/v1/downloads", s.Merged(feature.ThisMember, s.downloads, mergeDownloads))
 	r.Handle("GET /api/v1/inventory", node.Patiently(s.inventory))
-	r.Handle("GET "+ReplacedPath, node.Patiently(feature.Merged(s.Host, feature.AllMembers, s.replaced, mergeReplaced)))
+	r.Handle("GET "+ReplacedPath, node.Patiently(s.Merged(feature.AllMembers, s.replaced, mergeReplaced)))
 	r.Handle("GET "+PulledPath, s.servePulled())
 	r.Describe(description)
 	r.Members.HandleFunc("GET "+memberImagesPath, s.answerImages)

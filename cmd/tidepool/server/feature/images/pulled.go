@@ -150,7 +150,7 @@ func (s *service) servePulled() http.HandlerFunc {
 			return doc, nil
 		}
 		if s.IsAboutAll(req.Context(), feature.AllMembers) {
-			feature.AddOthers(req.Context(), s.Host, http.MethodGet, feature.PathHere(req), nil, &doc, mergePulled)
+			s.AddOthers(req.Context(), http.MethodGet, feature.PathHere(req), nil, &doc, mergePulled)
 		}
 		search := s.searchText(req.URL.Query().Get("search"))
 		doc.Images = slices.DeleteFunc(imagesAmong(doc.Images), func(i PulledImage) bool { return !strings.Contains(i.Name(), search) })

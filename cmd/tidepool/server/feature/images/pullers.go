@@ -133,7 +133,7 @@ func (v *viewer) useOf(ctx context.Context, name content.Ref, d content.Digest) 
 	q := useQuery{peekRef(name), d}
 	all, _ := v.answerUse(ctx, q) // it never fails
 	var others map[string]imageUse
-	others, v.silent = askOthers[imageUse](ctx, v.service, v.silent, memberUsePath, q)
+	others, v.silent = v.askOthers[imageUse](ctx, v.silent, memberUsePath, q)
 	for _, other := range others {
 		all.Pins, all.Pullers = append(all.Pins, other.Pins...), append(all.Pullers, other.Pullers...)
 		all.Retention, all.KeptBy = max(all.Retention, other.Retention), append(all.KeptBy, other.KeptBy...)

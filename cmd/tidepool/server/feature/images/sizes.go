@@ -64,7 +64,7 @@ func (s *service) ownSizes(_ context.Context, q sizesQuery) (map[string]int64, e
 // allSizes adds up the answers of all members, and returns those that did not respond.
 func (s *service) allSizes(ctx context.Context, q sizesQuery, wereSilent []string) (sizes map[string]int64, silent []string) {
 	sizes, _ = s.ownSizes(ctx, q) // it never fails
-	answers, silent := askOthers[map[string]int64](ctx, s, wereSilent, memberSizesPath, q)
+	answers, silent := s.askOthers[map[string]int64](ctx, wereSilent, memberSizesPath, q)
 	for _, answer := range answers {
 		for key, size := range answer {
 			if isRepository := strings.Contains(key, "/"); isRepository == (q.Repository == "") { // 1.6.0 always answers by repository

@@ -112,7 +112,7 @@ func (v *viewer) loadFromMembers(ctx context.Context, refs []content.Ref) {
 		q.Refs = append(q.Refs, peekRef(ref))
 	}
 	var answers map[string][]peeked
-	answers, v.silent = askOthers[[]peeked](ctx, v.service, v.silent, memberPeekPath, q)
+	answers, v.silent = v.askOthers[[]peeked](ctx, v.silent, memberPeekPath, q)
 	others := slices.Sorted(maps.Keys(answers))
 	for n, ref := range refs {
 		for _, member := range slices.Concat(v.Cluster.Router.Order(ref), []string{v.Cluster.Name}, others) {

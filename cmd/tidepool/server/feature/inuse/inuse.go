@@ -57,8 +57,8 @@ func (s *service) hasPulls(registry string) bool {
 func (s *service) Start() error {
 	records, failures := s.Store.InUse().Lists()
 	s.records.Store(shareRecords(s, records))
-	shared.ShareAs(s.Lists, failures, "failed-pulls")
-	shared.ShareAs(s.Lists, s.Store.RouteList(), "routes")
+	s.Lists.ShareAs(failures, "failed-pulls")
+	s.Lists.ShareAs(s.Store.RouteList(), "routes")
 	s.Metrics.InUse = s.counted
 	if s.Cluster != nil {
 		s.Go(s.followMembers)

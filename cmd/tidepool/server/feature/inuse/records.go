@@ -33,7 +33,7 @@ type sharedRecords struct {
 
 // shareRecords replicates the records to the other members, and their listed parts to the bucket and to backups.
 func shareRecords[R record[R]](s *service, own *keyed.List[R]) *sharedRecords {
-	list := shared.Share(s.Lists, own, shared.Options[R]{Name: recordsList, Lasting: func(r R) (R, bool) {
+	list := s.Lists.Share(own, shared.Options[R]{Name: recordsList, Lasting: func(r R) (R, bool) {
 		if s.Live().Upstream(r.Ref().Registry).Callers > 0 { // under access: caller, even the names of images are confidential
 			return r, false
 		}

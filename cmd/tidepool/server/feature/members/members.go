@@ -29,7 +29,7 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
 func (s *service) Start() error {
 	if s.Cluster != nil {
 		s.Cluster.Peer.Doing = s.load
-		s.lost = shared.OpenStatements(s.Lists, s.Config.Data, s.Now, shared.Options[shared.Statement[lostMember]]{Name: "lost"})
+		s.lost = s.Lists.OpenStatements(s.Config.Data, s.Now, shared.Options[shared.Statement[lostMember]]{Name: "lost"})
 		s.Go(func(ctx context.Context) { system.Follow(ctx, s.lost.Changed, s.applyLost) })
 	}
 	return nil

@@ -58,5 +58,5 @@ func (s *service) openFacts(name string) *shared.List[*fact] {
 	if err != nil {
 		s.Log.Error("a part of a list cannot be read", zap.String("list", name), zap.Error(err))
 	}
-	return shared.Share(s.Lists, own, shared.Options[*fact]{Name: name})
+	return s.Lists.Share(own, shared.Options[*fact]{Name: name})
 }

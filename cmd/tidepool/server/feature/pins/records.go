@@ -49,7 +49,7 @@ const (
 
 // start shares the records. For discarded, see cache.PinRecords.
 func (k *keeper) start(discarded func(cache.Pin) bool) {
-	k.records = shared.OpenStatements(k.Lists, k.Config.Data, k.Now, shared.Options[feature.Pin]{Name: feature.PinsList})
+	k.records = k.Lists.OpenStatements(k.Config.Data, k.Now, shared.Options[feature.Pin]{Name: feature.PinsList})
 	stored := k.records.Change()
 	k.hasRecords.Store(true)
 	k.startRecovery()

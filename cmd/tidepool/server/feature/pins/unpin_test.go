@@ -41,7 +41,7 @@ func amid(t *testing.T, self string) (*service, cache.Ref) {
 	s := &service{Host: &feature.Host{Store: store, Cluster: c, Now: time.Now, Live: live, Timing: shared.Timing{}.WithDefaults()}, log: zap.NewNop()}
 	lists := shared.NewLists(t.Context(), c, s.Timing, s.log)
 	t.Cleanup(lists.Close)
-	s.keeper = &keeper{Host: s.Host, records: shared.OpenStatements(lists, t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}
+	s.keeper = &keeper{Host: s.Host, records: lists.OpenStatements(t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}
 	return s, cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}
 }
 

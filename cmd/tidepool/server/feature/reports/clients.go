@@ -172,7 +172,7 @@ func (s *service) missingClients(req *http.Request) (doc MissingClients, err err
 		return doc, errors.New("client addresses are shown only on this host, because there are no access.rules")
 	}
 	all := s.clients.report()
-	feature.AddOthers(req.Context(), s.Host, http.MethodGet, memberClientsPath, nil, &all,
+	s.AddOthers(req.Context(), http.MethodGet, memberClientsPath, nil, &all,
 		func(all *memberClients, others map[string]memberClients, silent []string) {
 			doc.Silent = silent
 			for _, other := range others {

@@ -34,7 +34,7 @@ func mergeDays(doc *Days, others map[string]Days, silent []string) {
 // chart draws a chart of the web page; "": there is none of that name.
 func (s *service) chart(name string) string {
 	doc := Days{Days: s.saved.Days()}
-	feature.AddOthers(s.Ends, s.Host, http.MethodGet, daysPath+"?here=true", nil, &doc, mergeDays)
+	s.AddOthers(s.Ends, http.MethodGet, daysPath+"?here=true", nil, &doc, mergeDays)
 	days := doc.Days
 	bars := make([]page.Bar, len(days))
 	value := func(height float64) string { return humanize.IBytes(uint64(height)) }

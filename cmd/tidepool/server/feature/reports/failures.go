@@ -98,7 +98,7 @@ func isRecentError(f Failure) bool {
 func (s *service) recentErrors(ctx context.Context) []Failure {
 	doc := s.failures.matching(isRecentError)
 	if s.IsAboutAll(ctx, feature.AllMembers) {
-		feature.AddOthers(ctx, s.Host, http.MethodGet, recentErrorsPath, nil, &doc, mergeFailures)
+		s.AddOthers(ctx, http.MethodGet, recentErrorsPath, nil, &doc, mergeFailures)
 	}
 	for i, f := range doc.Failures {
 		if registry, _, _ := strings.Cut(f.Image, "/"); !feature.MayShowClients(ctx) {

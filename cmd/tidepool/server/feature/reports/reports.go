@@ -64,10 +64,10 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.ObserveUse(s.clients.add)
 	r.ObserveUse(func(x *feature.Use) { s.failures.add(l.Config.Networks, x) })
 	r.Admin.Chart = s.chart
-	r.Handle("GET /api/v1/saved", feature.Merged(s.Host, feature.ThisMember, s.savedTraffic, mergeSaved))
-	r.Handle("GET "+daysPath, feature.Merged(s.Host, feature.ThisMember, s.days, mergeDays))
-	r.Handle("GET /api/v1/failures", feature.Merged(s.Host, feature.ThisMember, s.failures.report, mergeFailures))
-	r.Handle("GET /api/v1/report", feature.Merged(s.Host, feature.AllMembers, s.report, s.mergeReport))
+	r.Handle("GET /api/v1/saved", s.Merged(feature.ThisMember, s.savedTraffic, mergeSaved))
+	r.Handle("GET "+daysPath, s.Merged(feature.ThisMember, s.days, mergeDays))
+	r.Handle("GET /api/v1/failures", s.Merged(feature.ThisMember, s.failures.report, mergeFailures))
+	r.Handle("GET /api/v1/report", s.Merged(feature.AllMembers, s.report, s.mergeReport))
 	r.Handle("GET /api/v1/clients", admin.Answered(http.StatusForbidden, s.missingClients))
 	r.Members.Handle("GET "+memberClientsPath, admin.Answered(0, func(*http.Request) (memberClients, error) { return s.clients.report(), nil }))
 	r.Members.Handle("GET "+recentErrorsPath, admin.Answered(0, func(*http.Request) (Failures, error) {

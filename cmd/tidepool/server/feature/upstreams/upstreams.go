@@ -85,7 +85,7 @@ func (s *service) offlineMode(l *feature.Live, req *http.Request, order any) Off
 		method = req.Method
 	}
 	if s.IsAboutAll(req.Context(), feature.AllMembers) {
-		feature.AddOthers(req.Context(), s.Host, method, feature.PathHere(req), order, &doc, mergeOffline)
+		s.AddOthers(req.Context(), method, feature.PathHere(req), order, &doc, mergeOffline)
 	}
 	return doc
 }
