@@ -56,7 +56,7 @@ func TestPulls(t *testing.T) {
 		t.Skip("TIDEPOOL_BINARY names no tidepool")
 	}
 	r := &report{}
-	silent, err := pullBy(t.Context(), options{Binary: binary, Dir: t.TempDir()}, r, 2, 2)
+	silent, err := pullBy(t.Context(), options{Binary: binary, Dir: t.TempDir(), disk: 1 << 30}, r, 2, 2)
 	if err != nil || len(r.Figures) != 3 {
 		t.Fatalf("%d figures, %v", len(r.Figures), err)
 	}
