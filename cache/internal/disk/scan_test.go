@@ -77,6 +77,7 @@ func TestZeroDigestDuringTheScan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer d.Close()
 	d.Scanned.Store(false)
 	if _, ok := d.Peek(content.Digest{}); ok {
 		t.Error("the zero digest is stored")
