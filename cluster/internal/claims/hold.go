@@ -103,7 +103,7 @@ func (c *Claims) holdInTurn(ctx context.Context, x *claim, began time.Time) (*ho
 	if h := c.confirmed(ctx, x); h != nil {
 		return h, nil
 	}
-	return c.take(ctx, x, began)
+	return c.take(ctx, x, began, false)
 }
 
 // confirmed returns this member's claim if it has one, and renews its lease if that is over.
