@@ -4,7 +4,6 @@ package manifest
 import (
 	"bytes"
 	"encoding/json"
-	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
@@ -84,17 +83,17 @@ func (doc *Document) parseManifest() error {
 // topKeys returns the names of the top-level fields. It refuses a field that occurs twice, and one that differs only in
 // case from a field that is used here. Different programs would read such a document differently.
 func topKeys(data []byte) (map[string]bool, error) {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	if t, err := dec.ReadToken(); err != nil || t.Kind() != jsontext.KindBeginObject {
+	dec := json.NewDecoder(bytes.NewReader(data))
+	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
 		return nil, errors.New("not a JSON object")
 	}
 	keys := map[string]bool{}
-	for dec.PeekKind() != jsontext.KindEndObject {
-		t, err := dec.ReadToken()
+	for dec.More() {
+		t, err := dec.Token()
 		if err != nil {
 			return nil, err
 		}
-		key := t.String()
+		key, _ := t.(string)
 		if keys[key] {
 			return nil, fmt.Errorf("%q is listed twice", key)
 		}
@@ -104,7 +103,8 @@ func topKeys(data []byte) (map[string]bool, error) {
 				return nil, fmt.Errorf("%q is not %q", key, want)
 			}
 		}
-		if err := dec.SkipValue(); err != nil {
+		var value json.RawMessage
+		if err := dec.Decode(&value); err != nil {
 			return nil, err
 		}
 	}
