@@ -44,12 +44,22 @@ func newJSONReader(in io.Reader) *jsonReader {
 	return r
 }
 
+// token returns the next token, and advances the line to it or to the syntax error.
+func (r *jsonReader) token() (jsontext.Token, error) {
+	from := r.decoder.InputOffset()
+	token, err := r.decoder.ReadToken()
+	to := r.decoder.InputOffset()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		to, err = max(from, syntax.ByteOffset), syntax.Err
+	}
+	r.line += bytes.Count(r.ahead.Next(int(to-from)), []byte("\n"))
+	return token, err
+}
+
 // node reads a value that is nested in depth others. It returns nil at the end of the enclosing object or array. The error is io.EOF only
 // between documents.
 func (r *jsonReader) node(depth int) (*yaml.Node, error) {
-	from := r.decoder.InputOffset()
-	token, err := r.decoder.ReadToken()
-	r.line += bytes.Count(r.ahead.Next(int(r.decoder.InputOffset()-from)), []byte("\n"))
+	token, err := r.token()
 	switch {
 	case err != nil || r.decoder.StackDepth() < depth:
 		return nil, err

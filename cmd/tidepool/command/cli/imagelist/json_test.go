@@ -64,3 +64,17 @@ func FuzzJSONReader(f *testing.F) {
 		}
 	})
 }
+
+func TestInvalidKubernetesJSONNamesItsLine(t *testing.T) {
+	const start = "{\n\"apiVersion\": \"v1\",\n\"items\": [\n{\"kind\": \"Pod\"},\n\n"
+	for rest, want := range map[string]string{
+		"// note\n{}]}":        ":6: the list of Kubernetes objects is truncated or invalid: invalid character '/'",
+		"{\"kind\":\nPod}]}":   ":7: the list of Kubernetes objects is truncated or invalid: invalid character 'P'",
+		"{}]}\n\nWarning: old": ":8: the list of Kubernetes objects is truncated or invalid: invalid character 'W'",
+		"{\"kind\": \"Po":      ":6: the list of Kubernetes objects is truncated or invalid: unexpected EOF",
+	} {
+		if _, err := Read([]string{"-"}, strings.NewReader(start+rest)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", rest, err, want)
+		}
+	}
+}
