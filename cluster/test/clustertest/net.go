@@ -155,7 +155,7 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 		if takes > 0 {
 			time.AfterFunc(takes, deliver)
 		} else {
-			go deliver() // concurrent zero-delay timers in a synctest bubble crash Go 1.26's race detector
+			go deliver() // concurrent zero-delay timers in a synctest bubble crash the race detector (golang/go#78156)
 		}
 	}
 	return time.Now(), nil
