@@ -79,8 +79,8 @@ func (c *Claims) Order(repo content.Ref) (names []string) {
 	return names
 }
 
-// answersFor reports whether this member is the one to answer for a repository that has an order.
-func (c *Claims) answersFor(order []string) bool { return len(order) == 0 || order[0] == c.self() }
+// isFirst reports whether a result of Order has this member answer for the repository.
+func (c *Claims) isFirst(order []string) bool { return len(order) == 0 || order[0] == c.self() }
 
 // owners returns up to n members that should keep a repository, in their order. A member whose disk is full gets no further repository,
 // but keeps one until a change does not fit.
