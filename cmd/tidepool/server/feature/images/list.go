@@ -82,7 +82,8 @@ func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberIma
 		}
 		one := memberImage{
 			Image: i.Ref.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
-			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled, Retention: i.Retention}
+			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled, Retention: i.Retention,
+		}
 		one.show(feature.OutcomeOf(cache.Found{Digest: i.Digest, Reason: i.Reason}, i.Err))
 		for _, m := range i.Missing {
 			one.Missing = append(one.Missing, missingPart{m.Digest.String(), m.Size, m.Platform, m.Manifest})
