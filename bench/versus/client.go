@@ -31,6 +31,8 @@ type conn struct {
 	fd   int      // its, in blocking mode
 	host string
 	head []byte
+
+	extra string // further header lines of each request
 }
 
 // timing says when an answer's body began and ended.
@@ -89,7 +91,7 @@ func (c *conn) get(path string, size int64) (timing, error) {
 // ask sends a request and reads the answer's header, which must announce size bytes. It returns how many bytes of the
 // body came along with it.
 func (c *conn) ask(path string, size int64) (int64, error) {
-	if _, err := unix.Write(c.fd, requestText(c.host, path)); err != nil {
+	if _, err := unix.Write(c.fd, requestText(c.host, path, c.extra)); err != nil {
 		return 0, err
 	}
 	n, end := 0, -1
@@ -146,8 +148,8 @@ func header(login string) http.Header {
 	return h
 }
 
-func requestText(host, path string) []byte {
-	text := bytes.NewBufferString("GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\n")
+func requestText(host, path, extra string) []byte {
+	text := bytes.NewBufferString("GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\n" + extra)
 	_ = header("").Write(text) // a buffer does not fail
 	return append(text.Bytes(), "\r\n"...)
 }

@@ -41,7 +41,7 @@ const (
 	stoppedClients = 1000
 )
 
-var loads = slices.Concat(pullLoads, []load{hotBlob(1), hotBlob(4), oneTag, churn,
+var loads = slices.Concat(pullLoads, []load{hotBlob(1, ""), hotBlob(4, ""), hotBlobBehindProxy(), oneTag, churn,
 	storm, cold(1), cold(4), cold(1).overTLS(), cold(4).overTLS(), farLayer, farImage, farStorm, stopped, chain, repeats, fullDisk, idle})
 
 func loadKeys() (keys []string) {
@@ -53,8 +53,8 @@ func loadKeys() (keys []string) {
 	return keys
 }
 
-// hotBlob pulls a blob that is held, over and over, on some connections at once.
-func hotBlob(conns int) load {
+// hotBlob pulls a blob that is held, over and over, on some connections at once. header has further lines for each request.
+func hotBlob(conns int, header string) load {
 	return load{
 		key: "hot", name: "hot SIZE blob, " + english.Plural(conns, "connection", ""),
 		metrics: []metric{
@@ -65,6 +65,7 @@ func hotBlob(conns int) load {
 			var pulls atomic.Int64
 			used, began := cpuTime(s.pid()), time.Now()
 			err := together(s, conns, func(_ int, c *conn) error {
+				c.extra = header
 				for time.Since(began) < throughputTime {
 					if _, err := c.get(b.hot.path(), b.hot.size); err != nil {
 						return err
@@ -78,6 +79,14 @@ func hotBlob(conns int) load {
 			return []float64{gb / took.Seconds(), used.Seconds() / gb}, err
 		},
 	}
+}
+
+// hotBlobBehindProxy adds the headers of Traefik, with which tidepool's requests take the path through net/http.
+func hotBlobBehindProxy() load {
+	l := hotBlob(1, "X-Forwarded-For: 10.0.0.7\r\nX-Forwarded-Host: registry.corp\r\nX-Forwarded-Port: 443\r\nX-Forwarded-Proto: https\r\n"+
+		"X-Forwarded-Server: traefik\r\nX-Real-Ip: 10.0.0.7\r\n")
+	l.name += ", behind a reverse proxy"
+	return l
 }
 
 // storm is a deployment: many want what nobody has yet.

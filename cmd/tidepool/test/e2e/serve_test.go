@@ -101,6 +101,12 @@ func inTwo(url string, want *origintest.Content, begun func(), goOn <-chan struc
 // TestSendfile counts the system calls of a hit: the kernel moves the file, no copy goes through the program.
 func TestSendfile(t *testing.T) {
 	needs(t, "strace")
+	t.Run("plain request", func(t *testing.T) { checkSendfile(t, http.Header{}) })
+	// Package plain leaves a request with a header that it does not know to net/http.
+	t.Run("behind a reverse proxy", func(t *testing.T) { checkSendfile(t, http.Header{"X-Forwarded-Port": {"443"}, "X-Unknown": {"1"}}) })
+}
+
+func checkSendfile(t *testing.T, header http.Header) {
 	const size = 40 << 20
 	o := origintest.New()
 	blob := o.PutBlob("test/sendfile", origintest.Synthetic(1, size))
@@ -123,8 +129,14 @@ func TestSendfile(t *testing.T) {
 	tracer := start(t, nil, "strace", "-f", "-p", strconv.Itoa(pool.Cmd.Process.Pid), "-o", calls,
 		"-e", "trace=sendfile,write,writev,sendto,sendmsg,splice")
 	tracer.await(t, "strace is attached", func() bool { return strings.Contains(programtest.Tail(tracer.Log), "attached") })
-	if _, err := fetch(url, blob, 0, size); err != nil {
-		t.Fatal(err)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	must(t, err)
+	req.Header = header
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	defer res.Body.Close()
+	if n, err := compare(res.Body, blob, 0); err != nil || n != size {
+		t.Fatalf("got %d bytes of %d: %v", n, size, err)
 	}
 	const first = 512 // bytes that net/http puts behind the header, in one packet with it
 	// The client can have all bytes before strace has seen the last call return, and that call may have moved megabytes.
