@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ecr/types"
 	"github.com/aws/aws-sdk-go-v2/service/ecrpublic"
 	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -59,14 +60,18 @@ func (a AWS) Make(ctx context.Context, host string) (upstream.Made, error) {
 	if isPublic {
 		var out *ecrpublic.GetAuthorizationTokenOutput
 		// AWS_USE_FIPS_ENDPOINT is meant for the private registries.
-		withoutFIPS := func(o *ecrpublic.Options) { o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled }
-		client := ecrpublic.NewFromConfig(cfg, withoutFIPS)
+		client := ecrpublic.NewFromConfig(cfg, func(o *ecrpublic.Options) {
+			o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled
+			if o.BaseEndpoint != nil {
+				o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
+			}
+		})
 		if out, err = client.GetAuthorizationToken(ctx, nil); err == nil && out.AuthorizationData != nil {
 			token.AuthorizationToken, token.ExpiresAt = out.AuthorizationData.AuthorizationToken, out.AuthorizationData.ExpiresAt
 		}
 	} else {
 		var out *ecr.GetAuthorizationTokenOutput
-		if out, err = ecr.NewFromConfig(cfg, endpoint).GetAuthorizationToken(ctx, nil); err == nil && len(out.AuthorizationData) > 0 {
+		if out, err = ecr.NewFromConfig(cfg, endpoint, preferURL).GetAuthorizationToken(ctx, nil); err == nil && len(out.AuthorizationData) > 0 {
 			token = out.AuthorizationData[0]
 		}
 	}
@@ -91,12 +96,20 @@ func (a AWS) api(host string) (region string, endpoint func(*ecr.Options)) {
 		return a.Region, func(*ecr.Options) {}
 	}
 	return cmp.Or(a.Region, at[3]), func(o *ecr.Options) {
-		if at[1] == "-" && o.BaseEndpoint == nil {
+		if at[1] == "-" {
 			o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 		}
-		if at[2] != "" && o.BaseEndpoint == nil {
+		if at[2] != "" {
 			o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
 		}
+	}
+}
+
+// preferURL lets an explicit endpoint URL win. The SDK rejects one in combination with FIPS or dual-stack.
+func preferURL(o *ecr.Options) {
+	if o.BaseEndpoint != nil {
+		o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled
+		o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
 	}
 }
 
@@ -155,9 +168,13 @@ func harmless(err error) error {
 }
 
 // refusal reduces an API's error to the name of the exception and the first line of its message. Further lines may repeat the request
-// with the session's token.
+// with the session's token. An error response without an exception, such as a gateway's, is reduced to its host and status.
 func refusal(err error, secrets ...string) error {
 	api, ok := errors.AsType[smithy.APIError](err)
+	res, hasResponse := errors.AsType[*smithyhttp.ResponseError](err)
+	if hasResponse && res.HTTPStatusCode() >= http.StatusMultipleChoices && (!ok || api.ErrorCode() == "UnknownError") {
+		return fmt.Errorf("%s responded with %s", res.Response.Request.URL.Host, res.Response.Status)
+	}
 	if !ok {
 		return err
 	}

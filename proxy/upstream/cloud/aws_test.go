@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -57,6 +61,67 @@ func TestErrorsSayWhyAndNoSecret(t *testing.T) {
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// mockAWS serves an API on loopback, and keeps the SDK from this host's own configuration.
+func mockAWS(t *testing.T, api http.HandlerFunc) (url string) {
+	s := httptest.NewServer(api)
+	t.Cleanup(s.Close)
+	for _, entry := range os.Environ() {
+		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cr3t")
+	return s.URL
+}
+
+const privateRegistry = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"
+
+func TestExplicitEndpointURLWins(t *testing.T) {
+	for _, c := range []struct{ name, host, variable string }{
+		{"all services", privateRegistry, "AWS_ENDPOINT_URL"},
+		{"only ECR", "123456789012.dkr-ecr-fips.us-east-1.on.aws", "AWS_ENDPOINT_URL_ECR"},
+		{"only ECR Public", public, "AWS_ENDPOINT_URL_ECR_PUBLIC"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Setenv(c.variable, mockAWS(t, func(w http.ResponseWriter, _ *http.Request) {
+				const token = `{"authorizationToken": "QVdTOnBhc3N3b3Jk"}`
+				if c.host == public {
+					_, _ = w.Write([]byte(`{"authorizationData": ` + token + `}`))
+				} else {
+					_, _ = w.Write([]byte(`{"authorizationData": [` + token + `]}`))
+				}
+			}))
+			t.Setenv("AWS_USE_FIPS_ENDPOINT", "true")
+			t.Setenv("AWS_USE_DUALSTACK_ENDPOINT", "true")
+			if made, err := (AWS{}).Make(t.Context(), c.host); err != nil || made.Username != "AWS" {
+				t.Errorf("got %q, %v", made.Username, err)
+			}
+		})
+	}
+}
+
+func TestErrorWithoutAnExceptionHasHostAndStatus(t *testing.T) {
+	for body, want := range map[string]string{
+		"":                     "HOST responded with 503 Service Unavailable",
+		"<html>gateway</html>": "HOST responded with 503 Service Unavailable",
+		`{"__type": "ServerException", "message": "busy"}`: "ServerException: busy",
+	} {
+		url := mockAWS(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = w.Write([]byte(body))
+		})
+		t.Setenv("AWS_ENDPOINT_URL", url)
+		want = strings.Replace(want, "HOST", strings.TrimPrefix(url, "http://"), 1)
+		if _, err := (AWS{}).Make(t.Context(), privateRegistry); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", body, err, want)
 		}
 	}
 }
