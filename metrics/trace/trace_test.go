@@ -16,11 +16,11 @@ import (
 // recorded returns the spans that a collector gets from some work.
 func recorded(t *testing.T, share float64, work func(*Recorder)) (spans []*otlp.Span) {
 	t.Helper()
-	r := New(Options{Share: share, Log: zaptest.NewLogger(t), Post: func(_ context.Context, body []byte) error {
+	r := New(Options{Share: share, Log: zaptest.NewLogger(t), Post: func(_ context.Context, body []byte) (*http.Response, error) {
 		var data otlp.TracesData
 		err := proto.Unmarshal(body, &data)
 		spans = append(spans, data.GetResourceSpans()[0].ScopeSpans[0].Spans...)
-		return err
+		return httptest.NewRecorder().Result(), err
 	}})
 	work(r)
 	if err := r.provider().Shutdown(t.Context()); err != nil {

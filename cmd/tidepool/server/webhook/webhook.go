@@ -155,7 +155,7 @@ func (s *Sender) deliver(ctx context.Context, t queue, e Event) {
 	})
 	if err == nil {
 		for range retry.After(ctx, slices.Values(pauses)) {
-			if err = Post(ctx, s.client, t.URL, t.TokenFile, "application/cloudevents+json; charset=utf-8", body); err == nil {
+			if err = post(ctx, s.client, t.URL, t.TokenFile, "application/cloudevents+json; charset=utf-8", body); err == nil {
 				t.failure.Store(nil)
 				return
 			}
@@ -178,23 +178,11 @@ func withoutURL(err error) error {
 	return err
 }
 
-// Post sends a document to a URL, with the bearer token in tokenFile if that is not empty. An answer that is no success is an error.
-func Post(ctx context.Context, client *http.Client, url, tokenFile, contentType string, body []byte) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+// post is Post for a sender that only needs to know whether it has succeeded.
+func post(ctx context.Context, client *http.Client, url, tokenFile, contentType string, body []byte) error {
+	res, err := Post(ctx, client, url, tokenFile, contentType, body)
 	if err != nil {
 		return err
-	}
-	req.Header.Set("Content-Type", contentType)
-	if tokenFile != "" {
-		token, err := textfile.ReadSecret(tokenFile)
-		if err != nil {
-			return err
-		}
-		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
-	}
-	res, err := client.Do(req)
-	if err != nil {
-		return withoutURL(err)
 	}
 	if err := res.Body.Close(); err != nil {
 		return err
@@ -203,4 +191,22 @@ func Post(ctx context.Context, client *http.Client, url, tokenFile, contentType 
 		return fmt.Errorf("it answered %s", res.Status)
 	}
 	return nil
+}
+
+// Post sends a document to a URL, with the bearer token in tokenFile if that is not empty. Its errors do not contain the URL.
+func Post(ctx context.Context, client *http.Client, url, tokenFile, contentType string, body []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", contentType)
+	if tokenFile != "" {
+		token, err := textfile.ReadSecret(tokenFile)
+		if err != nil {
+			return nil, err
+		}
+		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
+	}
+	res, err := client.Do(req)
+	return res, withoutURL(err)
 }

@@ -59,7 +59,7 @@ func (s *traceService) newRecorder(cfg config.Config) *trace.Recorder {
 		return nil
 	}
 	client := webhook.NewClient(s.Transport())
-	post := func(ctx context.Context, body []byte) error {
+	post := func(ctx context.Context, body []byte) (*http.Response, error) {
 		return webhook.Post(ctx, client, t.URL.String(), t.TokenFile, "application/x-protobuf", body)
 	}
 	return trace.New(trace.Options{Post: post, Share: t.Part(), Instance: s.instance(), Version: s.Build.Version,
