@@ -36,6 +36,9 @@ type Options struct {
 	Issuers     map[string]Issuer // token issuers by their configured name
 	Rules       map[string][]Rule // by registry; the first matching rule is used
 	Log         *zap.Logger       // optional
+
+	// Previous is optional, and is what these options replace. Its unchanged issuers keep their keys, since they may be unreachable now.
+	Previous *Callers
 }
 
 // Callers maps clients to upstream logins. It is safe for concurrent use.
@@ -56,7 +59,7 @@ func New(o Options) (*Callers, error) {
 	o.Log = cmp.Or(o.Log, zap.NewNop())
 	c := &Callers{tls: o.ListenerTLS, rules: map[string][]rule{}}
 	for name, i := range o.Issuers {
-		c.issuers = append(c.issuers, newIssuer(name, i, o.Log))
+		c.issuers = append(c.issuers, newIssuer(name, i, o.Previous.issuerNamed(name), o.Log))
 	}
 	slices.SortFunc(c.issuers, func(a, b *issuer) int { return cmp.Compare(a.name, b.name) })
 	for registry, all := range o.Rules {
@@ -70,6 +73,20 @@ func New(o Options) (*Callers, error) {
 		}
 	}
 	return c, nil
+}
+
+// CheckKeyFiles returns why the issuers' key files cannot verify any token; nil if all can.
+func (c *Callers) CheckKeyFiles(ctx context.Context) error {
+	var all []error
+	for _, i := range c.issuers {
+		if i.KeysFile == "" {
+			continue
+		}
+		if _, err := i.keys(ctx, ""); err != nil {
+			all = append(all, fmt.Errorf("access.issuers.%s.keys_file: %w", i.name, err))
+		}
+	}
+	return errors.Join(all...)
 }
 
 // credential is what a client has shown, and what was verified.

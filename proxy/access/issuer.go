@@ -18,7 +18,7 @@ type Issuer struct {
 	Issuer   string // value of "iss" in its tokens
 	Audience string // required value of "aud"
 
-	// At most one of the two is set. KeysFile is a JWKS (RFC 7517), or public keys in PEM like Kubernetes' sa.pub. It is
+	// At most one of the two is set. KeysFile is a JWKS (RFC 7517), or public keys or certificates in PEM. It is
 	// read again when it changes. KeysURL is a JWKS that is fetched when it is first needed; "": the issuer's own
 	// description says where it is.
 	KeysFile, KeysURL string
@@ -47,12 +47,22 @@ const (
 // as the secret.
 var methods = []string{"RS256", "RS384", "RS512", "ES256", "ES384", "ES512"}
 
-func newIssuer(name string, i Issuer, log *zap.Logger) *issuer {
+// keySource returns only the settings that decide which keys the issuer has.
+func (i Issuer) keySource() Issuer {
+	i.Audience, i.GroupsClaim = "", ""
+	return i
+}
+
+// newIssuer takes over the keys of previous, which may be nil, if they come from the same source.
+func newIssuer(name string, i Issuer, previous *issuer, log *zap.Logger) *issuer {
 	one := &issuer{Issuer: i, name: name, parser: jwt.NewParser(jwt.WithValidMethods(methods), jwt.WithIssuer(i.Issuer),
 		jwt.WithAudience(i.Audience), jwt.WithLeeway(leeway), jwt.WithExpirationRequired())}
-	if i.KeysFile != "" {
+	switch {
+	case previous != nil && previous.keySource() == i.keySource():
+		one.keys = previous.keys
+	case i.KeysFile != "":
 		one.keys = keysOfFile(i.KeysFile, log)
-	} else {
+	default:
 		one.keys = newJWKSClient(name, i, log).find
 	}
 	return one

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/go-jose/go-jose/v4"
 	"go.uber.org/zap"
@@ -64,8 +63,8 @@ func parseKeys(text []byte) (keys []key, err error) {
 	if text, err = textfile.DecodeASCII(text); err != nil {
 		return nil, err
 	}
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("-----BEGIN")) {
-		keys, err = parsePEM(text)
+	if block, _ := pem.Decode(bytes.TrimSpace(text)); block != nil {
+		keys, err = parsePEM(bytes.TrimSpace(text))
 	} else {
 		keys, err = parseJWKS(text)
 	}
@@ -86,7 +85,7 @@ func parsePEM(text []byte) (keys []key, err error) {
 		if block, text = pem.Decode(text); block == nil {
 			return keys, nil
 		}
-		public, err := x509.ParsePKIXPublicKey(block.Bytes)
+		public, err := publicKeyIn(block)
 		if err != nil {
 			return nil, fmt.Errorf("it has a %s that is not a public key: %w", block.Type, err)
 		}
@@ -94,6 +93,17 @@ func parsePEM(text []byte) (keys []key, err error) {
 			keys = append(keys, key{public: public})
 		}
 	}
+}
+
+// publicKeyIn returns the key of a block. A certificate only carries the key, as it does for Kubernetes, so its dates do not count.
+func publicKeyIn(block *pem.Block) (crypto.PublicKey, error) {
+	if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+		return certificate.PublicKey, nil
+	}
+	if public, err := x509.ParsePKCS1PublicKey(block.Bytes); err == nil {
+		return public, nil
+	}
+	return x509.ParsePKIXPublicKey(block.Bytes)
 }
 
 // minBits is the minimum for RS256 (RFC 7518, section 3.3).
@@ -109,15 +119,18 @@ func usable(public crypto.PublicKey) bool {
 	return false
 }
 
+// publicFields are the parts of a JWK that verification needs. Some issuers get the others wrong, or send them empty.
+var publicFields = []string{"kty", "kid", "use", "alg", "n", "e", "crv", "x", "y"}
+
 func parseJWKS(text []byte) (keys []key, err error) {
 	var doc struct{ Keys []any }
 	if err := json.Unmarshal(text, &doc); err != nil {
-		return nil, fmt.Errorf("it is not a JWKS: %w", err)
+		return nil, fmt.Errorf("it is neither a JWKS nor PEM: %w", err)
 	}
 	for _, entry := range doc.Keys { // one by one, so that a key of an unknown type does not spoil the others
 		fields, _ := entry.(map[string]any)
-		maps.DeleteFunc(fields, func(name string, _ any) bool { return strings.HasPrefix(name, "x5") }) // unused, and some issuers get them wrong
-		raw, _ := json.Marshal(fields)                                                                  // they were JSON
+		maps.DeleteFunc(fields, func(name string, _ any) bool { return !slices.Contains(publicFields, name) })
+		raw, _ := json.Marshal(fields) // they were JSON
 		var k jose.JSONWebKey
 		if k.UnmarshalJSON(raw) == nil && (k.Use == "" || k.Use == "sig") && usable(k.Public().Key) {
 			keys = append(keys, key{k.KeyID, k.Algorithm, k.Public().Key})

@@ -140,7 +140,7 @@ func exampleFiles(t *testing.T) fileTexts {
 	const login = `{"auths": {"helper.corp": {"auth": "YW5uOnNlY3JldA=="}, "registry.azurecr.io": {"auth": "YW5uOnNlY3JldA=="}}}`
 	const key = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEiiOtHpdejXu40bGu77HIwue5Jc2Z\nrng3f+djpPTUpSqSUL6xZ8e7TRWlZ/rTjqAh8n/0JBNMBjFhnZNlrf0rxA==\n-----END PUBLIC KEY-----\n"
 	return fileTexts{
-		"release.pub": key, "distroless.pub": key, "list-token": "0123456789abcdef",
+		"release.pub": key, "distroless.pub": key, "prod-keys.json": key, "list-token": "0123456789abcdef",
 		".crt": certificate, ".pem": certificate, "sa.pub": certificate, "tls.key": read(t, tls.Server.Key), "config.json": login, "pull-secret": login,
 		"trusted_root.json": trustedRoot(certificate), "registry/config.yml": "proxy: {remoteurl: 'https://registry-1.docker.io'}\n",
 		"users":  fmt.Sprintf("ann:%s\neve:%[1]s\nadmin:%[1]s\nci:%[1]s\nrobot$nodes:%[1]s\nrobot$platform+ci:%[1]s\n", hash),

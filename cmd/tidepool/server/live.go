@@ -49,7 +49,11 @@ func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) 
 	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
 	l.HasImported = h.HasImported
 	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
-	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, h.Log.Named("access")); err != nil {
+	var previous *access.Callers
+	if old := r.live.Load(); old != nil {
+		previous = old.callers
+	}
+	if l.callers, l.Guard, err = guard.Open(cfg, h.TLS, previous, h.Log.Named("access")); err != nil {
 		return nil, config.Unusable(err)
 	}
 	o := upstream.Options{

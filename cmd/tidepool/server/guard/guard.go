@@ -22,9 +22,10 @@ import (
 )
 
 // Open reads the files that identify clients, and returns what identifies them and what decides who may do what.
-func Open(cfg config.Config, listener *access.ListenerTLS, log *zap.Logger) (*access.Callers, *access.Guard, error) {
+// previous is the result for the configuration before a reload, or nil.
+func Open(cfg config.Config, listener *access.ListenerTLS, previous *access.Callers, log *zap.Logger) (*access.Callers, *access.Guard, error) {
 	known := cfg.AccessOptions()
-	known.ListenerTLS, known.Log = listener, log
+	known.ListenerTLS, known.Previous, known.Log = listener, previous, log
 	callers, err := access.New(known)
 	if err != nil {
 		return nil, nil, err
