@@ -52,19 +52,26 @@ func TestPushOverASlowLinkToTheBucket(t *testing.T) {
 	t.Logf("%d MiB took %v", size>>20, time.Since(began).Round(time.Second))
 }
 
-// slowBucket starts an object store that receives over a line, and returns the configuration file for it.
-func slowBucket(t *testing.T, line *origintest.Line) string {
+// startObjectStore serves the bucket "images" at an address. It returns a directory whose file "secret" has the key of the user tidepool.
+func startObjectStore(t *testing.T, addr string) (dir string) {
 	const secret = "a secret of this test"
 	if _, err := exec.LookPath("versitygw"); err != nil {
 		testenv.Lacks(t, "%v", err)
 	}
-	dir := t.TempDir()
+	dir = t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(dir, "data", "images"), 0o755))
-	addr, err := origintest.FreeAddress()
-	must(t, err)
+	must(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
 	store := exec.CommandContext(t.Context(), "versitygw", "--access", "tidepool", "--secret", secret, "--port", addr, "posix", filepath.Join(dir, "data"))
 	must(t, store.Start())
 	t.Cleanup(func() { _ = store.Wait() })
+	return dir
+}
+
+// slowBucket starts an object store that receives over a line, and returns the configuration file for it.
+func slowBucket(t *testing.T, line *origintest.Line) string {
+	addr, err := origintest.FreeAddress()
+	must(t, err)
+	dir := startObjectStore(t, addr)
 
 	front, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -80,7 +87,6 @@ func slowBucket(t *testing.T, line *origintest.Line) string {
 		}
 	}()
 
-	must(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
 	config := fmt.Appendf(nil, "bucket: {url: s3://images, endpoint: 'http://%s', access_key: tidepool, secret_key_file: %q}",
 		front.Addr(), filepath.Join(dir, "secret"))
 	must(t, os.WriteFile(filepath.Join(dir, "config.yaml"), config, 0o600))
