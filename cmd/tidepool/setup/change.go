@@ -19,8 +19,12 @@ func (c client) write(t target, address string) (Done, error) {
 		return Done{}, f.failed(err)
 	}
 	now := f.text
-	if whole(t.form) && f.untouched() {
-		now = "" // nobody has added anything that might stay
+	if f.untouched() { // nobody has added anything that might stay, and an earlier version may have written less than this one
+		if whole(t.form) || f.record.Backup == "" {
+			now = ""
+		} else if before, ok := f.before(); ok {
+			now = before
+		}
 	}
 	if same, err := t.form.merge(now); err == nil && f.info != nil && same == f.text {
 		return Done{File: f.path, Change: Unchanged}, nil

@@ -112,9 +112,31 @@ func (c client) dockerHubFiles() (files []string) {
 	return files
 }
 
+// securesLoopback reports whether the operator's daemon.json has insecure-registries without loopback.
+func (c client) securesLoopback() bool {
+	f, _ := c.open(dockerConfig) // writing it reports any error
+	text, _ := f.without(daemonJSON{})
+	d, _ := readDaemon(text, insecureKey)
+	return d.list != nil && !slices.Contains(d.items, deploy.DockerLoopback[0])
+}
+
+// unlistedLoopback returns what to do if Docker demands HTTPS from a server on loopback that has none.
+func (c client) unlistedLoopback(to deploy.Server) string {
+	daemon := read(c.find(dockerConfig))
+	insecure := daemonList(daemon, insecureKey)
+	_, byDefault := deploy.Client("docker", deploy.Server{Address: to.Address})
+	isOnLoopback := to.Plain() && !strings.Contains(byDefault, insecureKey)
+	isListed := slices.Contains(insecure, to.URL()) || slices.Contains(insecure, to.Address)
+	if !isOnLoopback || isListed || !leadsTo(daemon, to.Address) || !c.securesLoopback() {
+		return ""
+	}
+	return fmt.Sprintf("Docker 29.10 and later demand HTTPS from %s, because %s has neither that address nor %s: run tidepool setup docker --write",
+		to.Address, insecureKey, deploy.DockerLoopback[0])
+}
+
 // untrustedMirror returns what to do if the mirror's CA is installed only where current versions of Docker do not look for it.
 func (c client) untrustedMirror(to deploy.Server) string {
-	to.CA = c.find(deploy.CAFile(c.name, to))
+	to.CA, to.SecureLoopback = c.find(deploy.CAFile(c.name, to)), c.securesLoopback()
 	needsHosts := !to.Plain() && !to.NoFallback && len(deploy.Files(c.name, to)) > 1
 	files := c.dockerHubFiles()
 	trusts := func(name string) bool {

@@ -54,6 +54,13 @@ func Check(root, name string) (problems []string, err error) {
 		}
 		return nil, fmt.Errorf("%w for %s", ErrNotInstalled, name)
 	}
+	if name == "containerd" || name == "nerdctl" || name == "docker" {
+		for _, m := range c.hostsMirrors() {
+			if m.Fault != nil && m.URL == to.URL() {
+				problems = append(problems, fmt.Sprintf("%s points to %s, but %v", m.File, to.Address, m.Fault))
+			}
+		}
+	}
 	to.AnyUpstream = slices.Contains(files, c.forAll())
 	return append(problems, c.others(to)...), nil
 }

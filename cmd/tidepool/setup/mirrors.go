@@ -144,8 +144,10 @@ type hostOptions struct {
 }
 
 // pulls reports whether containerd gets content from the host.
-func (o hostOptions) pulls() bool {
-	return len(o.Capabilities) == 0 || slices.ContainsFunc(o.Capabilities, func(c string) bool { return strings.EqualFold(c, "pull") })
+func (o hostOptions) pulls() bool { return o.can("pull") }
+
+func (o hostOptions) can(capability string) bool {
+	return len(o.Capabilities) == 0 || slices.ContainsFunc(o.Capabilities, func(c string) bool { return strings.EqualFold(c, capability) })
 }
 
 // hostsMirrors reads the hosts.toml files. What containerd does not understand it passes over, and asks the registry itself.
@@ -184,6 +186,9 @@ func (c client) hostsMirrors() (all []Mirror) {
 			m.Alone = !itself || !said.pulls()
 			if !options.pulls() {
 				m.Fault = fmt.Errorf(`it pulls nothing there with the capabilities %q: use ["pull", "resolve"]`, options.Capabilities)
+			} else if !options.can("resolve") {
+				m.Fault = fmt.Errorf(`it resolves tags at the registry with the capabilities %q, which bypasses recalls and admit rules: `+
+					`use ["pull", "resolve"]`, options.Capabilities)
 			}
 			all = append(all, m)
 		}

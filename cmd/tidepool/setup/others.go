@@ -32,7 +32,7 @@ func (c client) obstacles(to deploy.Server) (all []obstacle) {
 			!to.NoFallback && !leadsTo(read(file), to.Address) {
 			all = []obstacle{{file + " takes precedence for docker.io if docker uses the containerd image store", true}}
 		}
-		all = append(all, obstacle{c.untrustedMirror(to), true}, obstacle{c.buildsBypass(to), true})
+		all = append(all, obstacle{c.untrustedMirror(to), true}, obstacle{c.unlistedLoopback(to), true}, obstacle{c.buildsBypass(to), true})
 	case "k3s":
 		all = c.mirrorsOfOthers(to)
 	case "podman", "crio":
@@ -114,6 +114,10 @@ func (c client) mirrorsOfOthers(to deploy.Server) (all []obstacle) {
 		case !ours && to.AnyUpstream:
 			all = append(all, obstacle{"the mirrors there take precedence for " + name, true})
 		}
+	}
+	if _, hasRewrite := fallbacksOfAll(said, to.Address); hasRewrite {
+		all = append(all, obstacle{`the mirror "*" there is not the fallback for tidepool's registries, because its rewrite would apply to tidepool too`,
+			true})
 	}
 	return all
 }

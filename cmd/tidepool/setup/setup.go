@@ -73,6 +73,7 @@ func Write(root, name string, to deploy.Server) (Done, error) {
 		return Done{}, err
 	}
 	to.Referrers = c.knowsReferrers()
+	to.SecureLoopback = name == "docker" && c.securesLoopback()
 	ca, err := c.authority(&to)
 	if err != nil {
 		return Done{}, err

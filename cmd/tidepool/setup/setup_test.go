@@ -136,7 +136,7 @@ func TestUndoRestores(t *testing.T) {
 	does(t, Unchanged)(Write(root, "docker", server))
 	does(t, Updated)(Write(root, "docker", deploy.Server{Address: "other:1"}))
 	files := tree(t, root)
-	if got := files["etc/docker/daemon.json"]; got != `-rw-r----- {"debug": true,"registry-mirrors": ["http://other:1"],"insecure-registries": ["http://other:1"]}` {
+	if got := files["etc/docker/daemon.json"]; got != `-rw-r----- {"debug": true,"registry-mirrors": ["http://other:1"],"insecure-registries": ["http://other:1", "127.0.0.0/8", "::1/128"]}` {
 		t.Errorf("written: %q", got)
 	}
 	if files["etc/docker/daemon.json.before-tidepool"] != before["etc/docker/daemon.json"] || len(files) != len(before)+2 {

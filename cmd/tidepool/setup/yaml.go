@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,11 +26,21 @@ func (r registriesYAML) merge(text string) (string, error) {
 	}
 	f := newYAML(text, r.to.Address)
 	if f.prune(want); f.doc == nil {
-		f.become(ended(f.text)+strings.ReplaceAll(ours, "\n", newline(text)), want)
+		ours = strings.ReplaceAll(ours, "\n", newline(text))
+		if _, _, err := readYAML(ended(f.text) + ours); err != nil { // nothing can follow an explicit null, or several empty documents
+			f.text = strings.Join(comment.FindAllString(ended(f.text), -1), "")
+		}
+		f.become(ended(f.text)+ours, want)
 		return f.text, f.err
 	}
+	fallbacks, hasRewrite := fallbacksOfAll(f.said, r.to.Address)
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(at(want, []string{"mirrors"})))) {
 		path := []string{"mirrors", name, "endpoint"}
+		if _, exists := at(f.said, path[:1])[name]; !exists && !hasRewrite { // k3s ignores "*" for a registry with its own entry
+			for _, url := range slices.Backward(fallbacks) {
+				f.add(path, fmt.Sprint(url), true)
+			}
+		}
 		urls, _ := listAt(want, path)
 		f.add(path, urls[0].(string), true)
 	}
@@ -39,10 +50,33 @@ func (r registriesYAML) merge(text string) (string, error) {
 	return f.text, f.err
 }
 
+var comment = regexp.MustCompile(`#.*\n`)
+
+// fallbacksOfAll returns the endpoints of the mirror "*" other than the server at address, and whether they need a rewrite.
+func fallbacksOfAll(said map[string]any, address string) (urls []any, hasRewrite bool) {
+	urls, _ = listAt(said, []string{"mirrors", "*", "endpoint"}) // prune reports errors
+	urls = slices.DeleteFunc(slices.Clone(urls), func(url any) bool { return isAt(url, address) })
+	return urls, len(urls) > 0 && len(at(said, []string{"mirrors", "*", "rewrite"})) > 0
+}
+
+// isAt reports whether an endpoint is one of the server at address.
+func isAt(url any, address string) bool {
+	return strings.HasPrefix(fmt.Sprint(url)+"/", urlOf(address)+"/")
+}
+
 // remove takes out the keys too under which nothing else is.
 func (registriesYAML) remove(text, address string) (string, error) {
 	f := newYAML(text, address)
+	before := f.said
 	f.prune(nil)
+	fallbacks, hasRewrite := fallbacksOfAll(f.said, address)
+	for _, name := range slices.Sorted(maps.Keys(at(f.said, []string{"mirrors"}))) {
+		path := []string{"mirrors", name}
+		wasOurs := name != "*" && !reflect.DeepEqual(at(before, path), at(f.said, path))
+		if wasOurs && !hasRewrite && reflect.DeepEqual(at(f.said, path), map[string]any{"endpoint": fallbacks}) { // only the copy of "*" is left
+			f.removeKey(path)
+		}
+	}
 	path := caPath(address)
 	if at(f.said, path[:3])[path[3]] == deploy.CAFile("k3s", deploy.Server{Address: address}) {
 		f.removeKey(path)
@@ -110,7 +144,7 @@ func (f *yamlFile) prune(keep map[string]any) {
 		f.err = cmp.Or(f.err, err)
 		kept, _ := listAt(keep, path)
 		for _, u := range urls {
-			if u := strings.TrimSuffix(fmt.Sprint(u), "/"); strings.HasPrefix(u+"/", urlOf(f.address)+"/") && !slices.Contains(kept, any(u)) {
+			if u := strings.TrimSuffix(fmt.Sprint(u), "/"); isAt(u, f.address) && !slices.Contains(kept, any(u)) {
 				f.removeURL(path, u)
 			}
 		}

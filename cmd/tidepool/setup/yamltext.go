@@ -19,8 +19,12 @@ func readYAML(text string) (map[string]any, *yaml.Node, error) {
 	if len(docs) == 0 {
 		return nil, nil, nil
 	}
-	if len(docs) > 1 {
-		return nil, nil, errors.New("it has several YAML documents, but k3s reads only one: fix it first")
+	for i := range docs[1:] {
+		extra := &docs[i+1]
+		if slices.ContainsFunc(extra.Content, func(n *yaml.Node) bool { return n.ShortTag() != "!!null" }) {
+			return nil, nil, errors.New("it has several YAML documents, but k3s reads only one: fix it first")
+		}
+		docs[0].FootComment = strings.TrimSpace(ended(docs[0].FootComment) + commentsOf(extra))
 	}
 	var said map[string]any
 	if err := docs[0].Decode(&said); err != nil {
