@@ -84,6 +84,16 @@ access:
 			must(t, res.Body.Close())
 			expect(allowed, http.MethodGet, "manifests/"+first.Top.Digest.String(), http.StatusForbidden, "malware")
 			expect(allowed, http.MethodGet, layer, http.StatusForbidden, "malware")
+
+			// Both caches send containerd's HEAD on as GET. Its final status must not be kept for other clients.
+			lookup := "manifests/" + first.Top.Digest.String() + "?ns=apps.test"
+			expect(allowed, http.MethodHead, lookup, http.StatusMultipleChoices, "")
+			expect(allowed, http.MethodGet, lookup, http.StatusMultipleChoices, "malware")
+			res, err = http.Post("http://"+pool.admin+"/api/v1/recall", "application/json",
+				strings.NewReader(fmt.Sprintf(`{"images": ["apps.test/app@%s"], "undo": true}`, first.Top.Digest)))
+			must(t, err)
+			must(t, res.Body.Close())
+			expect(allowed, http.MethodHead, lookup, http.StatusOK, "")
 		})
 	}
 }

@@ -18,7 +18,10 @@ func (w *pool) stopsContainerd(registry, reason, path string) {
 		{http.MethodHead, mirrored, containerdModel.agent, "300 "},
 		{http.MethodHead, mirrored, buildKitModel.agent, "300 "},
 		{http.MethodHead, mirrored, dockerModel.agent, "300 "},
-		{http.MethodGet, mirrored, containerdModel.agent, "403 "},
+		{http.MethodGet, mirrored, containerdModel.agent, "300 "}, // behind Varnish
+		{http.MethodHead, mirrored, "acme-node/1", "300 "},        // set in hosts.toml
+		{http.MethodGet, path, "acme-node/1", "403 "},
+		{http.MethodGet, mirrored, "go-containerregistry/v0.22.1", "403 "},
 		{http.MethodHead, path, containerdModel.agent, "403 "},
 		{http.MethodHead, mirrored, podmanModel.agent, "403 "},
 		{http.MethodHead, mirrored, "tidepool/1.6.0", "403 "},

@@ -33,7 +33,8 @@ func TestRulesApplyWithAndWithoutTheDefaultPort(t *testing.T) {
 				w := withAnyUpstream(t, o, configured, strings.NewReplacer("RULED", bothSpellings[1-i], "NAME", `"`+configured+`"`).Replace(rule))
 				for _, registry := range bothSpellings {
 					w.get(at(registry+"/"+repo, "1")).is(t, http.StatusForbidden)
-					w.get(digestPath(ruled.Top.Digest)+"?ns="+registry).is(t, http.StatusForbidden)
+					// Unlike containerd, Podman gets 403 for a blocked image.
+					w.do(http.MethodGet, digestPath(ruled.Top.Digest)+"?ns="+registry, "User-Agent", podmanModel.agent).is(t, http.StatusForbidden)
 					w.get(at(registry+"/free/app", "1")).brings(t, free.Top.Content)
 				}
 			})
