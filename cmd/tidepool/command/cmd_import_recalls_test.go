@@ -137,3 +137,28 @@ func TestOneFileForSeveralServers(t *testing.T) {
 		}
 	}
 }
+
+func TestRecallOfAPlatformDoesNotBlockTheOthersAtTheSite(t *testing.T) {
+	testenv.Slow(t)
+	g := newAirGap(t)
+	g.withDefaults("upstreams: {lab.test: {endpoints: ['" + origintest.Serve(t, g.registry).URL + "']}}\n")
+	g.versions("other", "1")
+	image := g.registry.PutImage("app", "1", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}})
+	amd, arm := "lab.test/app@"+image.Variants[0].Manifest.Digest.String(), "lab.test/app@"+image.Variants[1].Manifest.Digest.String()
+	t.Setenv("TIDEPOOL_SERVER", "http://"+g.site.AdminAddr.String())
+	carry := func(file string, images ...string) {
+		g.exportOf(0, file, append(images, "--list", "plant", "--sign-key", g.signer)...)
+		g.load(0, file)
+	}
+	carry("1.tar", "lab.test/app:1", amd, arm)
+	g.recall(g.online, arm, "--because", "GHSA-1")
+	carry("2.tar", "lab.test/other:1")
+	g.recalled("GHSA-1", "GHSA-1")
+	g.has(false, "lab.test/app:1", arm)
+	g.has(true, amd)
+
+	g.recall(g.online, arm, "--undo")
+	carry("3.tar", "lab.test/other:1")
+	g.recalled()
+	g.has(true, "lab.test/app:1", arm)
+}

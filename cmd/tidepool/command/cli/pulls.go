@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,12 @@ func DigestsOf(answer recalls.Recalled) (recalled, all []string) {
 		if i.Error == "" {
 			recalled = append(recalled, i.Digest)
 			all = append(append(all, i.Digest), i.Platforms...)
+			for _, index := range i.Indexes { // nodes know a platform by the digest of its index
+				_, digest, _ := strings.Cut(index, "@")
+				if !slices.Contains(all, digest) {
+					all = append(all, digest)
+				}
+			}
 		}
 	}
 	return recalled, all

@@ -38,6 +38,9 @@ func (x *exporting) addRecalls(cmd *cobra.Command) {
 		cli.Warn(cmd, []string{cli.Printable("the bundle does not include the list of recalled images: " + err.Error())})
 	}
 	for n, r := range append(doc.Images, doc.Undone...) {
+		if len(r.Platforms) > 0 {
+			continue // the site recalls such an index with its platform; named alone, it would take its other platforms along
+		}
 		if one := (bundle.Recall{Image: r.Image, Because: r.Because, At: r.At, Undone: n >= len(doc.Images)}); !one.Digest().IsZero() {
 			x.out.Recalls = append(x.out.Recalls, one)
 		}

@@ -40,6 +40,8 @@ type Outcome struct {
 	Endpoint string          `json:"endpoint,omitempty"`  // which of several last resolved the tag, if that is known
 	Failure  string          `json:"failure,omitempty"`   // its kind; empty: the pull succeeds
 	Message  string          `json:"message,omitempty"`   // of the failure
+
+	RecalledPlatforms []cache.RecalledPlatform `json:"recalled_platforms,omitempty"` // of the index that the node gets
 }
 
 // The kinds of failure. The first five are also the states of a tag that resolves to an earlier image or to a kept copy.
@@ -191,6 +193,9 @@ func (h *Host) AnswerDryRun(ctx context.Context, q DryRun) (all []Outcome, err e
 		isThis := func(t cache.HeldBackTag) bool { return t.Image == name.String() }
 		o.HeldBack = q.Mode == content.Probing && slices.ContainsFunc(h.Store.HeldBack(), isThis)
 		o.Endpoint = h.Live().Registries.AnsweredBy(name)
+		if o.Failure == "" {
+			o.RecalledPlatforms = h.Store.RecalledPlatformsOf(name.At(o.Digest))
+		}
 		all = append(all, o)
 	}
 	return all, nil

@@ -21,6 +21,11 @@ func (o Outcome) Caveats(name content.Ref) (all []string) {
 		all = append(all, "The image that clients get is still served although it was "+o.Rejection()+". To block it, run "+
 			"tidepool recall "+name.At(o.Digest).String()+" --because REASON")
 	}
+	for _, p := range o.RecalledPlatforms {
+		all = append(all, "The index that clients get is still served although its platform "+cmp.Or(p.Platform, p.Digest.String())+" was recalled ("+
+			p.Reason+"), so nodes of that platform fail, or get it from the registry. To block the index on all platforms, run "+
+			"tidepool recall "+name.At(p.Digest).String()+" --because REASON")
+	}
 	return all
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Report is a critical symptom that one member tells another.
+// Report is a symptom that one member tells another.
 type Report struct {
 	Kind    Kind      `json:"kind"`
 	Subject string    `json:"subject,omitempty"`
@@ -15,17 +15,18 @@ type Report struct {
 	Since   time.Time `json:"since,omitzero"`
 }
 
-// Reports returns the critical symptoms among a member's local facts.
-func Reports(facts Facts) (all []Report) {
+// Reports returns the critical symptoms among a member's local facts, and those of some further kinds.
+func Reports(facts Facts, further ...Kind) (all []Report) {
 	for _, s := range find(facts) {
-		if s.kind.Definition().Level == Critical && s.kind != PushesRejected { // the others get that with Facts.Shortages
+		isCritical := s.kind.Definition().Level == Critical && s.kind != PushesRejected // the others get that with Facts.Shortages
+		if isCritical || slices.Contains(further, s.kind) {
 			all = append(all, Report{s.kind, s.subject, s.detail, s.remedy, s.since})
 		}
 	}
 	return all
 }
 
-// reportsOfOthers adds the critical symptoms of the other members.
+// reportsOfOthers adds the symptoms that the other members have reported.
 func (f *finder) reportsOfOthers() {
 	for _, member := range slices.Sorted(maps.Keys(f.Reports)) {
 		for _, x := range f.Reports[member] {

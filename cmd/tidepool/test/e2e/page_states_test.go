@@ -233,6 +233,17 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	b.eval(`history.back(), ""`)
 	b.until(`location.hash === "#/recalled" && !document.querySelector("dialog").open`)
 
+	x = specimen{s, t, "library/platforms", &seed}
+	index := x.registry.PutImage(x.repo, "1", origintest.Spec{Seed: 99, Platforms: []string{"linux/amd64", "linux/arm64"}})
+	arm := index.Variants[1].Manifest.Digest.String()
+	x.request("GET", "/v2/"+x.repo+"/manifests/1", "", nil)
+	x.request("GET", "/v2/"+x.repo+"/manifests/"+arm, "", nil)
+	b.goTo("#/image/"+x.cached()+"@"+arm, "What clients get")
+	b.press("Recall ")
+	b.sees("dialog[open]", "No image would be left for "+x.cached()+":1", index.Top.Digest.String()[:19]+" would fail on all platforms")
+	b.eval(`history.back(), ""`)
+	b.until(`location.hash === "#/recalled" && !document.querySelector("dialog").open`)
+
 	x = specimen{s, t, "library/held", &seed}
 	image := x.held()
 	if _, out := s.tells(t, "ls", image); !strings.Contains(out, " held ") {

@@ -195,8 +195,9 @@ func TestRecallOfPushedImage(t *testing.T) {
 	})
 }
 
-// TestRecallOfOnePlatform checks that an index is served while it has a platform that is not recalled, unless it has what a recalled index has.
-func TestRecallOfOnePlatform(t *testing.T) {
+// TestIndexWithAPlatformOfAnEarlierRecall checks that a recall which names no index does not widen: the index is served while it has a platform
+// that is not recalled, unless it has what a recalled index has.
+func TestIndexWithAPlatformOfAnEarlierRecall(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o, two := origintest.New(), []string{"linux/amd64", "linux/arm64"}
 		w := inBubble(t, o, plan{file: `tags: [{match: "**", fresh: 0s}]`})
@@ -205,16 +206,14 @@ func TestRecallOfOnePlatform(t *testing.T) {
 		image := o.PutImage(repo, "1", origintest.Spec{Platforms: two, Seed: 1})
 		w.pulls("1", image)
 		amd, arm := image.Variants[0], image.Variants[1]
-		if doc := w.recall("app", arm.Manifest.Digest.String(), ""); len(doc.Tags) > 0 {
-			t.Errorf("%+v", doc.Tags)
-		}
+		w.recallAlone(arm.Manifest.Digest)
 		w.get(manifestPath("1")).brings(t, image.Top.Content)
 		for _, path := range []string{digestPath(image.Top.Digest), digestPath(amd.Manifest.Digest), blobPath(amd.Layers[0].Digest)} {
 			w.get(path).is(t, http.StatusOK)
 		}
 		w.isRecalled(t, digestPath(arm.Manifest.Digest), blobPath(arm.Layers[0].Digest))
 
-		w.recall("app", amd.Manifest.Digest.String(), "")
+		w.recallAlone(amd.Manifest.Digest)
 		w.isRecalled(t, digestPath(image.Top.Digest))
 		w.pulls("1", good)
 

@@ -19,6 +19,8 @@ type extra struct {
 	// Histories are the digests that the affected tags have had, the newest first. Any member may have to choose a tag's fallback, and
 	// only its owner has seen them.
 	Histories histories `json:"histories,omitempty"`
+	// Platforms are the recalled manifests because of which this index was recalled. See indexes.go.
+	Platforms []string `json:"platforms,omitempty"`
 }
 
 type histories map[string][]cache.TagVersion
@@ -36,7 +38,7 @@ func extraOf(r cache.Recall) (x extra) {
 }
 
 func (x extra) String() string {
-	if len(x.Names)+len(x.Histories) == 0 {
+	if len(x.Names)+len(x.Histories)+len(x.Platforms) == 0 {
 		return ""
 	}
 	text, _ := json.Marshal(x)

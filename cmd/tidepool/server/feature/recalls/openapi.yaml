@@ -79,6 +79,7 @@ components:
               image: {type: string}
               digest: {type: string}
               platforms: {type: array, items: {type: string}, description: Digests that are blocked along with the image.}
+              indexes: {type: array, items: {type: string}, description: "Indexes that contain the image, and are recalled or released with it."}
               known: {type: boolean, description: Whether the image's parts are known.}
               error: {type: string, description: Why nothing was changed for it.}
         tags:
@@ -120,6 +121,7 @@ components:
         because: {type: string}
         recalled: {type: string, format: date-time}
         by: {type: string}
+        for_platforms: {type: array, items: {type: string}, description: The recalled digests because of which this index was recalled.}
     RecallPulls:
       type: object
       additionalProperties: false
