@@ -116,8 +116,8 @@ func (c client) mirrorsOfOthers(to deploy.Server) (all []obstacle) {
 		}
 	}
 	if _, hasRewrite := fallbacksOfAll(said, to.Address); hasRewrite {
-		all = append(all, obstacle{`the mirror "*" there is not the fallback for tidepool's registries, because its rewrite would apply to tidepool too`,
-			true})
+		const why = `the mirror "*" there is not the fallback for tidepool's registries, because its rewrite would apply to tidepool too`
+		all = append(all, obstacle{why, true})
 	}
 	return all
 }

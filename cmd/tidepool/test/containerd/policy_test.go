@@ -116,7 +116,8 @@ func TestLayersArriveUnderTheDestinationPolicy(t *testing.T) {
 			p := serveEverywhere(t, config, c.flags...)
 			must(t, fetchBlob(t, p.url(c.scheme, c.host), layer))
 			if c.isRedirected {
-				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url(c.scheme, c.host)+"/v2/apps.corp/app/blobs/"+layer.String(), nil)
+				url := p.url(c.scheme, c.host) + "/v2/apps.corp/app/blobs/" + layer.String()
+				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 				must(t, err)
 				res, err := http.DefaultTransport.RoundTrip(req)
 				must(t, err)
@@ -141,8 +142,8 @@ func TestLoginsWorkUnderTheDestinationPolicy(t *testing.T) {
 	if out, err := passwd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	p := serveEverywhere(t, fmt.Sprintf(`access: {url: "http://%s:PORT", htpasswd: %q, rules: [{who: "user:ann", may: pull}, {who: anyone, may: push}]}`,
-		private, users))
+	const config = `access: {url: "http://%s:PORT", htpasswd: %q, rules: [{who: "user:ann", may: pull}, {who: anyone, may: push}]}`
+	p := serveEverywhere(t, fmt.Sprintf(config, private, users))
 	blob := []byte("a layer")
 	res, err := http.Post(p.url("http", loopback)+"/v2/apps.corp/app/blobs/uploads/?digest="+content.Sum(blob).String(), "application/octet-stream",
 		bytes.NewReader(blob))
