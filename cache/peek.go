@@ -12,7 +12,8 @@ import (
 // The methods in this file look at the store without using it. They send no request, count no hit, and do not affect what is evicted.
 
 // Peek returns a stored manifest, list of referrers or blob of ref's repository. A tag or a list resolves to its last known digest, however
-// old that is, and regardless of recalls and admit rules. Content is cut off after limit bytes; Desc.Size is its full size. The error is
+// old that is, and even if it is withheld; only if that is not stored does a tag resolve to its stand-in.
+// Content is cut off after limit bytes; Desc.Size is its full size. The error is
 // ErrNotHeld if the content is not stored, is not known to belong to the repository, or was fetched with a client's own credentials.
 func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	req := Request{Ref: ref}
@@ -25,6 +26,9 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	}
 	if ref.Tag != "" {
 		req = req.At(c.resolver.LastNamed(ref))
+		if !c.store.Holds(req.Ref.Digest) || !c.permissions.MayInspect(req.Ref) {
+			req = req.At(cmp.Or(c.admission.StandIn(ref), req.Ref.Digest))
+		}
 	}
 	if !c.permissions.MayInspect(req.Ref) {
 		return Desc{}, nil, ErrNotHeld
@@ -41,8 +45,9 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	return Desc{Digest: req.Ref.Digest, Size: file.Size}, data, cmp.Or(err, file.Close())
 }
 
-// EachImage calls fn for every known tag, and then for the stored images that only a digest names. Unlike Images it reads no tag's manifest,
-// so it sets only Ref, Digest, Pinned, Pushed, Retention, Owners, Pulled and FormerTag, and a tag's manifest may not be stored.
+// EachImage calls fn for every known tag, and then for the stored images that only a digest names. A tag with a stand-in has that one's
+// digest, and its own image counts as untagged. Unlike Images it measures nothing and makes no dry runs, so Whole, Platforms, Bytes,
+// Missing, Reason and Err are not set, and a tag's manifest may not be stored.
 func (c *Cache) EachImage(fn func(Image)) {
 	pinned, pulled := map[Ref]*Image{}, c.catalog.AllPulled()
 	c.hosted.Each(func(p Pin, d Digest) {
@@ -52,6 +57,13 @@ func (c *Cache) EachImage(fn func(Image)) {
 	})
 	tagged := map[Ref]bool{}
 	report := func(tag Image) {
+		if standIn := c.admission.StandIn(tag.Ref); !standIn.IsZero() {
+			if own := tag.Ref.At(tag.Digest); tag.Pushed || c.policy.InBucket(own.Registry) {
+				pinned[own] = &Image{Ref: own, Digest: own.Digest, Pinned: true, Pushed: true, Retention: RetainedPushed}
+			}
+			tag.Digest = standIn
+		}
+		c.findPinned(&tag)
 		tagged[tag.Ref.At(tag.Digest)] = true
 		tag.Pulled = pulled[tag.Ref.String()]
 		fn(tag)
@@ -106,6 +118,11 @@ func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func
 		}
 		if _, isNeeded := c.hosted.LastNeeded(ref); isNeeded && !i.Pinned { // its tag was pinned before it moved
 			i.Pinned, i.Retention = true, RetainedPinned
+			for _, p := range c.hosted.Holds(ref) {
+				if p.Ref.Tag != "" && RetentionOf(p) == RetainedPinned && (i.PinnedAs == Ref{} || i.PinnedAs == p.Ref) {
+					i.PinnedAs, i.Owners = p.Ref, append(i.Owners, p.Owner)
+				}
+			}
 		}
 		fn(*i)
 	}

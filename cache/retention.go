@@ -3,6 +3,8 @@ package cache
 import (
 	"slices"
 
+	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
+	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
@@ -53,8 +55,9 @@ func RetentionOf(p Pin) Retention {
 }
 
 // RepositorySizes returns the bytes that each repository has on this disk, by REGISTRY/REPOSITORY and retention, including images without a
-// tag. Content counts once in each repository that has it. What only a client's own credentials gave access to is left out. It reads no
-// manifests, so it also covers the layers whose manifests are at another member.
+// tag. Content counts once in each repository that has it, or has a stored manifest that contains it: a client does not request a layer that
+// it got with another image. What only a client's own credentials gave access to is left out. The sizes come from the metadata alone, so they
+// also cover the layers whose manifests are at another member.
 func (c *Cache) RepositorySizes() map[string]map[Retention]int64 {
 	type object struct {
 		repo   Ref
@@ -80,15 +83,33 @@ func (c *Cache) RepositorySizes() map[string]map[Retention]int64 {
 	for o, r := range pinned {
 		add(o, r)
 	}
-	var last object // the records of an object are adjacent
-	c.permissions.Access.Each(Ref{}, func(x permission.Confirmation) bool {
-		o := object{x.Ref.Repository(), x.Ref.Digest}
-		isCounted := pinned[o] != RetainedCached || o == last
-		if !isCounted && store.IsContent(x.Ref) && x.IsShared() {
-			last = o
+	seen := map[bounded.Fingerprint]bool{}
+	var addCached func(repo Ref, d Digest, isManifest bool)
+	addCached = func(repo Ref, d Digest, isManifest bool) {
+		key := bounded.FingerprintOf(repo.At(d))
+		if seen[key] {
+			return
+		}
+		seen[key] = true
+		if o := (object{repo, d}); pinned[o] == RetainedCached {
 			add(o, RetainedCached)
 		}
+		if isManifest && c.store.Holds(d) {
+			for child, kind := range c.catalog.ChildKinds(d) {
+				addCached(repo, child, kind == KindManifest)
+			}
+		}
+	}
+	c.permissions.Access.Each(Ref{}, func(x permission.Confirmation) bool {
+		if store.IsContent(x.Ref) && x.IsShared() {
+			addCached(x.Ref.Repository(), x.Ref.Digest, x.Ref.Kind == KindManifest)
+		}
 		return true
+	})
+	c.catalog.EachTag(Ref{}, func(tag Ref, n catalog.Tag) { // a tag keeps its image from a purge even without a confirmation
+		if !c.policy.Hosted(tag.Registry) {
+			addCached(tag.Repository(), n.Digest, true)
+		}
 	})
 	return sizes
 }

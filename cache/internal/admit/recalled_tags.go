@@ -59,6 +59,11 @@ func (c *Controller) announceRecalledTags(before, after *recall.Set) {
 
 // givenBy estimates which digest a tag gives with some recalls; zero: none. last is the newest one that this member has recorded for it.
 func (c *Controller) givenBy(recalls *recall.Set, tag Ref, last Digest) Digest {
+	return c.givenAmong(recalls, tag, last, anyImage)
+}
+
+// givenAmong is givenBy if only some images are available.
+func (c *Controller) givenAmong(recalls *recall.Set, tag Ref, last Digest, isAvailable func(Digest) bool) Digest {
 	rule := c.RuleOf(tag)
 	if rule != nil && rule.DryRun {
 		rule = nil
@@ -66,7 +71,7 @@ func (c *Controller) givenBy(recalls *recall.Set, tag Ref, last Digest) Digest {
 	if _, isPushed := c.pins.Tag(tag); rule != nil && rule.Age > 0 && !isPushed {
 		last = cmp.Or(c.admissions.history.Newest(tag), last) // the record may be the earlier image that the owner has chosen
 	}
-	if facts, d := c.estimate(tag, rule, recalls, last); d.Obstacle == 0 {
+	if facts, d := c.estimate(tag, rule, recalls, last, isAvailable); d.Obstacle == 0 {
 		return facts.Candidates[d.Index].Digest
 	}
 	return Digest{}

@@ -5,6 +5,7 @@ package catalog
 
 import (
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -27,6 +28,8 @@ type Catalog struct {
 	db     *metadata.DB
 	now    func() time.Time
 	stored func(content.Digest) *manifest.Document
+
+	historyChanges atomic.Uint64
 }
 
 // New returns the catalog in db. stored returns a manifest if the cache has it, and nil otherwise.

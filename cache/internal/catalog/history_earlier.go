@@ -26,4 +26,5 @@ func (c *Catalog) AddEarlier(tag content.Ref, versions []Version) {
 	all = all[:min(len(all), MaxVersions)]
 	slices.Reverse(all)
 	c.db.Put(historyKey(tag), encodeHistory(all))
+	c.historyChanges.Add(1)
 }

@@ -69,6 +69,11 @@ func (t *Tags) Outdate(tag Ref, d Digest, asOf time.Time) bool {
 	return true
 }
 
+// IsOutdated reports whether another member has seen a tag change since its record was confirmed.
+func (t *Tags) IsOutdated(tag Ref, confirmed time.Time) bool {
+	return confirmed.Before(t.invalidations.of(tag).changed)
+}
+
 // Invalidate rejects all records of a tag, or of a repository's tags, that were confirmed up to the time of a purge. Requests that are
 // still running and other members may yet deliver some.
 func (t *Tags) Invalidate(scope Ref, upTo time.Time) {

@@ -103,7 +103,7 @@ func TestRecalledTagLeavesWithItsList(t *testing.T) {
 		s.upstream.publish(simApp, bothPlatforms, "2")
 		s.carry(0, simApp+":1", simApp+":2")
 		s.command(0, "recall --yes --because malware "+bad.name())
-		s.command(0, "import --remove --yes "+s.write(simApp+":2"), "no longer on any list", "it is recalled")
+		s.command(0, "import --remove --yes "+s.write(simApp+":2"), "no longer on any list", bad.top.Digest.String())
 		s.command(0, "recall --yes --undo "+bad.name())
 		s.serves(simApp+":1", nil)
 	})

@@ -31,15 +31,15 @@ const isRecalled = i => i.serving.state === "recalled" || i.history?.find(v => v
 
 /** @param {Api.Image} i the newest image of the name */
 function actions(i) {
-  const name = nameOf(i), {state, digest: served} = i.serving, offers = {...i, state};
+  const name = nameOf(i), {state, digest: served} = i.serving;
   const which = served && served !== i.digest ? `This is the earlier image that clients of ${name} get now, not the newer one (${short(i.digest)}).`
     : i.tag && served ? `This is the image that clients of ${name} get now.` : "";
   return [
-    state === "quarantined" && admit(`${i.repository}@${i.digest}`),
-    offered(name, offers, ["release", "refresh", "pin", "unpin"]),
+    state === "quarantined" && served !== i.digest && admit(`${i.repository}@${i.digest}`),
+    offered(name, i, ["release", "refresh", "pin", "unpin"]),
     isRecalled(i) && undoButton(i, i.digest),
     h("div.controls.apart", {}, (served || !isRecalled(i)) && recall(`${i.repository}@${served ?? i.digest}`, which),
-      offered(name, offers, ["purge", "delete"])),
+      offered(name, i, ["purge", "delete"])),
   ];
 }
 
@@ -68,6 +68,8 @@ function summary(i, shown) {
     ["Clients get", served ? copyable(served, "the digest") : state === "unresolved" ? "What its upstream reports at the next pull"
       : badge("An error: pulls fail", "warning")],
     ["Kept by", keptBy(i)],
+    ["Pinned at", i.pinned_digest && [h("a", {href: href("image", `${i.repository}@${i.pinned_digest}`)}, digest(i.pinned_digest)),
+      " The tag has moved since, and its current image is not pinned."]],
   ]), served !== i.digest && h("p.note.warning", {}, state === "unresolved" ? "The tag last pointed to " : "Clients do not get ", digest(i.digest),
     shown === i ? [", which this page describes.", lastCopyAdvice(i)] : [", so this page describes the image that they get. ",
       h("a", {href: href("image", `${i.repository}@${i.digest}`)}, "Show the newer image")]));

@@ -169,7 +169,8 @@ export function tags(route, isAdmin) {
   /** @param {Api.Tag} t */
   const row = t => [
     [h("a", {href: href("image", t.image)}, short(t.image.slice(name ? name.length + 1 : 0))), retentionBadge(t), tagBadge(t),
-      t.rejected && badge("Rejected but served", "warning"), t.former_tag && former(t)],
+      t.rejected && badge("Rejected but served", "warning"), t.former_tag && former(t),
+      t.pinned_digest && h("p.muted", {}, "Pinned at ", digest(t.pinned_digest))],
     !t.image.includes("@") && digest(t.digest), storedParts(t), size(t.size_bytes), time(t.last_pull),
     ...isAdmin ? [h("div.controls", {"data-key": t.image}, offered(t.image, t, ["release", "pin", "unpin", "purge", "delete"]))] : [],
   ];

@@ -94,6 +94,9 @@ func showImages(out, notes io.Writer, list images.Images) error {
 		if i.Rejected != "" {
 			note = strings.TrimPrefix(note+"; "+stillServed(i.Image, i.Digest, i.Rejected), "; ")
 		}
+		if !i.PinnedDigest.IsZero() {
+			note = strings.TrimPrefix(note+"; pinned at "+cli.ShortDigest(i.PinnedDigest.String()), "; ")
+		}
 		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, note)
 	}
 	if err := table.Flush(); err != nil {

@@ -30,6 +30,9 @@ type row struct {
 	Retention  cache.Retention `json:"retention,omitempty"`
 	ByHand     bool            `json:"by_hand,omitempty"` // an operator has pinned it
 	Pulled     time.Time       `json:"pulled,omitzero"`
+
+	PinnedDigest content.Digest `json:"pinned_digest,omitzero"` // see cache.Image
+	PinnedAs     string         `json:"pinned_as,omitempty"`    // only if an operator has pinned that tag
 }
 
 func (r *row) isUntagged() bool { return r.Tag == "" && !r.Digest.IsZero() }
@@ -57,6 +60,7 @@ func (r *row) ref() content.Ref {
 func (r *row) include(other *row) {
 	r.Pinned, r.Pushed, r.ByHand = r.Pinned || other.Pinned, r.Pushed || other.Pushed, r.ByHand || other.ByHand
 	r.Retention, r.FormerTag = max(r.Retention, other.Retention), cmp.Or(r.FormerTag, other.FormerTag)
+	r.PinnedDigest, r.PinnedAs = cmp.Or(r.PinnedDigest, other.PinnedDigest), cmp.Or(r.PinnedAs, other.PinnedAs)
 	r.Pulled = system.Later(r.Pulled, other.Pulled)
 }
 
@@ -172,7 +176,11 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 			names[key] = name
 		}
 		r := &row{Repository: name, Tag: strings.Clone(i.Ref.Tag), Digest: i.Digest, Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled,
-			FormerTag: i.FormerTag, Retention: i.Retention, ByHand: slices.Contains(i.Owners, feature.ManualOwner)}
+			FormerTag: i.FormerTag, Retention: i.Retention, ByHand: slices.Contains(i.Owners, feature.ManualOwner),
+			PinnedDigest: i.PinnedDigest}
+		if r.ByHand && i.PinnedAs.Tag != "" {
+			r.ByHand, r.PinnedAs = false, i.PinnedAs.String()
+		}
 		if r.isUntagged() {
 			r.Pulled = s.pulls.at(pullKey{i.Ref.Registry, i.Ref.Repo, "", i.Digest.String()})
 		}

@@ -36,6 +36,20 @@ type StoredImage struct {
 	Retention cache.Retention `json:"retention,omitempty"`
 	FormerTag string          `json:"former_tag,omitempty"` // of an untagged image
 	Actions   []string        `json:"actions,omitempty"`    // only for the web UI
+
+	PinnedDigest content.Digest `json:"pinned_digest,omitzero"` // of a tag that has moved since it was pinned: the image that is pinned
+	PinnedAs     string         `json:"pinned_as,omitempty"`    // of that image: the tag to unpin
+}
+
+// settlePin makes Pinned and Retention describe Digest, once that is final. Until then they describe the tag, and so does PinnedDigest,
+// even if it is the same.
+func (i *StoredImage) settlePin() {
+	hasMoved := i.Retention == cache.RetainedPinned && !i.PinnedDigest.IsZero() && i.PinnedDigest.String() != i.Digest
+	if hasMoved {
+		i.Pinned, i.Retention = false, cache.RetainedCached
+	} else {
+		i.PinnedDigest = content.Digest{}
+	}
 }
 
 // images returns the first stored images whose names contain a text.
@@ -54,6 +68,7 @@ func (s *service) storedImages(ctx context.Context, q imagesQuery) Images {
 	}
 	doc := Images{Schema: feature.Schema, Images: []StoredImage{}, More: own.More}
 	for _, i := range own.Images {
+		i.settlePin()
 		doc.Images = append(doc.Images, i.StoredImage)
 	}
 	return doc
@@ -82,7 +97,7 @@ func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberIma
 		}
 		one := memberImage{
 			Image: i.Ref.String(), Whole: i.Whole, Platforms: i.Platforms, Size: i.Bytes,
-			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled, Retention: i.Retention,
+			Pinned: i.Pinned, Pushed: i.Pushed, Pulled: i.Pulled, Retention: i.Retention, PinnedDigest: i.PinnedDigest,
 		}
 		one.show(feature.OutcomeOf(cache.Found{Digest: i.Digest, Reason: i.Reason}, i.Err))
 		for _, m := range i.Missing {

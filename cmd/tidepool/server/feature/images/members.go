@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -95,6 +96,7 @@ func (s *service) imagesOfAll(ctx context.Context, q imagesQuery, own memberImag
 	}
 	doc.Silent = s.complete(ctx, images, silent)
 	for _, i := range images {
+		i.settlePin()
 		doc.Images = append(doc.Images, i.StoredImage)
 	}
 	return doc
@@ -116,7 +118,7 @@ func (s *service) oneOf(name string, by map[string]memberImage) memberImage {
 			one.Missing = other.Missing
 		}
 		one.Pinned, one.Pushed = one.Pinned || by[member].Pinned, one.Pushed || by[member].Pushed
-		one.Retention = max(one.Retention, other.Retention)
+		one.Retention, one.PinnedDigest = max(one.Retention, other.Retention), cmp.Or(one.PinnedDigest, other.PinnedDigest)
 		one.Pulled = system.Later(one.Pulled, by[member].Pulled)
 	}
 	return one

@@ -166,6 +166,8 @@ components:
               last_pull: {type: string, format: date-time}
               retention: {$ref: "#/components/schemas/Retention"}
               actions: {$ref: "#/components/schemas/ImageActions"}
+              pinned_digest: {type: string, description: "If the tag has moved since it was pinned, the image that is pinned instead of this one."}
+              pinned_as: {type: string, description: The tag under which an operator has pinned this digest.}
               former_tag: {type: string, description: A tag that has pointed to this untagged image.}
               state: {$ref: "#/components/schemas/ImageState"}
               fails: {type: boolean, description: "Pulls of the tag fail. Otherwise, digest is what a new node gets."}
@@ -186,7 +188,12 @@ components:
         pins: {type: array, items: {type: string}, description: "The owners of its pins: operator, rules, push or held tag."}
         retention: {$ref: "#/components/schemas/Retention"}
         actions: {$ref: "#/components/schemas/ImageActions"}
-        kept_by: {type: array, items: {type: string}, description: Some of the other pinned or pushed images that contain it.}
+        kept_by:
+          type: array
+          items: {type: string}
+          description: Some of the other pinned or pushed images that contain it, and of the tags whose clients get it in place of a withheld image.
+        pinned_digest: {type: string, description: "If the tag has moved since it was pinned, the image that is pinned instead of this one."}
+        pinned_as: {type: string, description: The tag under which an operator has pinned this digest.}
         serving:
           type: object
           additionalProperties: false

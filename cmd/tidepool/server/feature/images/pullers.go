@@ -110,6 +110,10 @@ const maxKeptBy = 10
 func (s *service) answerUse(_ context.Context, q useQuery) (imageUse, error) {
 	name := content.Ref(q.Name)
 	use := imageUse{Pullers: s.pullers.of(pulledImage{name.Registry, name.Repo, q.Digest.String()})}
+	for _, tag := range s.Store.ServedFrom(name) {
+		use.KeptBy = append(use.KeptBy, tag.String())
+	}
+	use.KeptBy = use.KeptBy[:min(len(use.KeptBy), maxKeptBy)]
 	if _, isPushed := s.Store.FindPin(cache.PushOwner, name); isPushed || s.InBucket(name.Registry) {
 		use.Pins, use.Retention = []string{cache.PushOwner}, cache.RetainedPushed
 	}
@@ -117,7 +121,15 @@ func (s *service) answerUse(_ context.Context, q useQuery) (imageUse, error) {
 		return use, nil
 	}
 	for _, p := range s.Store.PinsIn(name) {
-		use.Retention = max(use.Retention, cache.RetentionOf(p))
+		retention := cache.RetentionOf(p)
+		isTagsPin := retention == cache.RetainedPinned && p.Ref.Tag != ""
+		switch isThisImage := p.Manifest() == q.Digest; {
+		case isTagsPin && name.Tag != "" && !isThisImage && !s.isPinned(name.At(q.Digest)):
+			use.PinnedDigest, retention = p.Manifest(), cache.RetainedCached
+		case isTagsPin && name.Tag == "" && isThisImage && p.Owner == feature.ManualOwner:
+			use.PinnedAs = p.Ref.String()
+		}
+		use.Retention = max(use.Retention, retention)
 		switch {
 		case p.Ref == name && !p.IsUnused():
 			use.Pins = append(use.Pins, p.Owner)
@@ -126,6 +138,10 @@ func (s *service) answerUse(_ context.Context, q useQuery) (imageUse, error) {
 		}
 	}
 	return use, nil
+}
+
+func (s *service) isPinned(image content.Ref) bool {
+	return slices.ContainsFunc(s.Store.PinsIn(image), func(p cache.Pin) bool { return !p.IsUnused() })
 }
 
 // useOf adds up what all members know about the use of an image.
@@ -137,9 +153,13 @@ func (v *viewer) useOf(ctx context.Context, name content.Ref, d content.Digest) 
 	for _, other := range others {
 		all.Pins, all.Pullers = append(all.Pins, other.Pins...), append(all.Pullers, other.Pullers...)
 		all.Retention, all.KeptBy = max(all.Retention, other.Retention), append(all.KeptBy, other.KeptBy...)
+		all.PinnedDigest, all.PinnedAs = cmp.Or(all.PinnedDigest, other.PinnedDigest), cmp.Or(all.PinnedAs, other.PinnedAs)
 	}
 	all.Pins, all.KeptBy = append([]string{}, shared.Union(all.Pins)...), shared.Union(all.KeptBy)
 	all.ByHand = slices.Contains(all.Pins, feature.ManualOwner)
+	if all.ByHand { // Unpin removes its own pin first
+		all.PinnedAs = ""
+	}
 	return all
 }
 

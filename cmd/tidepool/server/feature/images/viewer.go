@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -229,14 +230,16 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		children = append(children, v.children(image)...)
 	}
 	v.load(ctx, children...)
+	keptBy := v.tagsKeeping(ctx, rows)
 	for n, r := range rows {
 		if !v.found[tags[n]].exists() && v.budget > 0 {
 			continue
 		}
 		i := memberImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled,
-			Retention: r.Retention, FormerTag: r.FormerTag}
+			Retention: r.Retention, FormerTag: r.FormerTag, PinnedDigest: r.PinnedDigest, PinnedAs: r.PinnedAs}
 		i.show(outcomes[n])
-		i.Actions = v.actions(ctx, tags[n], outcomes[n], keeping{Retention: r.Retention, ByHand: r.ByHand})
+		i.Actions = v.actions(ctx, tags[n], outcomes[n], keeping{Retention: r.Retention, KeptBy: keptBy[r], PinnedAs: r.PinnedAs, ByHand: r.ByHand})
+		i.settlePin()
 		v.measure(&i, served[n])
 		images = append(images, i)
 	}
@@ -244,6 +247,28 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		v.silent = v.complete(ctx, images, v.silent)
 	}
 	return images
+}
+
+// tagsKeeping finds the untagged rows that their former tags still keep: as a stand-in, or as the pushed image that is withheld.
+func (v *viewer) tagsKeeping(ctx context.Context, rows []*row) map[*row][]string {
+	q := feature.DryRun{Mode: content.AsLastSeen}
+	var asked []*row
+	for _, r := range rows {
+		if r.FormerTag != "" && v.Store.Restricts(r.ref()) {
+			asked, q.Names = append(asked, r), append(q.Names, r.ref().Tagged(r.FormerTag))
+		}
+	}
+	if asked == nil {
+		return nil
+	}
+	keptBy := map[*row][]string{}
+	for n, o := range v.DryRun(ctx, q, v.Timing.MemberTimeout, v.silent) {
+		r := asked[n]
+		if o.Reason != nil && !o.Fails() && (o.Digest == r.Digest || r.Pushed && o.Reason.Newest == r.Digest) {
+			keptBy[r] = []string{q.Names[n].String()}
+		}
+	}
+	return keptBy
 }
 
 // measure adds up the parts of an image that this server has, and lists the others as missing.
