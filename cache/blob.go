@@ -73,7 +73,7 @@ type Aged = store.Aged
 // The ways to handle a stale tag or list. One that is requested for the first time is NotAged.
 const (
 	NotAged     = store.NotAged
-	ServedAged  = store.ServedAged  // served stale, while the source is asked in the background
+	ServedAged  = store.ServedAged  // served stale, while the source is asked in the background or lacks requests
 	Unchanged   = store.Unchanged   // the source confirmed the known digest
 	Changed     = store.Changed     // the source returned another digest
 	Unconfirmed = store.Unconfirmed // served stale, because the source could not be asked

@@ -69,6 +69,7 @@ type LimitedError struct {
 	Until    time.Time // when to try again; zero if not known
 	Detail   string    // the message of the upstream registry, cleaned and shortened
 	Personal bool      // only the share of the client in Whose is used up; other clients may be served
+	Deferred bool      // the request was optional, and has left the rest of the limit to others: see Request.Optional
 }
 
 // What a rate limit may count.
@@ -166,4 +167,10 @@ func IsUnreachable(err error) bool {
 // Corrupt returns an ErrCorrupt for ref.
 func Corrupt(ref Ref, format string, args ...any) error {
 	return fmt.Errorf("%s: %s: %w", ref, fmt.Sprintf(format, args...), ErrCorrupt)
+}
+
+// IsDeferred reports whether an optional request was not sent in order to save a request rate limit. That is no sign of an outage.
+func IsDeferred(err error) bool {
+	limit, ok := errors.AsType[*LimitedError](err)
+	return ok && limit.Deferred
 }

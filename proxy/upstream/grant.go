@@ -30,7 +30,7 @@ func (c *registryClient) grantFor(ctx context.Context, e *endpoint, q query, log
 	ticket, err := e.quota.Reserve(quota.Pull{
 		Account: login.account(), Label: login.called(), Repo: q.repo, Client: spenderOf(ctx),
 
-		IsOptional:   content.SpareOf(ctx) || isBackground(ctx), // members tell each other only the urgency
+		IsOptional:   content.SpareOf(ctx) || isBackground(ctx) || requester.Crawls, // members tell each other only the urgency
 		IsRoutine:    requester == content.Requester{},
 		IsInspection: requester.Purpose == content.ToInspect,
 		IsUnmetered:  e.knows().tidepool || c.logins.wasRejected(login),

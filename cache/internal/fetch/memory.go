@@ -13,7 +13,7 @@ import (
 
 // call calls the source. A manifest or a list that the source reads into memory is charged to the budget for documents meanwhile.
 func (f *Fetcher) call(ctx context.Context, req Request, want content.Want, call sourceCall) (content.Answer, error) {
-	ctx = req.Context(ctx)
+	ctx = req.Context(f.observingTTL(ctx, req.Ref))
 	if req.Ref.Kind == content.KindBlob {
 		return call.do(ctx, req.Ref, want)
 	}

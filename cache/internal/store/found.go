@@ -40,7 +40,7 @@ type Aged uint8
 // The ways to handle a stale tag or list. One that is requested for the first time is NotAged.
 const (
 	NotAged     Aged = iota
-	ServedAged       // served stale, while the source is asked in the background
+	ServedAged       // served stale, while the source is asked in the background or lacks requests
 	Unchanged        // the source confirmed the known digest
 	Changed          // the source returned another digest
 	Unconfirmed      // served stale, because the source could not be asked

@@ -18,12 +18,17 @@ func (t *Tags) refresh(ctx context.Context, req Request, known store.Result) (st
 	if current, ok := t.refreshedMeanwhile(req, known); ok {
 		return current, nil
 	}
+	isUsable := func() bool { return known.Exists() && t.Usable(req, known.AsOf) } // a refusal may change that
+	req.Spare = isUsable() || req.Spare
+	req.Optional = isUsable() && t.isOptional(req)
+	got, failure := t.update(ctx, req, known)
+	if req.Optional && content.IsDeferred(failure) && isUsable() {
+		known.OnlyForRequester = true
+		return t.stale(req.Ref, known, store.ServedAged), nil
+	}
 	if known.Exists() {
 		t.Revalidated.Add(1)
 	}
-	isUsable := func() bool { return known.Exists() && t.Usable(req, known.AsOf) } // a refusal may change that
-	req.Spare = isUsable() || req.Spare
-	got, failure := t.update(ctx, req, known)
 	if known.OnlyForPollers && content.IsAbsent(failure) { // only the record has an image that could be kept
 		t.polled.Remove(req.Key())
 		known, _ = t.known(req)
@@ -80,6 +85,7 @@ func (t *Tags) settle(req Request, known store.Result, mayBeStale bool, failure 
 // reportSuccess tells everything that needs to know that the source has responded for a tag.
 func (t *Tags) reportSuccess(req Request, known, got store.Result) {
 	t.fetcher.EndRegistryBackoff(req)
+	t.silent.End(req.Ref.Registry)
 	polled, _ := t.polled.Peek(req.Key())
 	if got.OnlyForPollers {
 		t.polled.Add(req.Key(), got)

@@ -69,6 +69,9 @@ func (q *queue) ahead(w *waiter) (n int) {
 	return n
 }
 
+// recheckUrgency bounds how long a client waits behind the limit of background work, after it has joined a prefetch that is queued.
+const recheckUrgency = 100 * time.Millisecond
+
 // dispatch admits as many waiters as the limit has room for, and sets a timer for the next one.
 func (q *queue) dispatch() {
 	if q.timer != nil {
@@ -78,7 +81,11 @@ func (q *queue) dispatch() {
 	for len(q.waiting) > 0 {
 		next := slices.MinFunc(q.waiting, byPriority)
 		if at := q.admit(now, next); at.After(now) {
-			q.timer = time.AfterFunc(at.Sub(now), func() {
+			wait := at.Sub(now)
+			if next.urgency() != content.Interactive {
+				wait = min(wait, recheckUrgency)
+			}
+			q.timer = time.AfterFunc(wait, func() {
 				q.mu.Lock()
 				defer q.mu.Unlock()
 				q.dispatch()

@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -27,7 +28,8 @@ func (r Rate) paddedWindow() time.Duration { return r.Window + min(time.Second, 
 // what the endpoint served before it responded with 429. It has neither a lock nor a clock.
 type schedule struct {
 	configured Rate        // this process's part
-	sent       []time.Time // only with a configured rate
+	sent       []time.Time // within its window, or else within the last minute
+	optional   optionalBudget
 
 	pausedUntil time.Time // nothing is sent before
 	retryAfter  time.Time // the end of the pause, if the endpoint has stated it
@@ -60,17 +62,23 @@ const (
 	maxSamples = 10_000
 )
 
-// next returns when a request may be sent that has a number of others ahead of it. Of a configured rate, background work leaves a quarter
-// to clients.
+// next returns when a request may be sent that has a number of others ahead of it. Background work leaves a third of the rate to clients:
+// see optional.go.
 func (s *schedule) next(now time.Time, urgency content.Urgency, ahead int) time.Time {
+	earliest, rate := s.pausedUntil, s.configured
 	if s.configured.Requests == 0 {
-		return s.nextAtLearnedRate(now, ahead)
+		earliest = s.nextAtLearnedRate(now, ahead)
 	}
-	rate := s.configured
+	if urgency == content.Revalidation {
+		rate = s.ceiling(now, scarceFor)
+	}
+	if rate.Requests == 0 {
+		return earliest
+	}
 	if urgency != content.Interactive {
-		rate.Requests -= rate.Requests / 4
+		rate.Requests -= rate.Requests / 3
 	}
-	return system.Later(s.pausedUntil, s.timeOf(now, rate, len(s.sent)+ahead))
+	return system.Later(earliest, s.timeOf(now, rate, len(s.sent)+ahead))
 }
 
 // timeOf returns when the ith request was or will be sent, counted from the oldest that is remembered. A future request follows one window
@@ -114,9 +122,7 @@ func (s *schedule) isLimited(now time.Time) bool {
 }
 
 func (s *schedule) recordSent(now time.Time) {
-	if s.configured.Requests > 0 {
-		s.sent = append(s.sent, now)
-	}
+	s.sent = append(s.sent, now)
 	if s.throttles > 0 {
 		s.trialUntil = now.Add(timing.Short.First)
 	}
@@ -127,9 +133,16 @@ func (s *schedule) recordSent(now time.Time) {
 
 // prune forgets the requests that have left the window.
 func (s *schedule) prune(now time.Time) {
-	expired, _ := slices.BinarySearchFunc(s.sent, now.Add(-s.configured.paddedWindow()-time.Second), time.Time.Compare)
-	excess := len(s.sent) - max(maxSamples, s.configured.Requests)
-	s.sent = s.sent[max(expired, excess):]
+	window := cmp.Or(s.configured, Rate{Window: banWindow}).paddedWindow() + time.Second
+	s.sent = since(s.sent, now.Add(-window))
+	s.sent = s.sent[max(0, len(s.sent)-max(maxSamples, s.configured.Requests)):]
+	s.optional.beyondHalf = since(s.optional.beyondHalf, now.Add(-window))
+}
+
+// since returns the end of a sorted list, from a time on.
+func since(times []time.Time, from time.Time) []time.Time {
+	i, _ := slices.BinarySearchFunc(times, from, time.Time.Compare)
+	return times[i:]
 }
 
 func (s *schedule) recordSuccess(sent, now time.Time) {
@@ -143,6 +156,7 @@ func (s *schedule) recordSuccess(sent, now time.Time) {
 
 // recordThrottle starts a pause. Requests that were in flight together count as one.
 func (s *schedule) recordThrottle(sent, retryAfter, now time.Time) {
+	defer s.recordBan()
 	if !sent.After(s.lastThrottle) {
 		s.pausedUntil = system.Later(s.pausedUntil, retryAfter)
 		s.retryAfter = system.Later(s.retryAfter, retryAfter)
@@ -151,6 +165,7 @@ func (s *schedule) recordThrottle(sent, retryAfter, now time.Time) {
 	if s.throttles == 0 {
 		s.learn(now)
 		s.firstThrottle = now
+		s.optional.sentBeforeThrottle = len(s.sent)
 	}
 	s.throttles++
 	s.lastThrottle = now

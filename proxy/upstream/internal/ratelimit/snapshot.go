@@ -34,6 +34,9 @@ func (l *Limiter) Snapshot() (snapshot Snapshot) {
 		snapshot.RetryAfter = s.retryAfter.UTC()
 		snapshot.Throttled = s.lastThrottle.UTC()
 	}
+	if !l.IsConfigured() {
+		return snapshot
+	}
 	s.prune(now)
 	batchLength := max(time.Minute, s.configured.Window) / batchesPerWindow
 	var batchStart time.Time
