@@ -1,7 +1,6 @@
 package warm
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -98,24 +97,6 @@ func TestNewestOfARangeIgnoresTheV(t *testing.T) {
 	}
 }
 
-func TestCompareTags(t *testing.T) {
-	sorted := strings.Fields("-a 1-alpine 1 1.2.0-beta 1.2.0-rc.1 1.2.0-rc.10 1.2.0 1.2.3 1.10 2 10 2026-01-05 2026-01-10 2026-12 2026 " +
-		"20260101 20260102 a a1 a2 a10 b v1.9 v1.10 v2")
-	shuffled := slices.Clone(sorted)
-	slices.Reverse(shuffled)
-	slices.SortFunc(shuffled, CompareTags)
-	if !slices.Equal(shuffled, sorted) {
-		t.Errorf("%v\nwant %v", shuffled, sorted)
-	}
-	for _, a := range sorted {
-		for _, b := range sorted {
-			if CompareTags(a, b) != -CompareTags(b, a) || (CompareTags(a, b) == 0) != (a == b) {
-				t.Errorf("%s and %s: %d and %d", a, b, CompareTags(a, b), CompareTags(b, a))
-			}
-		}
-	}
-}
-
 func TestParsePlatform(t *testing.T) {
 	for _, s := range []string{"linux/amd64", "linux/arm/v7", "windows/amd64"} {
 		if p, err := ParsePlatform(s); err != nil || p.String() != s {
@@ -145,6 +126,6 @@ func FuzzParse(f *testing.F) {
 		if !i.One() {
 			i.match(tag)
 		}
-		_ = CompareTags(s, tag)
+		_ = content.CompareTags(s, tag)
 	})
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
 )
 
 const (
@@ -107,13 +106,13 @@ func earlierOf(name content.Ref, images []Wanted) []Wanted {
 		if letters(w.Name.Tag) != letters(name.Tag) {
 			n += 2
 		}
-		if warm.CompareTags(w.Name.Tag, name.Tag) > 0 {
+		if content.CompareTags(w.Name.Tag, name.Tag) > 0 {
 			n++
 		}
 		return n
 	}
 	images = slices.DeleteFunc(slices.Clone(images), func(w Wanted) bool { return w.Name.Registry != name.Registry || w.Name.Repo != name.Repo })
-	slices.SortStableFunc(images, func(a, b Wanted) int { return cmp.Or(rank(a)-rank(b), warm.CompareTags(b.Name.Tag, a.Name.Tag)) })
+	slices.SortStableFunc(images, func(a, b Wanted) int { return cmp.Or(rank(a)-rank(b), content.CompareTags(b.Name.Tag, a.Name.Tag)) })
 	return images[:min(len(images), maxEarlier)]
 }
 

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -93,7 +92,7 @@ func oldestFirst(a, b Image) int {
 	x, _ := a.Ref() // a wrong name is reported when the image is imported
 	y, _ := b.Ref()
 	return cmp.Or(strings.Compare(x.Registry, y.Registry), strings.Compare(x.Repo, y.Repo), a.pushed.Compare(b.pushed),
-		warm.CompareTags(x.Tag, y.Tag))
+		content.CompareTags(x.Tag, y.Tag))
 }
 
 // Need returns the size of the blobs that the registry does not have, as far as the archives have them.

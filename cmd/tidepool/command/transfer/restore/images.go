@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
 )
@@ -77,7 +76,7 @@ func (x Images) RestoreUndated(ctx context.Context, archives []bundle.Archive, w
 			all = append(all, image{Image: i, name: nameOf(i), archives: archives})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b image) int { return warm.CompareTags(a.name.Tag, b.name.Tag) })
+	slices.SortStableFunc(all, func(a, b image) int { return content.CompareTags(a.name.Tag, b.name.Tag) })
 	for n := range all {
 		all[n].pushed = written.Add(time.Duration(n))
 	}
