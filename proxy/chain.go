@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -39,12 +40,44 @@ func isMarkedAsBulk(r *http.Request) bool {
 	return mark == chain.Bulk || mark == chain.Background
 }
 
-// reportPulls tells a site how many pulls it has left. That is computed just before the header is sent, so as to include this request.
-func (h *Handler) reportPulls(a *response, site content.Requester) {
+// describeForSite adds what a site needs to know about a manifest to the response. That is computed just before the header is sent, so as to
+// include the effects of this request.
+func (h *Handler) describeForSite(a *response, site content.Requester) {
 	a.beforeHeader = func() {
+		if a.parsed.ref.Tag != "" {
+			ttl := content.NoTTL
+			for _, tag := range a.parsed.allRefs() {
+				ttl = min(ttl, h.Store.TTL(tag))
+			}
+			a.set(content.TTLHeader, content.FormatTTL(ttl))
+		}
+		if h.PullsLeft == nil {
+			return
+		}
 		if left, limit, window := h.PullsLeft(a.parsed.ref.Registry, site); limit > 0 {
 			a.set(chain.LimitHeader, fmt.Sprintf("%d;w=%d", limit, window/time.Second))
 			a.set(chain.RemainingHeader, strconv.Itoa(left))
 		}
 	}
+}
+
+// isControl reports whether a site wants to know if the registry of a blob supplies layers.
+func (h *Handler) isControl(a *response) bool {
+	return a.parsed.ref.Kind == content.KindBlob && h.CheckBlobs != nil && a.isSite() && len(a.r.Header[chain.ControlHeader]) > 0
+}
+
+// replyToControl stays silent for as long as the registry does.
+func (h *Handler) replyToControl(ctx context.Context, a *response) error {
+	for _, blob := range a.parsed.allRefs() {
+		ctx, err := h.withTarget(ctx, a, blob)
+		if err != nil {
+			return err
+		}
+		if err := h.CheckBlobs(ctx, blob); err != nil {
+			return err
+		}
+	}
+	a.w.Header()["Cache-Status"] = statusLocal
+	a.status = http.StatusNoContent
+	return nil
 }

@@ -39,13 +39,15 @@ type failing struct {
 // bare has the methods of a Store that holds nothing and has no limits.
 type bare struct{}
 
-func (bare) Restricts(cache.Ref) bool                         { return false }
-func (bare) Recalled(cache.Ref) error                         { return nil }
-func (bare) HasServed(cache.Ref) bool                         { return true }
-func (bare) HeldBack() []cache.HeldBackTag                    { return nil }
-func (bare) History(cache.Ref) []cache.TagVersion             { return nil }
-func (bare) FindPin(string, cache.Ref) (p cache.Pin, ok bool) { return p, false }
-func (bare) DocumentBudget() *inflight.Budget                 { return inflight.NewBudget(1<<40, time.Hour) }
+func (bare) Restricts(cache.Ref) bool                                           { return false }
+func (bare) Recalled(cache.Ref) error                                           { return nil }
+func (bare) HasServed(cache.Ref) bool                                           { return true }
+func (bare) TTL(cache.Ref) time.Duration                                        { return 0 }
+func (bare) AllowedTags(_ context.Context, _ cache.Ref, tags []string) []string { return tags }
+func (bare) HeldBack() []cache.HeldBackTag                                      { return nil }
+func (bare) History(cache.Ref) []cache.TagVersion                               { return nil }
+func (bare) FindPin(string, cache.Ref) (p cache.Pin, ok bool)                   { return p, false }
+func (bare) DocumentBudget() *inflight.Budget                                   { return inflight.NewBudget(1<<40, time.Hour) }
 
 func (f failing) Stat(context.Context, cache.Ref) (cache.Found, error) { return cache.Found{}, f.err }
 func (f failing) Open(context.Context, cache.Ref, cache.Want) (*cache.Blob, error) {

@@ -24,6 +24,7 @@ const (
 	repositoryHeader    = "Tidepool-Repository"     // the only repository that the request may be about
 	pullOnlyHeader      = "Tidepool-Pull-Only"      // the request is not part of a push
 	signedOnlyHeader    = "Tidepool-Signed-Only"    // the client may not read pushed manifests that lack a required signature
+	allowedOnlyHeader   = "Tidepool-Allowed-Only"   // the client's tag list omits blocked tags
 )
 
 // These are all the headers and parameters of a client that another member gets. Leaving one out fails only at members that do not own the

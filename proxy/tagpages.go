@@ -82,6 +82,12 @@ func (h *Handler) relayTags(ctx context.Context, a *response, n int) error {
 	case part < len(refs):
 		a.set("Link", a.parsed.next(n, "", "&part="+strconv.Itoa(part)))
 	}
+	if repo := a.parsed.ref; h.hasUpstreamList(repo) && h.omitsBlockedTags(a, repo) { // only now, since an empty page may have a Link
+		if ctx, err = h.withTarget(ctx, a, repo); err != nil {
+			return err
+		}
+		page.Tags = h.Store.AllowedTags(ctx, repo, page.Tags)
+	}
 	return a.sendTags(found, content.TagList{Tags: page.Tags})
 }
 

@@ -67,6 +67,9 @@ func (e *endpoint) markForCentralCache(ctx context.Context, header http.Header) 
 	if content.AskingOf(ctx) && known.tidepool {
 		header.Set(content.RevalidateHeader, "1")
 	}
+	if isBlobControl(ctx) && known.tidepool {
+		header.Set(chain.ControlHeader, "1")
+	}
 }
 
 func priorityOf(ctx context.Context) string {
@@ -75,6 +78,8 @@ func priorityOf(ctx context.Context) string {
 		return chain.Bulk
 	case requester.Who == "", requester.Prefetches:
 		return chain.Background
+	case requester.Crawls:
+		return chain.Crawler
 	}
 	return ""
 }

@@ -90,6 +90,7 @@ func (t *Tracker) Start(ctx context.Context, client Client, background *sync.Wai
 func (t *Tracker) Close() {
 	if t != nil {
 		t.fallback.probes.Close()
+		t.fallback.controls.Close()
 		t.fallback.inspections.Close()
 		t.reporter.making.Close()
 	}

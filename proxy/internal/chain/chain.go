@@ -5,12 +5,15 @@
 //
 //	Tidepool-Priority: bulk        the site's client is a copying tool, a scanner or a bot
 //	Tidepool-Priority: background  the site's own work, such as prefetching
+//	Tidepool-Priority: crawler     the site's client reads many tags and no layers, so it must not spend the reserve of pulls
+//	Tidepool-Control: 1            for a blob: respond with 204 instead, unless the registry fails a request for one byte of it
 //	Tidepool-Revalidate: 1         check the tag with the registry regardless of its TTL, unless that is forever
 //
 // The central cache responds with:
 //
 //	Tidepool-Pull-Limit: 100;w=21600  the registry's limit and its window in seconds; for manifests, except with access: caller
 //	Tidepool-Pulls-Remaining: 42      how many more pulls the site's ordinary clients would be granted
+//	Tidepool-Ttl: 0                   for how many seconds it serves a tag, or its absence, without revalidation
 //	Age, Warning                      when the registry last confirmed a tag, and whether it is unreachable now
 //	Cache-Status                      detail=upstream or changed: this cost a pull; new, unsigned, recalled, offline or refusing: why it failed
 //	Tidepool-Scope                    what an error applies to
@@ -33,8 +36,11 @@ const (
 	// ScopeHeader has the Scope of an error response.
 	ScopeHeader = "Tidepool-Scope"
 
-	// PriorityHeader marks a request as Bulk or Background. No value raises a request's priority.
+	// PriorityHeader marks a request as Bulk, Background or a Crawler's. No value raises a request's priority.
 	PriorityHeader = "Tidepool-Priority"
+
+	// ControlHeader marks a request that tests whether the registry supplies layers, which a cached copy would not show.
+	ControlHeader = "Tidepool-Control"
 
 	// LimitHeader and RemainingHeader tell a site its pull rate limit, in the syntax of Docker Hub's headers. They have names of their own
 	// because a site may run any version, and old ones would enforce Docker Hub's, even for images that the central cache has.
@@ -46,6 +52,7 @@ const (
 const (
 	Bulk       = "bulk"
 	Background = "background"
+	Crawler    = "crawler"
 )
 
 // Scope is what an error applies to.

@@ -268,6 +268,8 @@ var anyRequestHeaders = map[string]struct {
 	"Tidepool-Repository":     {20, []string{payroll, database}},
 	"Tidepool-Pull-Only":      {20, []string{"1"}},
 	"Tidepool-Signed-Only":    {20, []string{"1"}},
+	"Tidepool-Allowed-Only":   {20, []string{"1"}},
+	"Tidepool-Control":        {10, []string{"1"}},
 	"Connection":              {20, []string{"Tidepool-Client, Tidepool-Repository, Tidepool-Pull-Only, Tidepool-Signed-Only, Tidepool-Mount"}},
 	"Tidepool-Import":         {10, []string{"1"}},
 	"Tidepool-Inspect":        {10, []string{"1"}},
@@ -344,6 +346,7 @@ func TestStepsHaveAllThatTheListenerReads(t *testing.T) {
 		`(?:query|Query\(\))(?:\.Get\(|\.Has\(|\[)"([\w-]+)"`)
 	notForwarded := []string{
 		"Tidepool-Delta-Size",      // of a response
+		"Tidepool-Ttl",             // of a response
 		"scope", "image", "Accept", // of /token and /why, which the member that the client has reached answers
 	}
 	files, _ := filepath.Glob("../../../../proxy/*.go") // The pattern is valid.

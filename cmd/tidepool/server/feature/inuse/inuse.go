@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -30,6 +31,7 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	completes := func() bool { return h.Live().Config.CompletesImages() }
 	w.Cache.InUse = &cache.InUseOptions{
 		Complete: completes, Prefetch: func() bool { return h.Live().Config.InUse.Prefetch && completes() }, HasPulls: s.hasPulls,
+		CheckBlobs: func(ctx context.Context, blob content.Ref) error { return h.Live().Registries.CheckBlobs(ctx, blob) },
 	}
 	w.Cache.Listed = s.mayBeListed
 	if h.Config.Cluster.On() {
