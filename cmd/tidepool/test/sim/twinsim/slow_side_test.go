@@ -51,6 +51,12 @@ func newSlowHistory(seed uint64) *history {
 	a.before = append(a.before, a.newStep(pull, rollout), a.newStep(moveTag, rollout))
 	a.pause = 2*tagTTL + 10*time.Second
 	add(pullImpatiently, rollout, 0)
+	if a.fault.hang == beginsLayersLate {
+		cold := named("cold")
+		a.images = append(a.images, cold)
+		a.before = append(a.before, a.newStep(pull, cold), a.newStep(moveTag, cold))
+		add(pull, cold, time.Second)
+	}
 	add(warm, named("warmed"), time.Duration(a.IntN(12))*time.Second)
 	add(pin, named("pinned"), time.Duration(a.IntN(12))*time.Second)
 	if a.setup.takesPushes {
@@ -152,11 +158,11 @@ func (r *slowRecord) worseThan(healthy *slowRecord, h *history) (violations []st
 	return violations
 }
 
-// delaysTags allows an earlier digest, because a cached tag is served after 2 seconds, and so is the last complete image if a probe takes 10.
-// To a member, another one with a slow disk is a slow registry. A site's probes are ordinary downloads at its central cache.
+// delaysTags allows an earlier digest, because a cached tag is served after 2 seconds. To a member, another one with a slow disk is a slow
+// registry, and so is such a central cache to a site.
 func (h *history) delaysTags() bool {
-	asksSlowMember := h.setup.topology == cluster && h.fault.isOfDisk()
-	return h.fault.hang == sendsManifestsLate || h.setup.topology == site || asksSlowMember
+	asksSlowCache := h.setup.topology != single && h.fault.isOfDisk()
+	return h.fault.hang == sendsManifestsLate || asksSlowCache
 }
 
 const (
@@ -178,8 +184,8 @@ var (
 
 func (f fault) isOfDisk() bool { return f.component == disk || f.component == slowDisk }
 
-// slowDownRegistry spares the probes, which are HEAD requests and requests for one byte. Once a node has the digest of the rollout,
-// not even a slow probe may take that back.
+// slowDownRegistry spares the probes, which are HEAD requests and requests for one byte, except those for the new image of
+// team/cold. Once a node has the digest of the rollout, not even a slow probe may take that back.
 func slowDownRegistry(w *world, how manner) (end func()) {
 	first := w.endpoints[w.fault.registry][0]
 	isDownload := origintest.Where(func(r *origintest.Request) bool { return r.Method == http.MethodGet && r.Range != "bytes=0-0" })
@@ -188,7 +194,12 @@ func slowDownRegistry(w *world, how manner) (end func()) {
 	first.When(origintest.Blob, origintest.Repo("team/rollout"), isLateProbe).Once().Delay(5 * time.Second)
 	switch how {
 	case beginsLayersLate:
-		return first.When(origintest.CDN, isDownload).Delay(45 * time.Second).End
+		moved := build(image{repo: "team/cold", registry: w.fault.registry}, 1)
+		isCold := func(r *origintest.Request) bool { // as at a Nexus that fetches a layer before it responds, even to a probe
+			return slices.ContainsFunc(moved.Blobs, func(blob origintest.Item) bool { return blob.Digest == r.Digest })
+		}
+		isLate := origintest.Where(func(r *origintest.Request) bool { return isDownload(r) || isCold(r) })
+		return first.When(origintest.CDN, isLate).Delay(45 * time.Second).End
 	case sendsManifestsLate:
 		return first.When(origintest.Manifest, isDownload, origintest.Where((*origintest.Request).Authorized)).Delay(22 * time.Second).End
 	}
