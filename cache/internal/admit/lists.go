@@ -96,7 +96,7 @@ func (l listing) isDenied(tag Ref) bool {
 	if l.rule == nil && !l.mayBeRecalled(named) {
 		return false
 	}
-	_, d := l.estimate(tag, l.rule, l.recalls, named)
+	_, d := l.estimate(tag, l.rule, l.recalls, named, anyImage)
 	return d.Obstacle == admission.Recalled || d.Obstacle == admission.TooNew
 }
 
