@@ -9,16 +9,20 @@ import (
 )
 
 // defaultData returns the default data directory; empty if the user has no home. Pushed images exist only there, so a new one is not in the
-// user's cache directory, which cleanup tools empty. A store that an earlier version created there stays in use.
+// user's cache directory, which cleanup tools empty. A store that an earlier version created there stays in use, unless the new directory
+// has one too: then it is from a downgrade, and lacks what was pushed before.
 func defaultData() string {
+	var current string
+	if dir, err := userDataDir(); err == nil {
+		current = filepath.Join(dir, "tidepool")
+		if cache.IsStore(current) {
+			return current
+		}
+	}
 	if dir, err := os.UserCacheDir(); err == nil && cache.IsStore(filepath.Join(dir, "tidepool")) {
 		return filepath.Join(dir, "tidepool")
 	}
-	dir, err := userDataDir()
-	if err != nil {
-		return ""
-	}
-	return filepath.Join(dir, "tidepool")
+	return current
 }
 
 func userDataDir() (string, error) {

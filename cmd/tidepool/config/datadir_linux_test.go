@@ -8,7 +8,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
-func TestDefaultDataLeavesTheCacheDirectoryUnlessItHasAStore(t *testing.T) {
+func TestDefaultDataLeavesTheCacheDirectoryUnlessOnlyThatHasAStore(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_CACHE_HOME", "")
@@ -32,4 +32,14 @@ func TestDefaultDataLeavesTheCacheDirectoryUnlessItHasAStore(t *testing.T) {
 	}
 	want("", earlier)
 	want("/data", earlier)
+
+	current := filepath.Join(home, ".local/share/tidepool")
+	if err := os.MkdirAll(current+"/store", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	want("", earlier)
+	if err := os.WriteFile(current+"/store/FORMAT", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want("", current)
 }
