@@ -63,7 +63,7 @@ http: {addr: %q, secret: x}
 	pushed(t, app+"latest", digest(next))
 
 	manual := read(t, "../../../../docs/moving.md")
-	loop := regexp.MustCompile(`(?s)for repo in \$\(crane catalog 127.0.0.1:5002.*?done`).FindString(manual)
+	loop := regexp.MustCompile(`(?s)failed=\nrepos=\$\(crane catalog 127.0.0.1:5002.*?false; }`).FindString(manual)
 	loop = strings.NewReplacer("127.0.0.1:5002", old.addr, "TIDEPOOL/registry.corp", pool.addr+"/registry.local").Replace(loop)
 	run(t, []string{"HOME=" + t.TempDir()}, "sh", "-ec", loop)
 	old.Kill()

@@ -153,7 +153,9 @@ func TestClientsKeepTheirNames(t *testing.T) {
 			for _, host := range append(s.addresses(), "tidepool.corp") {
 				s.host.sh("crane auth login " + host + " --username admin --password '" + passwordOf("admin") + "'")
 			}
-			s.host.sh(recipe(t, "moving.md", "crane catalog "+p.domain))
+			loop := recipe(t, "moving.md", "crane catalog "+p.domain)
+			s.checkLoopReportsFailures(loop)
+			s.host.sh(loop)
 			s.takeAddress(standIn)
 			s.checkClients(after)
 			s.checkRules()
@@ -222,6 +224,39 @@ func (p product) addresses() (all []string) {
 	return all
 }
 
+// blockingPolicy answers 412 for one image while a file exists, as Harbor does for a vulnerable one.
+const (
+	policyFile     = "/run/blocking-policy"
+	blockingPolicy = "location = /v2/platform/api/manifests/1 { if (-f " + policyFile + ") { return 412; } proxy_pass http://" + hostedBackend + "; }\n"
+)
+
+// checkLoopReportsFailures runs the loop that copies all repositories without a catalog, and while one image is blocked.
+func (s *productSite) checkLoopReportsFailures(loop string) {
+	wantReport := func(script, want string) {
+		out, err := s.host.command("bash", "-c", script).CombinedOutput() // without -e, like an operator's shell
+		if err == nil || !strings.HasSuffix(string(out), want+"\n") {
+			s.t.Errorf("got %v, want a failure that ends with %q: %s", err, want, out)
+		}
+	}
+	wantReport(strings.Replace(loop, "crane catalog", "false", 1), "Not copied: everything")
+	s.host.sh("touch " + policyFile)
+	wantReport(loop, "Not copied: platform/api")
+	s.host.sh("rm " + policyFile)
+}
+
+// checkImmutableTags moves a tag that the manual's rule for Harbor protects, and one that it does not.
+func (s *productSite) checkImmutableTags() {
+	for tag, mayMove := range map[string]bool{"v1": false, "latest": true} {
+		for _, isAccepted := range []bool{true, mayMove} {
+			image, err := random.Image(100, 1)
+			must(s.t, err)
+			if err := crane.Push(image, "harbor.corp/platform/api:"+tag, s.as(s.writer)...); (err == nil) != isAccepted {
+				s.t.Errorf("push of %s: got %v, want it accepted: %t", tag, err, isAccepted)
+			}
+		}
+	}
+}
+
 // runStandIn starts and fills the old registry, and returns its nginx.
 func (s *productSite) runStandIn() *programtest.Process {
 	t := s.t
@@ -248,7 +283,7 @@ http: {addr: %q}
 		fmt.Fprintf(&users, "%s:{PLAIN}%s\n", user, passwordOf(user))
 	}
 	for port, locations := range s.locations {
-		fmt.Fprintf(&servers, "server { listen %s:%d ssl; auth_basic registry;\n%s}\n", hostIP, port, locations)
+		fmt.Fprintf(&servers, "server { listen %s:%d ssl; auth_basic registry;\n%s%s}\n", hostIP, port, blockingPolicy, locations)
 	}
 	conf := fmt.Sprintf(`daemon off; master_process off; user root; pid /run/nginx.pid; events {}
 http {
@@ -380,6 +415,7 @@ func (s *productSite) checkRules() {
 		want(http.StatusOK, anonymous, "harbor.corp/v2/quay/pause")
 		want(http.StatusUnauthorized, anonymous, "harbor.corp/v2/hub/acme/tool")
 		want(http.StatusForbidden, s.writer, "harbor.corp/v2/library/platform-base")
+		s.checkImmutableTags()
 	}
 }
 
