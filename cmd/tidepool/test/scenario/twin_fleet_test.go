@@ -31,6 +31,7 @@ type fleetSetup struct {
 	now          func() time.Time // of all other members; optional
 	access       string           // the section's keys, if access is not open
 	tagRule      string           // the keys of the rule for Docker Hub's tags, in place of fleetTTL
+	firstTagRule string           // a complete rule that comes before that one
 	keep         time.Duration    // the retention period of hosted tags; 0: forever
 	fetches      int              // of docker.io
 	upstreams    string           // further keys of that section
@@ -93,7 +94,8 @@ func (f *fleet) addOn(dir string) *pool {
 	p.environment.Timing = f.timing
 	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true")) + f.file
 	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
-	p.file += fmt.Sprintf("tags: [{match: '%s/**', fresh: 5m}, {match: '**', %s}]\n", offlineRegistry, tagRule)
+	tagRules := []string{f.firstTagRule, "{match: '" + offlineRegistry + "/**', fresh: 5m}", "{match: '**', " + tagRule + "}"}
+	p.file += fmt.Sprintf("tags: [%s]\n", strings.TrimPrefix(strings.Join(tagRules, ", "), ", "))
 	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}, %s}\n",
 		apps, f.takesPushes, cmp.Or(f.fetches, 64), offlineRegistry, f.upstreams)
 	p.file += fmt.Sprintf("any_upstream: %t\n", f.anyUpstream)

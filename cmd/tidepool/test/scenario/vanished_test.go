@@ -297,3 +297,37 @@ func vanishesInCluster(t *testing.T, f *fleet) {
 		})
 	}
 }
+
+func TestFirstPullsOfKeptTagsWorkInAClusterAfterADenial(t *testing.T) {
+	setup := fleetSetup{firstTagRule: "{match: '**/*:8', fresh: 0s}", tagRule: "fresh: 0s, on_delete: keep"}
+	fleetTest(t, 3, setup, func(t *testing.T, f *fleet) {
+		ownerOf := func(ref content.Ref) *pool {
+			return f.members[slices.IndexFunc(f.members, func(w *pool) bool { return w.cluster.Router.Owns(ref) })]
+		}
+		var images []*origintest.Image
+		for i := range 9 {
+			spec := origintest.Spec{Seed: uint64(i), Layers: slices.Repeat([]origintest.Layer{{Size: 1000, Form: origintest.Raw}}, 4)}
+			images = append(images, f.hub.PutImage(repo, fmt.Sprint(i), spec))
+			name := content.Ref{Registry: "docker.io", Repo: repo}.Repository()
+			ownerOf(name).get(manifestPath(fmt.Sprint(i))).is(t, http.StatusOK)
+			for _, blob := range images[i].Blobs { // a member that has seen the tag would keep a copy, and serve it to the others
+				ownerOf(name.Blob(blob.Digest)).get(blobPath(blob.Digest)).is(t, http.StatusOK)
+			}
+		}
+		f.hub.When(origintest.Repo(repo)).Status(http.StatusUnauthorized)
+		f.members[0].pulls("0", images[0])
+		time.Sleep(time.Minute) // all members learn of the denial
+		for i := 1; i < 6; i++ {
+			f.members[(i+1)%3].pulls(fmt.Sprint(i), images[i])
+		}
+		f.members[1].pulls(images[6].Top.Digest.String(), images[6])
+		for _, w := range f.members {
+			for _, blob := range images[8].Variants[0].Layers { // no rule keeps this tag
+				w.get(blobPath(blob.Digest)).is(t, http.StatusForbidden)
+			}
+		}
+		f.hub.Heal()
+		f.hub.When().Status(http.StatusServiceUnavailable)
+		f.members[2].pulls("7", images[7])
+	})
+}
