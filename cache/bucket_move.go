@@ -115,6 +115,10 @@ func (c *Cache) moveManifest(ctx context.Context, m hosted.PushedManifest, damag
 		return nil
 	}
 	manifests := slices.DeleteFunc(m.Contents(), func(x Part) bool { return x.Ref.Kind != KindManifest })
+	if n := len(m.MergedIndexes()); n > 0 { // these need the platforms too
+		own := manifests[:len(manifests)-n]
+		manifests = slices.Concat(own[:1], m.MergedIndexes(), own[1:])
+	}
 	for i, x := range slices.Backward(manifests) { // an index comes before what it needs
 		doc := c.store.Document(x.Ref.Kind, x.Digest)
 		if doc == nil {

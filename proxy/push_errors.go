@@ -42,7 +42,11 @@ func pushError(err error) error {
 		}
 		const full = "the disk of this registry is full, so it accepts no pushes: "
 		if budget, ok := errors.AsType[*cache.OverBudgetError](err); ok {
-			return &httpError{errorKind: noRoom, message: full + "delete images, or " + budget.Remedy, cause: budget}
+			message := full + budget.Remedy
+			if budget.IsCeiling {
+				message = "pushed images have reached this registry's limit (push.disk), so it accepts no new ones: " + budget.Remedy
+			}
+			return &httpError{errorKind: noRoom, message: message, cause: budget}
 		}
 		return refuse(noRoom, full+"free space on the data volume or enlarge it")
 	}

@@ -183,7 +183,7 @@ func TestPulledTagStaysInBucket(t *testing.T) {
 	cleaned(t, rule, func(t *testing.T, storage *fake, b *Bucket) {
 		mustPush(t, b, "prod", "layer")
 		for i := range 10 {
-			b.KeepPulled(tagged("prod"), &uploads{rule: rule})
+			b.MarkPulled(tagged("prod"), "", &uploads{rule: rule})
 			time.Sleep(time.Minute)
 			mustPush(t, b, fmt.Sprint(i), fmt.Sprint("layer ", i))
 			time.Sleep(45 * time.Minute)

@@ -29,7 +29,7 @@ func TestTagDeletedDuringACleanUpDisplacesNoOther(t *testing.T) {
 		}
 	}
 	c := &cleaner{Bucket: b, local: keepsOne{}, now: time.Now()}
-	if expired, err := c.expiredTags(t.Context(), listing); err != nil || len(expired) > 0 {
+	if expired, _, err := c.expiredTags(t.Context(), listing); err != nil || len(expired) > 0 {
 		t.Errorf("%d tags expire (%v), want none: only one is left", len(expired), err)
 	}
 }

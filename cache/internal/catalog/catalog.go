@@ -81,8 +81,15 @@ func NameOf(key string) (name content.Ref, ok bool) {
 	if !ok {
 		text, ok = strings.CutPrefix(key, hintPrefix+PullerHint)
 	}
+	if !ok {
+		text, ok = strings.CutPrefix(key, hintPrefix+clientHint)
+	}
 	name.Kind = content.KindManifest
 	name.Registry, text, _ = strings.Cut(text, "/")
+	if repo, digest, isByDigest := strings.Cut(text, "@"); isByDigest {
+		text = repo
+		name.Digest, _ = content.ParseDigest(digest) // zero fails the check
+	}
 	name.Repo, name.Tag, _ = strings.Cut(text, ":")
 	return name, ok && name.Check() == nil
 }

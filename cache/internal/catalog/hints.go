@@ -15,8 +15,10 @@ const (
 	// SignedHint begins the keys of hints that an image has a valid signature. The image's digest follows, and the hint is kept for as
 	// long as the image is stored.
 	SignedHint = "signed\x00"
-	// pulledHint begins the keys of hints that record when a client last asked for a tag.
+	// pulledHint begins the keys of hints that record when a client last asked for a tag, or for the digest of a pushed manifest.
 	pulledHint = "pulled\x00"
+	// clientHint begins the keys of hints that describe that client, for pushed images.
+	clientHint = "client\x00"
 	// PullerHint begins the keys of hints that record who last pulled a tag.
 	PullerHint = "pull\x00"
 	// CoverageHint is the key of the hint that says how far back the records of pulls are complete.
@@ -83,4 +85,16 @@ func (c *Catalog) SetPulled(name string, at time.Time) {
 func (c *Catalog) Pulled(tag content.Ref) time.Time {
 	at, _ := time.Parse(time.RFC3339, c.Hint(pulledHint+tag.String())) // zero if there is none
 	return at
+}
+
+// SetClient records which client has just pulled a pushed tag or digest.
+func (c *Catalog) SetClient(name content.Ref, client string, at time.Time) {
+	c.RenewHint(clientHint+name.String(), at.UTC().Format(time.RFC3339)+" "+client)
+}
+
+// Client returns what SetClient has recorded. The time differs from Pulled if another member has served a later pull.
+func (c *Catalog) Client(name content.Ref) (client string, at time.Time) {
+	text, client, _ := strings.Cut(c.Hint(clientHint+name.String()), " ")
+	at, _ = time.Parse(time.RFC3339, text) // zero if there is none
+	return client, at
 }

@@ -109,6 +109,8 @@ func (p pruning) keeps(key string, value []byte) bool {
 		return !isExpired
 	case name.Kind != content.KindManifest:
 		return false
+	case name.Tag == "": // a pull by digest
+		return !isExpired || c.pins.IsFromHere(name)
 	case c.pins.IsPushed(name), p.now.Sub(at) < c.pins.TagRule(name).Keep && c.policy.Hosted(name.Registry):
 		return true // retention needs its last pull, also if other members have the tag
 	case strings.HasPrefix(key, catalog.TagPrefix) && c.policy.ConfiguredAging(name).Fresh == policy.Forever && !c.policy.InBucket(name.Registry):

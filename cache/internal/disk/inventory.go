@@ -49,6 +49,31 @@ func (b *Index) changePins(d content.Digest, n int32) {
 	}
 }
 
+// CountPushed changes by n how many pins of each digest keep pushed content.
+func (b *Index) CountPushed(digests []content.Digest, n int32) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, d := range digests {
+		i := b.find(Key{Digest: d})
+		if i != 0 {
+			b.account(i, -1)
+		}
+		if b.pushed[d.Short()] += n; b.pushed[d.Short()] == 0 {
+			delete(b.pushed, d.Short())
+		}
+		if i != 0 {
+			b.account(i, 1)
+		}
+	}
+}
+
+// IsPushed reports whether any repository has d as pushed content.
+func (b *Index) IsPushed(d content.Digest) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.pushed[d.Short()] > 0
+}
+
 // Remove removes k from the index, unless it is pinned. Current readers can finish.
 func (b *Index) Remove(k Key) {
 	b.mu.Lock()
@@ -78,6 +103,8 @@ func (b *Index) AllowEviction() {
 type Sums struct {
 	Used, Budget      int64 // bytes
 	Pinned, HotCopies int64 // bytes, of those in use
+	Configured        int64 // the budget if the file system has the space
+	Pushed            int64 // bytes, of the pinned ones
 	Spare             int64 // bytes of the copies that are not protected
 	Entries           int
 	Evicted           uint64 // number of entries
@@ -93,6 +120,7 @@ func (b *Index) Sums() Sums {
 	return Sums{
 		Used: b.used(), Budget: b.budget, Pinned: b.pinnedBytes, HotCopies: b.hotCopyBytes, Spare: b.spareBytes, Entries: b.count,
 		Evicted: b.evicted, EvictedBytes: b.evictedBytes, RefetchedBytes: b.refetchedBytes, BulkBytes: b.bulkBytes,
+		Configured: b.configured, Pushed: b.pushedBytes,
 	}
 }
 

@@ -240,7 +240,8 @@ func TestDamagedPullKeepsPinned(t *testing.T) {
 				if _, err := os.Lstat(path); err == nil {
 					t.Error("the second file is left")
 				}
-				if err := d.MakeDurable(t.Context(), g); err != nil || d.Sums() != (Sums{Used: 6, Budget: d.Sums().Budget, Pinned: 6, Entries: 1}) {
+				want := Sums{Used: 6, Budget: d.Sums().Budget, Configured: d.Sums().Configured, Pinned: 6, Entries: 1}
+				if err := d.MakeDurable(t.Context(), g); err != nil || d.Sums() != want {
 					t.Errorf("%+v, %v", d.Sums(), err)
 				}
 			})

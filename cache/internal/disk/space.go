@@ -78,15 +78,6 @@ func (d *Store) warnIfUnlimited() {
 
 // Remedy returns what gives the store more room. A larger budget helps only if the file system has the space.
 func (d *Store) Remedy() string {
-	if d.OtherRemedy != nil {
-		if other := d.OtherRemedy(); other != "" {
-			return other + ", or " + d.howToEnlarge()
-		}
-	}
-	return d.howToEnlarge()
-}
-
-func (d *Store) howToEnlarge() string {
 	d.Index.mu.Lock()
 	isVolumeTheLimit := d.Index.budget < d.Index.configured
 	d.Index.mu.Unlock()
@@ -101,10 +92,18 @@ func (d *Store) howToEnlarge() string {
 }
 
 // OverBudget returns an *OverBudgetError.
-func (d *Store) OverBudget() error { return &OverBudgetError{d.Remedy()} }
+func (d *Store) OverBudget() error {
+	if d.PushRemedy != nil {
+		return &OverBudgetError{Remedy: d.PushRemedy()}
+	}
+	return &OverBudgetError{Remedy: d.Remedy()}
+}
 
 // OverBudgetError is a content.ErrNoRoom that says what would make room.
-type OverBudgetError struct{ Remedy string }
+type OverBudgetError struct {
+	Remedy    string
+	IsCeiling bool // the disk has room, but pushed content may not take it
+}
 
 func (*OverBudgetError) Error() string { return content.ErrNoRoom.Error() }
 func (*OverBudgetError) Unwrap() error { return content.ErrNoRoom }

@@ -138,7 +138,7 @@ func (u *Upload) Discard() {
 // is gone before it is reserved: another push may take it, or a measurement of the file system from before it was freed.
 func (d *Store) ReservePushed(n int64) bool {
 	for !d.Index.Reserve(n) {
-		if d.MakeRoom == nil || !d.MakeRoom(d.Index.shortage(n)) {
+		if d.MakeRoom == nil || !d.MakeRoom(max(n, d.Index.Shortage(n))) {
 			return false
 		}
 	}

@@ -18,8 +18,8 @@ func TestConcurrentFirstPinsAcceptALongPowerOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = d.Close() })
-		Load(d, func() time.Time { return time.Now().Add(-2 * MaxJump) }).Save(true)
-		s := Load(d, time.Now)
+		Load(d, Options{Now: func() time.Time { return time.Now().Add(-2 * MaxJump) }}).Save(true)
+		s := Load(d, Options{Now: time.Now})
 		random := rand.New(rand.NewPCG(seed, 0))
 		var pins sync.WaitGroup
 		for range 4 {

@@ -102,7 +102,7 @@ func TestDeleteOnFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = d.Close() }()
-	s := Load(d, time.Now)
+	s := Load(d, Options{Now: time.Now})
 	var p Pin
 	for r := rand.New(rand.NewPCG(5, 5)); p.Ref.Tag == ""; {
 		p = randomPin(r, time.Now())

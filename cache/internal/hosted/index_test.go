@@ -28,7 +28,7 @@ func open(t *testing.T, dir string) *Pins {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = d.Close() })
-	return load(d, time.Now, 0)
+	return load(d, Options{Now: time.Now}, 0)
 }
 
 // randomPin returns one of a few hundred pins, so that many have the same name or the same content.

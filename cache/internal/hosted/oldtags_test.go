@@ -28,7 +28,11 @@ func TestRetentionSparesATagThatIsPushedWhileItWaits(t *testing.T) {
 			s.Claims = nil
 			s.push(tag, layer)
 		}}
-		s.expireTag(t.Context(), expired.tag(), PushRule{Newest: 1})
+		s.rule = PushRule{Newest: 1}
+		s.deleteTags(t.Context(), &plan{tags: []expiredTag{{expired.tag(), s.rule}}})
+		if s.Claims != nil {
+			t.Fatal("retention has not tried to delete the tag")
+		}
 		if !s.IsPushed(tag) {
 			t.Errorf("retention deleted a tag that was just pushed with the %s image, want it kept", layer)
 		}

@@ -118,7 +118,7 @@ func TestCleanUp(t *testing.T) {
 	} {
 		s.clock = time.Unix(1_700_000_000, 0).Add(x.after)
 		s.deleted = nil
-		s.expireUnused(t.Context())
+		s.carryOut(t.Context(), s.makePlan(t.Context(), 0))
 		if !same(texts(s.deleted), texts(x.gone)) {
 			t.Errorf("after %v, %v are deleted, want %v", x.after, s.deleted, x.gone)
 		}

@@ -30,7 +30,7 @@ import (
 
 const (
 	savedName  = "pins.index"
-	savedMagic = "tidepool pins 3\n"
+	savedMagic = "tidepool pins 4\n"
 	// maxSaved is far more than the index of a million images needs.
 	maxSaved = 4 << 30
 	// saveAfter is how many changed pins are read one by one after a crash.

@@ -103,6 +103,9 @@ func (c *Claims) serveCopy(ctx context.Context, x *claim, q claimRequest, from s
 
 func (c *Claims) storeCopy(ctx context.Context, x *claim, q claimRequest, e cache.Entries, from string) error {
 	if q.Layers {
+		if err := c.replica.Admit(e); err != nil {
+			return err
+		}
 		release, err := c.replica.Receive(ctx, e, c.fetcher(ctx, from, true))
 		defer release()
 		if err != nil {

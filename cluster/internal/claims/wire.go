@@ -217,7 +217,7 @@ func (c *Claims) call(ctx context.Context, m member, path string, in, out any) e
 	ctx, w := c.Watch(ctx, m)
 	defer w.Cancel(nil)
 	err := w.End(c.o.Pool().Client(m).PostUpTo(ctx, path, in, out, maxClaimDoc))
-	if errors.Is(err, content.ErrNoRoom) && path != repairPath { // a repair reports the errors of other members too
+	if errors.Is(err, content.ErrNoRoom) && !transport.IsAtCeiling(err) && path != repairPath { // a repair reports the errors of other members too
 		c.noteNoRoom(m.Name)
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
@@ -45,6 +46,13 @@ type failure struct {
 	Personal bool      `json:"personal,omitempty"`
 	Refusing bool      `json:"refusing,omitempty"` // see content.ErrRefusing; not a Kind, because members reject kinds that they do not know
 	Withheld bool      `json:"withheld,omitempty"` // see content.ErrWithheld
+	Ceiling  string    `json:"ceiling,omitempty"`  // with no_room: it is for push.disk, and this is the remedy
+}
+
+// IsAtCeiling reports whether a member has rejected a push because of its ceiling for pushed content.
+func IsAtCeiling(err error) bool {
+	over, ok := errors.AsType[*cache.OverBudgetError](err)
+	return ok && over.IsCeiling
 }
 
 func failureOf(err error) failure {
@@ -55,6 +63,9 @@ func failureOf(err error) failure {
 			f.Kind = k.name
 			break
 		}
+	}
+	if over, ok := errors.AsType[*cache.OverBudgetError](err); ok && over.IsCeiling {
+		f.Ceiling = over.Remedy
 	}
 	var limit *content.LimitedError
 	var outage *content.OutageError
@@ -89,6 +100,8 @@ func ReadFailure(b []byte) error {
 			Registry: content.OneLine(f.Registry), Of: content.OneLine(f.Of), Whose: content.OneLine(f.Whose),
 			Until: f.Until, Detail: content.OneLine(f.Detail), Personal: f.Personal,
 		}
+	case f.Ceiling != "":
+		return &cache.OverBudgetError{Remedy: content.OneLine(f.Ceiling), IsCeiling: true}
 	case f.Withheld:
 		return &remoteError{content.OneLine(f.Message), content.ErrWithheld}
 	case f.Refusing:

@@ -32,7 +32,7 @@ func TestTagAndPushRulesFollowTheirImagesToTheOtherSpelling(t *testing.T) {
 		for _, registry := range []string{bare, withPort} {
 			tag := content.Ref{Registry: registry, Repo: "app", Kind: content.KindManifest, Tag: "1"}
 			hasTagRule := l.Aging(tag).Fresh == 9*time.Hour
-			hasPushRule := l.PushRules()(tag).Immutable
+			hasPushRule := l.PushRules().Of(tag).Immutable
 			if want := slices.Contains(c.want, registry); hasTagRule != want || hasPushRule != want {
 				t.Errorf("%s: the tag rule applies: %t, the push rule: %t, want %t with\n%s", registry, hasTagRule, hasPushRule, want, file)
 			}

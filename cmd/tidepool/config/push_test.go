@@ -37,7 +37,9 @@ func TestHosted(t *testing.T) {
 		"push: {rules: [{on: 'docker.io/a/b:{x', newest: 1}]}":            "matches no tag",
 		"push: {rules: [{on: 'docker.io/a/b@sha256:12', newest: 1}]}":     "leave the digest out",
 		"push: {rules: [{on: 'docker.io/a/b:prod'}]}":                     "specify what is different",
-		"push: {untagged: 0s}":                                            "push.untagged: a push needs some time",
+		"push: {disk: 0}":           "push.disk: write a size",
+		"push: {disk: 50% of free}": "push.disk: write a size",
+		"push: {untagged: 0s}":      "push.untagged: a push needs some time",
 	} {
 		if _, err := load(t, text+"\n", config.Inputs{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s:\n got %v\nwant %s", text, err, want)

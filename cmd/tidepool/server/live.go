@@ -13,7 +13,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -29,8 +28,8 @@ import (
 // live is a configuration with its handlers and its work.
 type live struct {
 	*feature.Live
-	callers  *access.Callers                      // identifies clients by certificate or token
-	pushRule func(tag content.Ref) cache.PushRule // nil: there are no rules
+	callers   *access.Callers // identifies clients by certificate or token
+	pushRules config.PushRules
 
 	routes         feature.Routes
 	membersClients http.Handler // for the requests of clients that other members pass on
@@ -46,7 +45,7 @@ func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) 
 		_, port, _ = net.SplitHostPort(h.Addr.String())
 		cfg.Listen = config.Address(net.JoinHostPort(host, port))
 	}
-	l = &live{Live: feature.NewLive(cfg), pushRule: cfg.PushRules()}
+	l = &live{Live: feature.NewLive(cfg), pushRules: cfg.PushRules()}
 	l.HasImported = h.HasImported
 	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
 	var previous *access.Callers

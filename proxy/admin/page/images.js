@@ -143,7 +143,7 @@ function space(repository) {
   const kinds = [
     ["pushed", "Pushed", "Stays until you delete it."], ["held", "Held", "Stays until you release its tag."],
     ["pinned", "Pinned", "Stays until you unpin it."],
-    ["replaced", "Replaced", "Earlier versions of pushed tags. They stay until you delete them, or push.replaced expires them."],
+    ["replaced", "Replaced", "Earlier versions of pushed tags. They stay until you delete them, or a retention rule or push.replaced expires them."],
     ["deleted", "Deleted", `Freed ${deletionDelay()} after the deletion, or when you purge it.`],
     ["uploaded", "Uploaded", `Layers of unfinished pushes, freed after ${deletionDelay()}.`],
     ["cached", "Cached", "Evicted when the space is needed. It may include layers of images that are no longer stored." +

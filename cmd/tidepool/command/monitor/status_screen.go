@@ -179,8 +179,13 @@ func (p page) tiers(s health.Status) {
 		case t.Entries != nil:
 			state = "ok, " + humanize.Comma(int64(*t.Entries)) + " objects"
 		}
-		if t.Pinned != nil && *t.Pinned > 0 {
-			state += ", " + cli.Size(*t.Pinned) + " pinned"
+		if t.Pinned != nil && *t.Pinned > t.Pushed {
+			state += ", " + cli.Size(*t.Pinned-t.Pushed) + " pinned"
+		}
+		if t.PushLimit > 0 {
+			state += ", " + cli.Size(t.Pushed) + " of at most " + cli.Size(t.PushLimit) + " pushed"
+		} else if t.Pushed > 0 {
+			state += ", " + cli.Size(t.Pushed) + " pushed"
 		}
 		if t.Replaced > 0 {
 			state += ", of which " + cli.Size(t.Replaced) + " are images whose tags were pushed again"

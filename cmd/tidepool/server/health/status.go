@@ -61,7 +61,10 @@ type TierStatus struct {
 	Budget  int64  `json:"budget_bytes"`
 	Entries *int   `json:"entries,omitempty"`
 	Pinned  *int64 `json:"pinned_bytes,omitempty"` // part of used that is never evicted
-	// Of pinned: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
+	// The part of pinned that was pushed or imported, and push.disk.
+	Pushed    int64 `json:"pushed_bytes,omitempty"`
+	PushLimit int64 `json:"push_limit_bytes,omitempty"`
+	// Of pushed: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
 	Replaced int64  `json:"replaced_bytes,omitempty"`
 	Deleted  int64  `json:"deleted_bytes,omitempty"`
 	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows

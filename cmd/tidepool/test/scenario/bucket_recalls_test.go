@@ -102,7 +102,7 @@ func (o *objects) Sign(context.Context, string, time.Duration) (string, error) {
 }
 
 // withBucket returns a plan whose server keeps its lists in a bucket.
-func withBucket(storage *objects, p plan) plan {
+func withBucket(storage bucket.Objects, p plan) plan {
 	p.features = []feature.New{func(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
 		h.Bucket = bucket.New(bucket.Options{Objects: storage})
 		return feature.Base{}, nil

@@ -202,6 +202,7 @@ func TestAnswersAsDescribed(t *testing.T) {
 		ask("/api/v1/unpin", `{"images":["app","missing:1"]}`)
 		ask("/api/v1/purge", `{"images":["app","missing:1","app:*"],"dry_run":true,"here":true}`)
 		ask("/api/v1/recall", `{"images":["app","app@`+img.Top.Digest.String()+`"],"because":"a test"}`)
+		ask("/api/v1/expire", `{"dry_run":true}`)
 		ask("/api/v1/pulls", `{}`)
 		ask("/api/v1/lost", `{"member":"c"}`)
 		ask("/api/v1/admit", `{"image":"app","dry_run":true}`)

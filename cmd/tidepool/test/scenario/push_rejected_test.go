@@ -113,7 +113,7 @@ func TestAdviceOnADiskFullOfPushedImagesIsNotToUnpin(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		w := startFleet(t, origintest.New(), 1, fleetSetup{disk: "8MiB"}).members[0]
 		w.image(fillingRepo, "1", strings.Repeat("x", 15<<19))
-		got := docOf[health.Status](t, w, "/api/v1/status").Disk.Error
+		got := fmt.Sprint(docOf[health.Status](t, w, "/api/v1/status").Problems)
 		if !strings.Contains(got, "tidepool delete") || !strings.Contains(got, "retention") || strings.Contains(got, "pin") {
 			t.Errorf("want advice on tidepool delete and retention, and none on pins, got %q", got)
 		}

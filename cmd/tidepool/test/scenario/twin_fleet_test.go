@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
@@ -33,6 +34,8 @@ type fleetSetup struct {
 	tagRule      string           // the keys of the rule for Docker Hub's tags, in place of fleetTTL
 	firstTagRule string           // a complete rule that comes before that one
 	keep         time.Duration    // the retention period of hosted tags; 0: forever
+	push         string           // the keys of that section, in place of keep
+	objects      bucket.Objects   // of the bucket, in place of the fleet's storage
 	fetches      int              // of docker.io
 	upstreams    string           // further keys of that section
 	anyUpstream  bool
@@ -99,7 +102,9 @@ func (f *fleet) addOn(dir string) *pool {
 	p.file += fmt.Sprintf("upstreams: {%s: {type: hosted}, docker.io: {push: %t, fetches: %d}, %s: {push: true, offline: true}, %s}\n",
 		apps, f.takesPushes, cmp.Or(f.fetches, 64), offlineRegistry, f.upstreams)
 	p.file += fmt.Sprintf("any_upstream: %t\n", f.anyUpstream)
-	if f.keep > 0 { // a short period for untagged content makes retention run often
+	if f.push != "" {
+		p.file += fmt.Sprintf("push: {%s}\n", f.push)
+	} else if f.keep > 0 { // a short period for untagged content makes retention run often
 		p.file += fmt.Sprintf("push: {untagged: 10m, rules: [{on: '%s/**', keep: %v}]}\n", apps, f.keep)
 	} else {
 		p.file += fmt.Sprintf("push: {rules: [{on: '*/%s*', wins: true}]}\n", winningRepo)
@@ -112,7 +117,7 @@ func (f *fleet) addOn(dir string) *pool {
 	if f.hasBucket {
 		p.file += "bucket: {url: s3://images, endpoint: http://s3.test, region: here, cached: true, access_key: a, secret_key_file: " +
 			f.keyFile() + "}\n"
-		p = withBucket(f.storage, p)
+		p = withBucket(cmp.Or[bucket.Objects](f.objects, f.storage), p)
 	}
 	p.environment.Now = f.now
 	if n < len(f.clockOffsets) {

@@ -109,6 +109,9 @@ func (s *service) onDisk() (all []Manifest) {
 		if (p.IsPushed() || isReplaced) && p.Ref.Kind == content.KindManifest && p.Ref.Registry != content.ListsRegistry {
 			all = append(all, Manifest{p.Ref.Registry, p.Ref.Repo, p.Ref.Tag, p.Manifest(), pushedAt(p).UTC(), isReplaced, p.IsByClient()})
 		}
+		for _, x := range p.MergedIndexes() { // it was pushed before its tag, which takes it over again after a restore
+			all = append(all, Manifest{Registry: p.Ref.Registry, Repository: p.Ref.Repo, Digest: x.Digest, At: pushedAt(p).Add(-1).UTC()})
+		}
 	}
 	return all
 }

@@ -1,4 +1,4 @@
-// Package diskspace reports that pushes are being rejected because pushed and pinned images have used up the disk budget.
+// Package diskspace reports that pushed and pinned images are about to use up the disk budget or push.disk, and that pushes are being rejected.
 package diskspace
 
 import (
@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"github.com/dustin/go-humanize"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -46,7 +44,7 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) { return &
 func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
 	r.Observe(s.observe)
 	r.Forwarded.Observe(s.observe)
-	r.Members.Handle("POST "+memberPath, shared.Answer(func(context.Context, struct{}) (Shortage, error) { return s.shortage(), nil }))
+	r.Members.Handle("POST "+memberPath, shared.Answer(func(context.Context, struct{}) (Shortage, error) { return s.withRemedy(), nil }))
 	return nil
 }
 
@@ -54,11 +52,20 @@ func (s *service) observe(x proxy.Exchange) {
 	// A rejected push has often stored its smaller blobs, so only a manifest shows that pushes work. Image lists fit almost anywhere.
 	isImageStored := x.Status == http.StatusCreated && x.Ref.Kind == content.KindManifest && x.Ref.Registry != content.ListsRegistry
 	switch {
-	case isImageStored:
+	case isImageStored && s.rejected.Load() != nil && s.isNewImage(x):
 		s.rejected.Store(nil)
 	case x.Status == http.StatusForbidden && errors.Is(x.Err, content.ErrNoRoom):
 		s.recordRejection(x.Ref.Repository(), x.Request.ContentLength)
 	}
+}
+
+// isNewImage reports whether a pushed manifest is neither a signature nor another tag of an image. Those succeed even without room.
+func (s *service) isNewImage(x proxy.Exchange) bool {
+	if _, isSignature := content.AttachedTo(x.Ref.Tag); isSignature {
+		return false
+	}
+	pushed, isHere := s.Store.FindPin(cache.PushOwner, x.Ref)
+	return !isHere || pushed.Subject.IsZero() && len(s.Store.PinsIn(x.Ref.At(pushed.Manifest()))) == 1
 }
 
 // recordRejection ignores a push that is too large for the disk, whatever else is on it. length is that of the rejected request, or -1.
@@ -69,7 +76,7 @@ func (s *service) recordRejection(repo content.Ref, length int64) {
 	if s.Store.Health() != nil { // the disk is reported already, with its real cause
 		return
 	}
-	room, budget := s.room()
+	room, budget, _ := s.room()
 	if length > budget || room+s.awaitingManifest(repo) > budget/2 {
 		return
 	}
@@ -80,11 +87,15 @@ func (s *service) recordRejection(repo content.Ref, length int64) {
 	s.rejected.Store(r)
 }
 
-// room returns how many more bytes can be pushed. Cached and deleted images give way to a push, and replaced ones unless they are kept.
-func (s *service) room() (room, budget int64) {
-	stats := s.Store.Stats()
-	unused := s.Store.UnusedBytes()
-	return max(0, stats.DiskBudget-stats.PinnedBytes+unused[cache.Deleted]+unused[cache.Replaced]), stats.DiskBudget
+// room returns how many more bytes can be pushed, of what limit, and whether that is push.disk. Cached and deleted images give way to a
+// push, and replaced ones unless they are kept.
+func (s *service) room() (room, limit int64, isCeiling bool) {
+	space := s.Store.Space()
+	room, limit = space.Budget-space.Pinned, space.Budget
+	if isCeiling = space.Ceiling > 0 && space.Ceiling-space.Pushed < room; isCeiling {
+		room, limit = space.Ceiling-space.Pushed, space.Ceiling
+	}
+	return max(0, room+s.Store.Reclaimable()), limit, isCeiling
 }
 
 // awaitingManifest returns the size of the blobs that were uploaded to a repository, and that none of its images has yet.
@@ -112,6 +123,9 @@ func (s *service) awaitingManifest(repo content.Ref) (size int64) {
 type Shortage struct {
 	Reason string    `json:"reason,omitempty"`
 	Since  time.Time `json:"since,omitzero"`
+	Remedy string    `json:"remedy,omitempty"`
+
+	isCeiling bool
 }
 
 // Shortages is the feature's part of the status, by member. A single server has the name "".
@@ -122,23 +136,33 @@ func (s *service) shortage() Shortage {
 	if r == nil {
 		return Shortage{}
 	}
-	room, budget := s.room()
+	room, limit, isCeiling := s.room()
 	if room >= r.needs {
 		s.rejected.CompareAndSwap(r, nil)
 		return Shortage{}
 	}
-	reason := fmt.Sprintf("a push was rejected, and only %s of %s are left for pushes: delete images, or %s",
-		humanize.IBytes(uint64(room)), humanize.IBytes(uint64(max(0, budget))), s.Store.DiskRemedy())
-	return Shortage{Reason: reason, Since: r.since.UTC()}
+	reason := fmt.Sprintf("a push was rejected, and only %s of %s are left for pushes", size(room), size(limit))
+	if isCeiling {
+		reason += " (push.disk)"
+	}
+	return Shortage{Reason: reason, Since: r.since.UTC(), isCeiling: isCeiling}
+}
+
+func (s *service) withRemedy() Shortage {
+	x := s.shortage()
+	if x.Reason != "" {
+		x.Remedy = s.Store.PushRemedy(x.isCeiling)
+	}
+	return x
 }
 
 // Status asks all members, because a push is rejected by the one that holds its repository.
 func (s *service) Status(ctx context.Context) any {
 	if s.Cluster == nil {
-		return Shortages{"": s.shortage()}
+		return Shortages{"": s.withRemedy()}
 	}
 	all, _ := shared.AskAll[Shortage](ctx, s.Cluster, s.Timing.MemberTimeout, memberPath, struct{}{}) // silent members are a problem of their own
-	all[s.Cluster.Self()] = s.shortage()
+	all[s.Cluster.Self()] = s.withRemedy()
 	return Shortages(all)
 }
 

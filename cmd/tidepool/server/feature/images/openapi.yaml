@@ -73,9 +73,9 @@ paths:
                         image: {type: string}
                         since: {type: string, format: date-time, description: "When it was replaced, or last pulled by its digest."}
                         imported: {type: boolean, description: "An import has replaced it, so it does not expire."}
-                        due: {type: boolean, description: The retention period of push.replaced has passed.}
+                        due: {type: boolean, description: Its retention period has passed.}
                         in_use: {type: boolean, description: "Another tag, an index or a pin needs it."}
                         size_bytes: {type: integer, format: int64, description: The size of the parts that nothing else needs.}
                         manifests: {type: array, items: {type: string}}
                         in_bucket: {type: boolean, description: "It is stored in the bucket, so a full disk does not delete it."}
-                        kept: {type: boolean, description: "It stays until it is deleted, even on a full disk, because push.replaced is not set."}
+                        kept: {type: boolean, description: "It stays until it is deleted, even on a full disk, because no period applies to it."}

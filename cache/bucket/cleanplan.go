@@ -1,0 +1,155 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
+	"github.com/tidepool-oci/tidepool/cache/internal/manifest"
+)
+
+// plan is what garbage collection is about to do in one repository. Making it changes nothing in the bucket, so it also serves previews.
+type plan struct {
+	*contents
+	merges  []mergedIndex
+	oldTags []*tag // expired, including those whose rule has dry_run
+	kept    []hosted.KeptTag
+	mark    map[content.Digest]string // manifests that have become unused, with the content of their records
+	unmark  []content.Digest          // manifests that are used again
+	expired []content.Digest          // manifests
+	records []leftover                // those that are old enough, of blobs and deleted manifests
+}
+
+// leftover is an object below unused/ whose manifest does not exist.
+type leftover struct {
+	key        string
+	of         content.Digest
+	isManifest bool
+	layers     []content.Digest // which the repository may no longer need
+}
+
+func (c *cleaner) makePlan(ctx context.Context, r *contents) (p *plan, err error) {
+	p = &plan{contents: r, mark: map[content.Digest]string{}}
+	if p.merges, err = c.findMerges(ctx, r); err != nil {
+		return nil, err
+	}
+	if p.oldTags, p.kept, err = c.expiredTags(ctx, r); err != nil {
+		return nil, err
+	}
+	if err := c.findUnused(ctx, p); err != nil {
+		return nil, err
+	}
+	p.records, err = c.findRecords(ctx, r, func(o Object) bool { return c.isOld(o, c.local.UnusedFor(whyUnused(o))) })
+	return p, err
+}
+
+// findUnused finds the manifests that nothing has used for long enough, and those whose records are out of date.
+func (c *cleaner) findUnused(ctx context.Context, p *plan) error {
+	for _, d := range slices.SortedFunc(maps.Keys(p.manifests), compareDigests) {
+		used, why, err := c.isUsed(ctx, p.contents, d)
+		if err != nil {
+			return err
+		}
+		switch record, marked := p.unused[d]; {
+		case used && marked:
+			p.unmark = append(p.unmark, d)
+		case !used && !marked:
+			p.mark[d] = why
+		case !used && c.hasExpired(ctx, p.contents, d, record):
+			p.expired = append(p.expired, d)
+		}
+	}
+	return nil
+}
+
+func compareDigests(a, b content.Digest) int { return strings.Compare(text(a), text(b)) }
+
+// findRecords reads the records of blobs and deleted manifests for which isDue returns true.
+func (c *cleaner) findRecords(ctx context.Context, r *contents, isDue func(Object) bool) (all []leftover, err error) {
+	for d, o := range r.unused {
+		if _, exists := r.manifests[d]; exists || !isDue(o) {
+			continue
+		}
+		if o.Size <= int64(len(replaced)) {
+			all = append(all, leftover{key: o.Key, of: d, layers: []content.Digest{d}})
+			continue
+		}
+		data, _, err := c.read(ctx, o.Key, c.Patience)
+		if errors.Is(err, content.ErrNotFound) {
+			continue // another server has cleaned up
+		}
+		if err != nil {
+			return nil, err
+		}
+		doc, err := manifest.Parse(content.KindManifest, data)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, leftover{o.Key, d, true, blobsOf(&doc)})
+	}
+	return all, nil
+}
+
+// mergedIndex says that an index which was pushed by digest stays only as long as the tagged indexes that have all of its entries. See
+// merged.go in package hosted for the reason.
+type mergedIndex struct {
+	index content.Digest
+	into  []content.Digest
+}
+
+// findMerges also applies them to r. A push would need a listing for each platform to find them, while here they cost no request.
+func (c *cleaner) findMerges(ctx context.Context, r *contents) (merges []mergedIndex, err error) {
+	for _, d := range r.usedBy["-"] {
+		entries := r.usedBy[useBy(d)]
+		pushed, exists := r.manifests[d]
+		if len(entries) == 0 || !exists {
+			continue
+		}
+		var into []content.Digest
+		for _, use := range r.uses[entries[0]] {
+			name, isIndex := strings.CutPrefix(use, "-")
+			other, _ := digestOf(name) // zero is no manifest
+			o, exists := r.manifests[other]
+			if isIndex && exists && other != d && !o.Since.Before(pushed.Since) && len(r.tagsOf(other)) > 0 {
+				into = append(into, other)
+			}
+		}
+		if len(into) == 0 {
+			continue
+		}
+		doc, err := c.manifest(ctx, r.At(d), c.Patience)
+		if errors.Is(err, content.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		into = slices.DeleteFunc(into, func(other content.Digest) bool {
+			return slices.ContainsFunc(doc.Children, func(k manifest.Child) bool { return !slices.Contains(r.usedBy[useBy(other)], k.Digest) })
+		})
+		if len(into) > 0 && doc.Subject().IsZero() {
+			merges = append(merges, mergedIndex{d, into})
+		}
+	}
+	for _, m := range merges {
+		r.uses[m.index] = slices.DeleteFunc(r.uses[m.index], func(use string) bool { return use == "-" })
+		for _, other := range m.into {
+			r.addUse(m.index, useBy(other))
+		}
+	}
+	return merges, nil
+}
+
+func (c *cleaner) storeMerge(ctx context.Context, repo content.Ref, m mergedIndex) error {
+	uses := c.repo(repo).uses(m.index)
+	for _, other := range m.into {
+		if err := c.write(ctx, uses+useBy(other), nil, Writing{}); err != nil {
+			return err
+		}
+	}
+	return c.delete(ctx, uses+"-")
+}

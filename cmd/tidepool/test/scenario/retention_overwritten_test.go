@@ -1,0 +1,134 @@
+package scenario
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+)
+
+// overwrite pushes two images to a tag of ciRepo, and returns the digest of the first.
+func (s *hostingSite) overwrite(tag, layer string) string {
+	s.t.Helper()
+	first := s.next().image(ciRepo, tag, layer)
+	s.next().image(ciRepo, tag, "after "+tag)
+	return digestOfManifest(first)
+}
+
+const rulesByTag = "rules: [{on: '**:prod'}, {on: '**:trial', newest: 1, dry_run: true}, {on: '**:release', newest: 1, keep: 40d}, " +
+	"{on: '**:{latest,main}', newest: 2}]"
+
+func TestOverwrittenImagesFollowTheRulesOfTheirTags(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, kind := range []string{onDisk, inBucket} {
+		bubble(t, kind, func(t *testing.T) {
+			s := startHostingSite(t, kind, fleetSetup{push: rulesByTag})
+			ofCI, ofRelease, pulled := s.overwrite("latest", "ci"), s.overwrite("release", "release"), s.overwrite("main", "pulled")
+			staying := []string{s.overwrite("prod", "prod"), s.overwrite("trial", "trial"), s.overwrite("without-rule", "without a rule")}
+			staying = append(staying, s.overwrite("prod", "promoted"))
+			s.overwrite("latest", "promoted") // the strictest of its tags counts, in either order
+			s.overwrite("latest", "promoted later")
+			staying = append(staying, s.overwrite("prod", "promoted later"))
+			s.restart(false, s.members...)
+
+			time.Sleep(29 * day)
+			s.wantExisting(true, ofCI)
+			s.next().get("/v2/"+ciRepo+"/manifests/"+pulled).is(t, http.StatusOK)
+			time.Sleep(2 * day)
+			s.wantExisting(false, ofCI)
+			s.wantExisting(true, ofRelease)
+			preview := fmt.Sprint(s.expire(true).Expired)
+			if want := staying[1] + " push.rules[1] without_dry_run"; !strings.Contains(preview, want) {
+				t.Errorf("the preview is %s, want it to have %s", preview, want)
+			}
+			time.Sleep(10 * day)
+			s.wantExisting(false, ofRelease)
+			s.wantExisting(true, append(staying, pulled)...)
+		})
+	}
+}
+
+func TestReplicasKnowTheTagsOfOverwrittenImages(t *testing.T) {
+	testenv.Slow(t)
+	bubble(t, "", func(t *testing.T) {
+		s := startHostingSite(t, inCluster, fleetSetup{push: rulesByTag})
+		ofProd := s.overwrite("prod", "prod")
+		s.overwrite("latest", "ci")
+		replicas := 0
+		for _, w := range s.members {
+			for _, p := range w.store.PinsOf(cache.UnusedOwner) {
+				if p.Unused != cache.Replaced {
+					continue
+				}
+				replicas++
+				if got, want := w.store.IsKept(p), p.Ref.Digest.String() == ofProd; got != want {
+					t.Errorf("%s keeps the image of %q: %t, want %t", w.cluster.Self(), p.FormerTags, got, want)
+				}
+			}
+		}
+		if replicas != 4 {
+			t.Errorf("found %d replicas of overwritten images, want 4", replicas)
+		}
+	})
+}
+
+// TestImagesFromBeforeTheUpgradeGetTheirWholePeriod has pins as 1.7.0 wrote them, without their tags.
+func TestImagesFromBeforeTheUpgradeGetTheirWholePeriod(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		s := startHostingSite(t, onDisk, fleetSetup{push: "gaps: false", disk: "8MiB"})
+		w := s.members[0]
+		ofCI, ofProd, unknown := s.overwrite("latest", mebibytes(3, "ci")), s.overwrite("prod", "prod"), s.overwrite("main", "unknown")
+		for i := range 20 { // its history forgets the first image
+			w.image(ciRepo, "main", fmt.Sprint(i))
+		}
+		for _, p := range w.store.PinsOf(cache.UnusedOwner) {
+			p.FormerTags, p.At = "", p.At.Add(1)
+			orFatal(t, w.store.Pin(t.Context(), p))
+		}
+		time.Sleep(20 * day)
+		s.reconfigure("gaps: false", rulesByTag)
+		time.Sleep(time.Minute)
+		s.restart(false, w)
+		layer := []byte(mebibytes(6, "new"))
+		w.send(http.MethodPut, w.begin(ciRepo)+"?digest="+content.Sum(layer).String(), layer).refuses(t, http.StatusForbidden, "DENIED")
+		time.Sleep(29 * day)
+		s.wantExisting(true, ofCI)
+		time.Sleep(2 * day)
+		s.wantExisting(false, ofCI)
+		s.wantExisting(true, ofProd, unknown)
+	})
+	bubble(t, "in a bucket", func(t *testing.T) {
+		s := startHostingSite(t, inBucket, fleetSetup{push: "gaps: false"})
+		ofCI := s.overwrite("latest", "ci")
+		time.Sleep(20 * day)
+		s.reconfigure("gaps: false", rulesByTag)
+		time.Sleep(29 * day)
+		s.wantExisting(true, ofCI)
+		time.Sleep(2 * day)
+		s.wantExisting(false, ofCI)
+	})
+}
+
+func TestFullDiskReclaimsOverwrittenImagesOnlyUnderARule(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startHostingSite(t, onDisk, fleetSetup{push: rulesByTag, disk: "8MiB"})
+		ofProd := s.overwrite("prod", mebibytes(2, "prod"))
+		for i := range 6 {
+			s.next().image(ciRepo, "latest", mebibytes(2, fmt.Sprint(i)))
+		}
+		s.wantExisting(true, ofProd)
+	})
+}
+
+// mebibytes returns a layer of a size that begins with a text.
+func mebibytes(n float64, text string) string {
+	return text + strings.Repeat(" ", int(n*(1<<20))-len(text))
+}
