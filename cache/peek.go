@@ -56,11 +56,13 @@ func (c *Cache) EachImage(fn func(Image)) {
 		}
 	})
 	tagged := map[Ref]bool{}
+	keptBy := map[Ref]string{} // for stand-ins and withheld images, the tag that matters more than other former ones
 	report := func(tag Image) {
 		if standIn := c.admission.StandIn(tag.Ref); !standIn.IsZero() {
 			if own := tag.Ref.At(tag.Digest); tag.Pushed || c.policy.InBucket(own.Registry) {
 				pinned[own] = &Image{Ref: own, Digest: own.Digest, Pinned: true, Pushed: true, Retention: RetainedPushed}
 			}
+			keptBy[tag.Ref.At(tag.Digest)], keptBy[tag.Ref.At(standIn)] = tag.Ref.Tag, tag.Ref.Tag
 			tag.Digest = standIn
 		}
 		c.findPinned(&tag)
@@ -81,7 +83,10 @@ func (c *Cache) EachImage(fn func(Image)) {
 			delete(pinned, name)
 		}
 	}
-	c.eachUntagged(pinned, tagged, fn)
+	c.eachUntagged(pinned, tagged, func(i Image) {
+		i.FormerTag = cmp.Or(keptBy[i.Ref], i.FormerTag)
+		fn(i)
+	})
 }
 
 // eachUntagged calls fn for the images that are pinned or pushed by digest, and for the stored ones that are neither tagged nor a part of

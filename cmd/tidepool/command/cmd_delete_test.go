@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -122,6 +123,59 @@ func TestDeleteRecalled(t *testing.T) {
 	}
 	if code, out, _ := says(t.Context(), "ls", repo); code != 0 || strings.Contains(out, repo+":") {
 		t.Errorf("%d %s", code, out)
+	}
+}
+
+// withRecalledTag starts a server at which clients of apps.test/app:prod get good, because bad is recalled.
+func withRecalledTag(t *testing.T) (s *server.Server, good, bad string) {
+	s = running(t, origintest.Serve(t, origintest.New()).URL, "access: {open: true}\nupstreams: {apps.test: {type: hosted}}\n")
+	var digests []string
+	for seed := range uint64(2) {
+		img := origintest.Build(origintest.Spec{Seed: seed})
+		pushed(t, s, "apps.test/app", "prod", img)
+		digests = append(digests, img.Top.Digest.String())
+	}
+	if code, _, errs := says(t.Context(), "recall", "apps.test/app@"+digests[1], "--because", "test", "--yes"); code != 0 {
+		t.Fatal(errs)
+	}
+	return s, digests[0], digests[1]
+}
+
+func TestDeleteOfARecalledTagTakesItsOwnImage(t *testing.T) {
+	s, good, bad := withRecalledTag(t)
+	code, out, errs := says(t.Context(), "delete", "--yes", "apps.test/app:prod")
+	if code != 0 || !strings.Contains(out, bad) || has(t, s, "apps.test/app", "prod") || !has(t, s, "apps.test/app", good) {
+		t.Errorf("want the tag deleted with %s, and the earlier image kept; got %d: %s%s", bad, code, out, errs)
+	}
+}
+
+func TestDeleteFindsARecalledImageThatWasOverwritten(t *testing.T) {
+	for _, all := range []bool{false, true} {
+		s, _, bad := withRecalledTag(t)
+		pushed(t, s, "apps.test/app", "prod", origintest.Build(origintest.Spec{Seed: 2}))
+		name := "apps.test/app@" + bad
+		target := map[bool]string{false: name, true: "apps.test/app:*"}[all]
+		if code, out, errs := says(t.Context(), "delete", "--yes", target); code != 0 {
+			t.Errorf("delete %s exits with %d: %s%s", target, code, out, errs)
+		}
+		if code, _, errs := says(t.Context(), "recall", "--undo", "--yes", name); code != 0 || has(t, s, "apps.test/app", bad) {
+			t.Errorf("after delete %s and the end of the recall, want no image; the undo exits with %d: %s", target, code, errs)
+		}
+	}
+}
+
+func TestDeleteOfAStandInLeavesItsTag(t *testing.T) {
+	s, good, _ := withRecalledTag(t)
+	withoutDigests := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: s.Addr.String()})
+		r.Out.Header.Del(content.ImportHeader) // so the command resolves the tag as a client does
+	}})
+	defer withoutDigests.Close()
+	for _, from := range []string{"http://" + s.Addr.String(), withoutDigests.URL} {
+		code, out, errs := says(t.Context(), "delete", "--from", from, "--yes", "apps.test/app@"+good)
+		if code != failed || !strings.Contains(errs, "clients of apps.test/app:prod") || !has(t, s, "apps.test/app", "prod") {
+			t.Errorf("want a refusal that names the tag, and the tag served; got %d: %s%s", code, out, errs)
+		}
 	}
 }
 

@@ -35,6 +35,7 @@ func TestWebUI(t *testing.T) {
 		{"readers", readersSeeTheirImages},
 		{"states", everyStateIsTrue},
 		{"dialogs and space", operatorIsToldWhatHappens},
+		{"purges", purgesDoWhatTheDialogSays},
 		{"copying", copiedTextWorks},
 		{"problems", problemsAreGroupedByCause},
 		{"views agree", viewsAgree},
