@@ -6,9 +6,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
-	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 )
 
 // TestUnpinsCopies checks that an unpin at one member also removes copies that other members have pinned, and that such
@@ -41,18 +39,18 @@ func TestUnpinsCopies(t *testing.T) {
 		t.Errorf("%+v", left)
 	}
 	own := pin("rules")
-	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: now(), Ref: ref, Of: own.Owner})
+	w.applyUnpin(t.Context(), "m2", unpinning{own.Owner, ref, now()})
 	if len(w.Store.Pins()) != 2 {
 		t.Error("another member has unpinned what a rule of this one pins")
 	}
 	if _, err := (announcingStore{w.Store, nil}).Unpin(own.Owner, ref); err != nil {
 		t.Fatal(err)
 	}
-	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: now(), Ref: ref, Of: cluster.HeldFor("m2", "rules")})
+	w.applyUnpin(t.Context(), "m2", unpinning{cluster.HeldFor("m2", "rules"), ref, now()})
 	if len(w.Store.Pins()) != 1 {
 		t.Error("a rule of m2 means it no longer, and the copy of what m1 pins is gone")
 	}
-	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m1", At: now(), Ref: ref, Of: rules.Owner})
+	w.applyUnpin(t.Context(), "m1", unpinning{rules.Owner, ref, now()})
 	if left := w.Store.Pins(); len(left) != 0 || !unpinnedSince(w.Store)(rules) {
 		t.Errorf("no rule means it any more, and the copy stays: %+v", left)
 	}
@@ -64,26 +62,17 @@ func TestUnpinsCopies(t *testing.T) {
 // TestRulesAnnounceUnpins checks that other members are told when a rule has removed a pin, and are not told if there
 // was none.
 func TestRulesAnnounceUnpins(t *testing.T) {
-	members, err := membership.Join(t.Context(), membership.Options{Name: "m1", Bind: "127.0.0.1:0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer members.Close()
-	store, err := cache.New(t.Context(), nil, cache.Options{Dir: t.TempDir(), ScrubRate: -1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	ref := cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}
+	w, ref := amid(t, "m1")
+	store := w.Store
 	if err := store.Pin(t.Context(), cache.Pin{Ref: ref, Owner: "rules"}); err != nil {
 		t.Fatal(err)
 	}
-	rules := announcingStore{store, &node.Node{Name: "m1", Gossip: members}}
+	rules := announcingStore{store, w.removals}
 	for _, was := range []bool{true, false} {
 		if ok, err := rules.Unpin("rules", ref); ok != was || err != nil {
 			t.Errorf("%t, %v", ok, err)
 		}
-		if told := members.Stats().Events.Sent; told != 1 {
+		if told := w.removals.records.Len(); told != 1 {
 			t.Errorf("%d were told", told)
 		}
 	}

@@ -42,6 +42,8 @@ func amid(t *testing.T, self string) (*service, cache.Ref) {
 	lists := shared.NewLists(t.Context(), c, s.Timing, s.log)
 	t.Cleanup(lists.Close)
 	s.keeper = &keeper{Host: s.Host, records: lists.OpenStatements(t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}
+	s.Lists = lists
+	s.removals = openRemovals(s.Host, t.TempDir(), s.log)
 	return s, cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest, Tag: "1"}
 }
 
@@ -90,8 +92,7 @@ func TestUnpinCopiesOfRules(t *testing.T) {
 	}
 	// One that was missing, or away, is told of its own rule's copies.
 	before := w.Store.Pins()[0].At
-	w.heardUnpin(t.Context(), membership.Event{Kind: membership.Unpinned, From: "m2", At: time.Now().Add(time.Minute), Ref: ref,
-		Of: cluster.HeldFor("m1", "rules")})
+	w.applyUnpin(t.Context(), "m2", unpinning{cluster.HeldFor("m1", "rules"), ref, time.Now().Add(time.Minute)})
 	if left := w.Store.Pins(); len(left) != 1 || left[0].At.Sub(before) < time.Minute {
 		t.Errorf("set at %v, and now %+v: the others would not take it again", before, left)
 	}
@@ -103,8 +104,8 @@ func TestUnpinWithoutAnswer(t *testing.T) {
 	w, ref := amid(t, "m1")
 	var one UnpinnedImage
 	err := w.unpin(&one, []cache.Ref{ref}, nil, []string{"m3"})
-	if err == nil || !strings.Contains(err.Error(), "m3 did not respond") || w.Cluster.Gossip.Stats().Events.Sent != 1 {
-		t.Errorf("%v, %d told", err, w.Cluster.Gossip.Stats().Events.Sent)
+	if err == nil || !strings.Contains(err.Error(), "m3 did not respond") || w.removals.records.Len() != 1 {
+		t.Errorf("%v, %d told", err, w.removals.records.Len())
 	}
 }
 

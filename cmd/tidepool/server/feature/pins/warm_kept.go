@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -17,6 +18,7 @@ const (
 // warmStore is the warmer's store. It also knows about content on other members and in the bucket.
 type warmStore struct {
 	announcingStore
+	cluster        *node.Node
 	hasBucketCache bool
 	timeout        time.Duration // for other members
 }
