@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/permission"
@@ -106,6 +107,11 @@ func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func
 			}
 		}
 	})
+	for ref, i := range images { // a history has only the latest versions
+		if p, ok := c.hosted.Unused(ref); ok && p.FormerTags != "" {
+			i.FormerTag = p.FormerTags[strings.LastIndexByte(p.FormerTags, ' ')+1:]
+		}
+	}
 	isStored := func(image Ref) bool { return c.store.Holds(image.Digest) && c.permissions.MayInspect(image) }
 	isPart := func(i *Image) bool {
 		if slices.ContainsFunc(c.catalog.ParentsOf(i.Digest), func(index Digest) bool { return isStored(i.Ref.At(index)) }) {

@@ -30,13 +30,19 @@ func running(t *testing.T, registry, file string) *server.Server {
 
 func runningAt(t *testing.T, listen, registry, file string) *server.Server {
 	t.Helper()
+	return runningWithClock(t, listen, registry, file, nil)
+}
+
+// runningWithClock takes the server's wall clock; nil: the real one.
+func runningWithClock(t *testing.T, listen, registry, file string, now func() time.Time) *server.Server {
+	t.Helper()
 	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(file), Flags: map[string][]string{
 		"listen": {listen}, "admin": {"127.0.0.1:0"}, "data": {t.TempDir()}, "disk": {"2GiB"}, "upstream": {"docker.io=" + registry},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build(), Timing: deployed.Patient})
+	s, err := server.Start(t.Context(), loaded.Config, zap.NewNop(), server.Environment{Build: cli.Build(), Timing: deployed.Patient, Now: now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,6 +41,7 @@ var jobs = []job{
 	{name: "/api/v1/pushed"},
 	{name: "/api/v1/replaced", line: "/api/v1/replaced?users=true"},
 	{name: "/metrics"},
+	{name: "purge --expired --dry-run", isRepeated: true},
 	{name: "config check", line: "config check --config aliases.yaml"},
 
 	{name: "refresh -f", line: "refresh -f cached0.txt"},
@@ -58,6 +59,7 @@ var jobs = []job{
 	{name: "delete -f --dry-run", line: "delete --dry-run -f pushed.txt"},
 	{name: "delete -f", line: "delete --yes -f pushed.txt", isRepeated: true},
 	{name: "delete REPOSITORY:*", line: "delete --yes " + hosted + "/team/main:*"},
+	{name: "purge --expired", line: "purge --yes --expired", isRepeated: true, needs: []string{"delete -f"}},
 	{name: "purge --deleted", line: "purge --yes --deleted", needs: []string{"delete -f"}},
 	{name: "import", line: "import backup.tar --unsigned", needs: []string{"export --backup", "delete REPOSITORY:*"}},
 

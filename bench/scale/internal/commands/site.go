@@ -36,6 +36,7 @@ default_upstream: %[1]s
 upstreams:
   %[1]s: {endpoints: [%[2]q]}
   %[3]s: {type: hosted}
+push: {rules: [{on: "%[3]s/**", newest: 1, dry_run: true}]}
 `
 
 // site is a server or a cluster with its upstream. Half of its images are cached, and half are pushed.

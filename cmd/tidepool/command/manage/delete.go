@@ -70,6 +70,9 @@ To remove cached copies of upstream images, use tidepool purge.`,
 			plan = makePlan() // the image may have got another tag, for which it stays
 		}
 		plan.DryRun = *dryRun
+		if !*asJSON {
+			defer reportOverwritten(cmd.OutOrStdout(), countOverwritten(cmd, registry, cfg, plan)) // counted while the tags exist
+		}
 		if !*dryRun {
 			plan.CarryOut(cmd.Context(), src)
 		}

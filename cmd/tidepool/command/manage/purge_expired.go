@@ -77,7 +77,7 @@ func showExpired(out io.Writer, r retention.Report) error {
 	}
 	freed := fmt.Sprintf("%s now, and %s more after the grace period of %s", cli.Size(r.Freed), cli.Size(r.FreedLater), grace)
 	switch {
-	case len(r.Expired) == 0 && r.Freed+r.FreedLater == 0:
+	case len(r.Expired) == 0 && r.Freed+r.FreedLater == 0 && len(r.Skipped)+len(r.Silent) == 0:
 		lines = append(lines, "nothing has expired")
 	case r.DryRun:
 		lines = append(lines, "would free "+freed+"; nothing has been removed")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -54,6 +55,9 @@ func TestCeilingRejectsOnlyNewImages(t *testing.T) {
 			w.wantProblem("")
 			w.image(ciRepo, "prod", mebibytes(1.9, "second"))
 			w.wantProblem(health.DiskWarning, "raise push.disk", "push.replaced", "!raise disk", "!unpin")
+			if room := docOf[images.Replaced](t, w, images.ReplacedPath).Disks[0]; room.Free > 1<<20 {
+				t.Errorf("an import is told of %d free bytes, want only those under the ceiling", room.Free)
+			}
 			s.restart(false, w)
 			time.Sleep(time.Second) // for the scan of the disk
 

@@ -91,9 +91,9 @@ func (s *service) recordRejection(repo content.Ref, length int64) {
 // push, and replaced ones unless they are kept.
 func (s *service) room() (room, limit int64, isCeiling bool) {
 	space := s.Store.Space()
-	room, limit = space.Budget-space.Pinned, space.Budget
-	if isCeiling = space.Ceiling > 0 && space.Ceiling-space.Pushed < room; isCeiling {
-		room, limit = space.Ceiling-space.Pushed, space.Ceiling
+	room, isCeiling = space.Free()
+	if limit = space.Budget; isCeiling {
+		limit = space.Ceiling
 	}
 	return max(0, room+s.Store.Reclaimable()), limit, isCeiling
 }
