@@ -3,6 +3,7 @@ package cache
 import (
 	"slices"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
@@ -54,23 +55,65 @@ func RetentionOf(p Pin) Retention {
 	return RetainedReplaced
 }
 
-// RepositorySizes returns the bytes that each repository has on this disk, by REGISTRY/REPOSITORY and retention, including images without a
-// tag. Content counts once in each repository that has it, or has a stored manifest that contains it: a client does not request a layer that
-// it got with another image. What only a client's own credentials gave access to is left out. The sizes come from the metadata alone, so they
-// also cover the layers whose manifests are at another member.
-func (c *Cache) RepositorySizes() map[string]map[Retention]int64 {
+// DiskUsage says which repositories fill a disk. For example, two images of 50 MB that share a base of 30 MB have 20 MB of their own and
+// 30 MB shared each, and the disk has 40 MB of own content and 30 MB of shared content.
+type DiskUsage struct {
+	Repositories map[string]*RepositoryUsage // by REGISTRY/REPOSITORY
+
+	Own    int64 // content that only one repository has
+	Shared int64 // content that several have, counted once
+	Other  int64 // the rest of Stats.DiskBytes, such as unfinished downloads and deltas
+}
+
+// RepositoryUsage is one repository's part of a DiskUsage.
+type RepositoryUsage struct {
+	Own, Shared int64
+	ByRetention map[Retention]int64 // both of these
+}
+
+// usageCounter builds a DiskUsage. It has the first repository of each object, and nil once a second one has it.
+type usageCounter struct {
+	DiskUsage
+	onlyIn map[Digest]*RepositoryUsage
+}
+
+// add must be called only once for each repository and digest.
+func (u *usageCounter) add(repo Ref, d Digest, size int64, r Retention) {
+	name := repo.Registry + "/" + repo.Repo
+	usage := u.Repositories[name]
+	if usage == nil {
+		usage = &RepositoryUsage{ByRetention: map[Retention]int64{}}
+		u.Repositories[name] = usage
+	}
+	usage.ByRetention[r] += size
+	first, isKnown := u.onlyIn[d]
+	if !isKnown {
+		u.onlyIn[d] = usage
+		usage.Own += size
+		u.Own += size
+		return
+	}
+	usage.Shared += size
+	if first != nil {
+		u.onlyIn[d] = nil
+		first.Own, first.Shared = first.Own-size, first.Shared+size
+		u.Own, u.Shared = u.Own-size, u.Shared+size
+	}
+}
+
+// DiskUsage returns the bytes that each repository has on this disk, including images without a tag. Content counts once in each repository
+// that has it, or has a stored manifest that contains it: a client does not request a layer that it got with another image. What only a
+// client's own credentials gave access to is in no repository. The sizes come from the metadata alone, so they also cover the layers whose
+// manifests are at another member.
+func (c *Cache) DiskUsage() DiskUsage {
 	type object struct {
 		repo   Ref
 		digest Digest
 	}
-	sizes := map[string]map[Retention]int64{}
+	u := usageCounter{Repositories: map[string]*RepositoryUsage{}, onlyIn: map[Digest]*RepositoryUsage{}}
 	add := func(o object, r Retention) {
-		if size := c.disk.Index.SizeOf(disk.Key{Digest: o.digest}); size > 0 {
-			name := o.repo.Registry + "/" + o.repo.Repo
-			if sizes[name] == nil {
-				sizes[name] = map[Retention]int64{}
-			}
-			sizes[name][r] += size
+		if size := c.disk.Index.SizeOf(disk.Key{Digest: o.digest}); size > 0 && o.repo.Registry != content.ListsRegistry {
+			u.add(o.repo, o.digest, size, r)
 		}
 	}
 	pinned := map[object]Retention{}
@@ -111,5 +154,6 @@ func (c *Cache) RepositorySizes() map[string]map[Retention]int64 {
 			addCached(tag.Repository(), n.Digest, true)
 		}
 	})
-	return sizes
+	u.Other = max(0, c.disk.Index.Sums().Used-u.Own-u.Shared) // content may have been evicted meanwhile
+	return u.DiskUsage
 }

@@ -110,19 +110,30 @@ function attentionBadges(repository) {
  */
 export const repositoryLink = (r, params = {}) => h("a", {href: href("tags", r.repository, params)}, r.repository);
 
+export const sharingColumns = ["Own|number", "Shared|number"];
+
+/** @param {Api.Repository} r */
+export const sharingOf = r => [size(r.own_bytes ?? 0), size(r.shared_bytes ?? 0)];
+
+/** @param {Api.Page} page Explains why the repositories' sizes add up to more than the disk holds. */
+export const diskTotal = ({disk}) => disk && h("p.muted", {},
+  `Total on disk: ${size(disk.used_bytes)} = ${size(disk.own_bytes)} own + ${size(disk.shared_bytes)} shared (counted once) + `,
+  `${size(disk.other_bytes)} in no repository.`, disk.bucket && " Of images in the bucket, only the copies on disk count.");
+
 /**
  * @param {Route} route
  * @param {boolean} isAdmin
  */
 export function repositories(route, isAdmin) {
   const kept = {search: route.params.get("search") ?? "", filter: route.params.get("filter") ?? ""};
-  const columns = ["Repository|name", (kept.search || kept.filter ? "Matching images" : "Images") + "|number", "On disk|number", "Last pull|number"];
+  const columns = ["Repository|name", (kept.search || kept.filter ? "Matching images" : "Images") + "|number", "On disk|number",
+    ...isAdmin ? sharingColumns : [], "Last pull|number"];
   /** @param {Api.Repository} r */
   const row = r => [[repositoryLink(r, kept), retentionBadge(r), isAdmin && attentionBadges(r.repository)],
-    count(r.tags), size(r.size_bytes), time(r.last_pull)];
+    count(r.tags), size(r.size_bytes), ...isAdmin ? sharingOf(r) : [], time(r.last_pull)];
   return [listsHeading(route, isAdmin),
     pagedList("repositories", route, {...tagOrders, tags: "Most images", size: "Largest"},
-      page => table(columns, (page.repositories ?? []).map(row)))];
+      page => [table(columns, (page.repositories ?? []).map(row)), diskTotal(page)])];
 }
 
 /** @param {Api.Tag} tag */

@@ -5,7 +5,7 @@ import {barChart, quantile, scales} from "./chart.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
 import {count, duration, percent, plural, size, sum} from "./format.js";
-import {repositoryLink} from "./images.js";
+import {diskTotal, repositoryLink, sharingColumns, sharingOf} from "./images.js";
 import {problem} from "./problems.js";
 import {href, hrefWith} from "./route.js";
 import {rateLimits} from "./upstreams.js";
@@ -134,8 +134,9 @@ function storage({disk, memory, cluster}) {
 }
 
 /** @param {Api.Page} page */
-function largest({repositories = []}) {
-  return repositories.length > 0 && [table(["Largest repositories|name", "On disk|number"], repositories.map(r => [repositoryLink(r), size(r.size_bytes)])),
+function largest(page) {
+  const rows = (page.repositories ?? []).map(r => [repositoryLink(r), ...sharingOf(r)]);
+  return rows.length > 0 && [table(["Largest repositories|name", ...sharingColumns], rows), diskTotal(page),
     h("a", {href: href("images", "", {sort: "size"})}, "All repositories by size")];
 }
 

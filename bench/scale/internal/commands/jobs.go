@@ -27,6 +27,7 @@ const (
 var jobs = []job{
 	{name: "ls", isRepeated: true},
 	{name: "ls --since", line: "ls --since 1000h " + upstream + "/team/app000000:"},
+	{name: "ls --repositories"},
 	{name: "status"},
 	{name: "health"},
 	{name: "report"},

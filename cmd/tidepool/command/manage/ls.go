@@ -34,18 +34,26 @@ gets, unless NOTE says that pulls fail.
 Signatures, attestations and SBOMs are not listed separately. To list their tags, search for part of one, such as sha256-. Images that
 were imported, pushed or pinned by digest have no tag; tidepool pin lists them.
 
+--repositories instead shows what fills the disk, largest first. OWN is what only that repository has, and SHARED is what others have too, so
+removing the repository does not free it. The total counts shared bytes once, and equals the disk's use in tidepool status. In a cluster,
+every replica counts.
+
 --since instead lists the images that clients have pulled within that period, by tag or by digest, one per line with its digest. To find the
 images of a Helm chart or an operator, install it once through tidepool and pass this list to tidepool export -f.`,
-		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json\n  tidepool ls --since 2h > images.txt",
+		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json\n  tidepool ls --repositories\n  tidepool ls --since 2h > images.txt",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	find, asJSON, here := cli.AdminFlags(cmd), cli.OutputFlags(cmd), cli.HereFlag(cmd, cli.OnlyHere)
 	since := cmd.Flags().String("since", "", "list the images that clients have pulled within this `DURATION`, such as 2h, for tidepool export -f")
 	by := cmd.Flags().String("sort", "name", "`ORDER` of the list: name, size (largest first) or last-pull (latest first)")
-	cmd.MarkFlagsMutuallyExclusive("since", "sort")
+	byRepository := cmd.Flags().Bool("repositories", false, "list repositories with their own and shared bytes on disk, largest first")
+	cmd.MarkFlagsMutuallyExclusive("since", "sort", "repositories")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("since") {
 			return listPulled(cmd, find, *since, strings.Join(args, ""), *here, *asJSON)
+		}
+		if *byRepository {
+			return listRepositories(cmd, find, strings.Join(args, ""), *here, *asJSON)
 		}
 		order := imageOrders[*by]
 		if order == nil {

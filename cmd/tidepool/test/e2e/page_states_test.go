@@ -287,6 +287,8 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	b.confirm("Purge deleted images", "", "KiB were freed")
 	b.lacks("Deleted")
 	b.sees("main", "1–2 of 2")
+	b.goTo("#/images?sort=size", "Own", "Shared", x.pushed(), "Total on disk:", "shared (counted once)")
+	b.isSound("repositories-by-size")
 
 	x = specimen{s, t, "library/slow", &seed}
 	layer := s.registry.PutImage(x.repo, "1", origintest.Spec{Layers: []origintest.Layer{{Size: 1 << 20, Form: origintest.Raw}}}).Variants[0].Layers[0]

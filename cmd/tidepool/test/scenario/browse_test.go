@@ -354,6 +354,9 @@ func TestReadersBrowseOnlyWhatTheyMayPull(t *testing.T) {
 			if got := listed(t, w.pool, "repositories", url.Values{"sort": {"size"}}, as(who)...); len(got) != want {
 				t.Errorf("%s sees the largest repositories %q, want %d", who, got, want)
 			}
+			if body := string(w.admin("/api/v1/repositories?sort=size", as(who)...).body); who == "ann" && strings.Contains(body, "shared_bytes") {
+				t.Errorf("%s learns what other repositories have: %s", who, body)
+			}
 		}
 		for _, route := range []string{"image", "attachment"} {
 			for _, name := range []string{"team/deep/app", "team/deep/app@" + secret.Top.Digest.String(), "team/app@" + secret.Top.Digest.String()} {

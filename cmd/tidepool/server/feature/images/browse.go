@@ -27,21 +27,24 @@ type paging struct {
 	Silent []string `json:"silent,omitempty"` // members that did not respond
 }
 
-// repositoryList is the document GET /api/v1/repositories.
-type repositoryList struct {
+// RepositoryList is the document GET /api/v1/repositories.
+type RepositoryList struct {
 	paging
-	Repositories []repository `json:"repositories"`
+	Repositories []Repository `json:"repositories"`
 
 	Sizes map[string]int64 `json:"sizes,omitempty"` // of the repository in the query, by retention
+	Disk  *DiskTotal       `json:"disk,omitempty"`  // of all repositories, whatever the query
 }
 
-type repository struct {
-	Name   string    `json:"repository"`
-	Tags   int       `json:"tags"` // that match the query, with untagged images if it has them
-	Pinned bool      `json:"pinned"`
-	Pushed bool      `json:"pushed"`
-	Pulled time.Time `json:"last_pull,omitzero"`
-	Size   int64     `json:"size_bytes"` // of all its content, on the disks of all members
+// Repository is a row of a RepositoryList.
+type Repository struct {
+	Name     string    `json:"repository"`
+	Tags     int       `json:"tags"` // that match the query, with untagged images if it has them
+	Pinned   bool      `json:"pinned"`
+	Pushed   bool      `json:"pushed"`
+	Pulled   time.Time `json:"last_pull,omitzero"`
+	Size     int64     `json:"size_bytes"` // of all its content, on the disks of all members
+	*Sharing           // of Size
 
 	Retention cache.Retention `json:"retention,omitempty"` // the greatest among its images
 }
@@ -52,30 +55,36 @@ type tagList struct {
 	Tags []StoredImage `json:"tags"`
 }
 
-func (s *service) repositories(r *http.Request) (repositoryList, error) {
+func (s *service) repositories(r *http.Request) (RepositoryList, error) {
 	q, offset, err := s.parseListQuery(r, true)
 	if err != nil {
-		return repositoryList{}, err
+		return RepositoryList{}, err
 	}
+	q.isHere = s.Cluster != nil && !s.IsAboutAll(r.Context(), feature.AllMembers)
 	if q.Sort == bySize {
 		return s.largestRepositories(r.Context(), q, offset), nil
 	}
 	doc, _ := s.repositoriesBy(r.Context(), q, offset)
 	if q.Repository != "" && !guard.IsReader(r.Context()) {
-		doc.Sizes, doc.Silent = s.allSizes(r.Context(), sizesQuery{q.Repository}, doc.Silent)
+		doc.Sizes, doc.Silent = s.sizesByRetention(r.Context(), q, doc.Silent)
 	}
 	return doc, nil
 }
 
 // repositoriesBy returns a page of the repositories that have tags, and the sizes of all repositories.
-func (s *service) repositoriesBy(ctx context.Context, q listQuery, offset int) (doc repositoryList, sizes map[string]int64) {
+func (s *service) repositoriesBy(ctx context.Context, q listQuery, offset int) (doc RepositoryList, sizes map[string]Sharing) {
 	rows, p := s.page(ctx, q, offset)
-	sizes, p.Silent = s.allSizes(ctx, sizesQuery{}, p.Silent)
-	doc = repositoryList{paging: p, Repositories: []repository{}}
+	var usage diskUsage
+	usage, p.Silent = s.usage(ctx, q, p.Silent)
+	doc = RepositoryList{paging: p, Repositories: []Repository{}}
 	for _, x := range rows {
-		doc.Repositories = append(doc.Repositories, repository{x.Repository, x.Stored, x.Pinned, x.Pushed, x.Pulled, sizes[x.Repository], x.Retention})
+		r := Repository{Name: x.Repository, Tags: x.Stored, Pinned: x.Pinned, Pushed: x.Pushed, Pulled: x.Pulled, Retention: x.Retention}
+		doc.Repositories = append(doc.Repositories, r.withSize(ctx, usage.Repositories[r.Name]))
 	}
-	return doc, sizes
+	if !guard.IsReader(ctx) {
+		doc.Disk = &usage.Total
+	}
+	return doc, usage.Repositories
 }
 
 func (s *service) tags(r *http.Request) (tagList, error) {
@@ -146,7 +155,7 @@ func (s *service) answerList(ctx context.Context, q listQuery) (listAnswer, erro
 func (s *service) gather(ctx context.Context, q listQuery, wereSilent []string) (rows []*row, more bool, silent []string) {
 	own := make(chan listAnswer, 1)
 	go func() { own <- s.ask(ctx, s.local, q) }()
-	answers, silent := s.askOthers[listAnswer](ctx, wereSilent, memberListPath, q)
+	answers, silent := s.askUnlessHere[listAnswer](ctx, q, wereSilent, memberListPath, q)
 	answers[s.Cluster.Self()] = <-own
 	if s.Bucket != nil && !slices.Contains(silent, shared.TheBucket) {
 		answers[shared.TheBucket] = s.ask(ctx, s.inBucket, q)
@@ -172,6 +181,14 @@ func (s *service) gather(ctx context.Context, q listQuery, wereSilent []string) 
 	rows = slices.Collect(maps.Values(merged))
 	q.sort(rows)
 	return rows, more, silent
+}
+
+// askUnlessHere is askOthers, unless q is only about this member.
+func (s *service) askUnlessHere[A any](ctx context.Context, q listQuery, wereSilent []string, path string, question any) (map[string]A, []string) {
+	if q.isHere {
+		return map[string]A{}, wereSilent
+	}
+	return s.askOthers[A](ctx, wereSilent, path, question)
 }
 
 // askOthers is shared.AskAll that does not wait for a silent member twice.

@@ -12,7 +12,8 @@ paths:
         - $ref: "#/components/parameters/listUntagged"
         - $ref: "#/components/parameters/listSort"
         - $ref: "#/components/parameters/listOffset"
-        - $ref: "#/components/parameters/listLimit"
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 50}, description: "At most 500, except with sort=size."}
+        - {name: here, in: query, schema: {type: boolean, default: false}, description: "In a cluster, only what this member stores."}
       responses:
         "200":
           description: Each repository is described by its tags that match the search and the filter.
@@ -124,6 +125,17 @@ components:
           type: object
           additionalProperties: {type: integer}
           description: The bytes of the requested repository, by retention. Requires the admin permission.
+        disk:
+          type: object
+          additionalProperties: false
+          description: What the disks of all responding members hold, whatever the query. Requires the admin permission.
+          required: [used_bytes, own_bytes, shared_bytes, other_bytes]
+          properties:
+            used_bytes: {type: integer, description: The sum of the other three.}
+            own_bytes: {type: integer}
+            shared_bytes: {type: integer, description: Counted once on each disk.}
+            other_bytes: {type: integer, description: "In no repository, such as unfinished downloads and deltas."}
+            bucket: {type: boolean, description: "There is a bucket, whose images count only with their copies on disk."}
         repositories:
           type: array
           items:
@@ -136,6 +148,8 @@ components:
               size_bytes:
                 type: integer
                 description: All its content on the disks of all members, whatever the search. A layer counts in each repository that has it.
+              own_bytes: {type: integer, description: The part that no other repository has on the same disk. Requires the admin permission.}
+              shared_bytes: {type: integer, description: The other part. Requires the admin permission.}
               pinned: {type: boolean}
               pushed: {type: boolean}
               retention: {$ref: "#/components/schemas/Retention"}

@@ -26,6 +26,8 @@ type listQuery struct {
 	Limit        int    `json:"limit"`
 
 	Only []string `json:"only,omitempty"` // the names of the rows on a page, about which everything is wanted
+
+	isHere bool // no other member is asked
 }
 
 // listAnswer has the first rows that match a listQuery.
@@ -78,7 +80,11 @@ func (s *service) parseListQuery(r *http.Request, byRepository bool) (q listQuer
 		return n
 	}
 	offset = number("offset", 0, 0, maxOffset)
-	q.Limit = offset + number("limit", defaultPage, 1, maxPage)
+	largest := maxPage
+	if q.Sort == bySize {
+		largest = MaxRepositories
+	}
+	q.Limit = offset + number("limit", defaultPage, 1, largest)
 	return q, offset, err
 }
 
