@@ -72,7 +72,8 @@ push: {rules: [{on: "apps.test/app:trial", keep: 1h, dry_run: true}, {on: apps.t
 	}
 
 	ahead.Store(int64(400 * 24 * time.Hour))
-	if out := purge(partlyDone, "--yes"); !strings.Contains(out, "clock") || strings.Contains(out, "nothing has expired") || !has(t, s, repo, "scanned-2") {
+	out := purge(partlyDone, "--yes")
+	if !strings.Contains(out, "clock") || strings.Contains(out, "nothing has expired") || !has(t, s, repo, "scanned-2") {
 		t.Errorf("after a jump of the clock, got %q, want a note on it and no deletion", out)
 	}
 }
