@@ -329,28 +329,38 @@ func (m *removalModel) checkRemovalWhileAway(r removal) {
 	m.checkSafe(away, pulled)
 }
 
-// checkCollection keeps using one tag that the retention rule covers, and one untagged image. Nothing else is pulled meanwhile.
+// checkCollection lets retention and garbage collection run, while clients keep pulling one replaced image, and one tag that the retention
+// rule covers, by its name or by its digest. Other such images may go.
 func (m *removalModel) checkCollection() {
 	w := m.anyMember()
 	pulled := m.pullAll(w)
-	var used []string
-	for _, kind := range []string{":ci-", "@"} {
-		names := slices.DeleteFunc(slices.Sorted(maps.Keys(pulled)), func(name string) bool { return !strings.Contains(name, kind) })
-		keep := pick(m.random, append(names, "")...)
-		if repo, _ := splitName(keep); keep != "" && m.isReplaced(w, keep) {
-			used = append(used, pick(m.random, keep, repo+"@"+pulled[keep]))
-		} else if kind != "@" && keep != "" {
-			used = append(used, keep)
-		} else {
-			keep = ""
-		}
-		for _, name := range names {
-			if name != keep {
-				delete(pulled, name)
-				delete(m.tags, name)
-			}
+	var tags, replaced, used []string
+	for _, name := range slices.Sorted(maps.Keys(pulled)) {
+		repo, _ := splitName(name)
+		switch {
+		case strings.Contains(name, ":ci-"):
+			tags = append(tags, name)
+		case m.rows(w, repo)[name].Retention == "replaced": // a bucket does not show whether an image was replaced or its tag deleted
+			replaced = append(replaced, name)
 		}
 	}
+	stays := map[string]bool{}
+	if len(tags) > 0 {
+		tag := pick(m.random, tags...)
+		repo, _ := splitName(tag)
+		name := pick(m.random, tag, repo+"@"+pulled[tag])
+		if m.tags[tag].digest.String() != pulled[tag] { // a pull of the stand-in's digest is none of the tag
+			name = tag
+		}
+		stays[tag], used = true, append(used, name)
+	}
+	if len(replaced) > 0 {
+		image := pick(m.random, replaced...)
+		stays[image], used = true, append(used, image)
+	}
+	mayGo := func(name string) bool { return !stays[name] && (strings.Contains(name, ":ci-") || strings.Contains(name, "@")) }
+	maps.DeleteFunc(pulled, func(name, _ string) bool { return mayGo(name) })
+	maps.DeleteFunc(m.tags, func(name string, _ *build) bool { return mayGo(name) })
 	m.logf("hours pass, in which clients pull %v", used)
 	m.collect(func() {
 		for _, name := range used {
@@ -358,12 +368,6 @@ func (m *removalModel) checkCollection() {
 		}
 	})
 	m.checkSafe(w, pulled)
-}
-
-// isReplaced reports whether pulls of an untagged image keep it. They do not keep one whose tag was deleted, which a bucket does not show.
-func (m *removalModel) isReplaced(w *pool, name string) bool {
-	repo, _ := splitName(name)
-	return m.rows(w, repo)[name].Retention == "replaced"
 }
 
 func (m *removalModel) checkEviction() {
