@@ -27,7 +27,7 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	}
 	if ref.Tag != "" {
 		req = req.At(c.resolver.LastNamed(ref))
-		if !c.store.Holds(req.Ref.Digest) || !c.permissions.MayInspect(req.Ref) {
+		if !c.HoldsIn(req.Ref) {
 			req = req.At(cmp.Or(c.admission.StandIn(ref), req.Ref.Digest))
 		}
 	}
@@ -44,6 +44,11 @@ func (c *Cache) Peek(ref Ref, limit int64) (Desc, []byte, error) {
 	data := make([]byte, min(file.Size, limit))
 	_, err := io.ReadFull(file, data)
 	return Desc{Digest: req.Ref.Digest, Size: file.Size}, data, cmp.Or(err, file.Close())
+}
+
+// HoldsIn reports whether a digest is stored, and known to belong to its repository.
+func (c *Cache) HoldsIn(ref Ref) bool {
+	return c.store.Holds(ref.Digest) && c.permissions.MayInspect(ref)
 }
 
 // EachImage calls fn for every known tag, and then for the stored images that only a digest names. A tag with a stand-in has that one's
@@ -112,19 +117,18 @@ func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func
 			i.FormerTag = p.FormerTags[strings.LastIndexByte(p.FormerTags, ' ')+1:]
 		}
 	}
-	isStored := func(image Ref) bool { return c.store.Holds(image.Digest) && c.permissions.MayInspect(image) }
 	isPart := func(i *Image) bool {
-		if slices.ContainsFunc(c.catalog.ParentsOf(i.Digest), func(index Digest) bool { return isStored(i.Ref.At(index)) }) {
+		if slices.ContainsFunc(c.catalog.ParentsOf(i.Digest), func(index Digest) bool { return c.HoldsIn(i.Ref.At(index)) }) {
 			return true
 		}
 		if i.FormerTag != "" || i.Pushed { // reading the manifest is the expensive part
 			return false
 		}
 		doc := c.store.PeekManifest(i.Digest)
-		return doc == nil || isStored(i.Ref.At(doc.Subject()))
+		return doc == nil || c.HoldsIn(i.Ref.At(doc.Subject()))
 	}
 	for ref, i := range images {
-		if !i.Pinned && (tagged[ref] || isPart(i)) || !isStored(ref) {
+		if !i.Pinned && (tagged[ref] || isPart(i)) || !c.HoldsIn(ref) {
 			continue
 		}
 		if _, isNeeded := c.hosted.LastNeeded(ref); isNeeded && !i.Pinned { // its tag was pinned before it moved

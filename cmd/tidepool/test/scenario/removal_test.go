@@ -139,7 +139,8 @@ func TestServerThatNeverSawATagKeepsItsStandInInTheBucket(t *testing.T) {
 		other.close()
 		first.open()
 		s.serves(pushedA+":1", standIn)
-		if _, digest := splitName(standIn); !slices.ContainsFunc(s.bucket.contentKeys(), func(key string) bool { return strings.HasSuffix(key, digest[7:]) }) {
+		_, digest := splitName(standIn)
+		if !slices.ContainsFunc(s.bucket.contentKeys(), func(key string) bool { return strings.HasSuffix(key, digest[7:]) }) {
 			t.Errorf("the bucket has %v, want %s among them", s.bucket.contentKeys(), standIn)
 		}
 	}, "bucket")
@@ -227,25 +228,24 @@ func TestPinInAnotherRepositoryDoesNotStopAPurge(t *testing.T) {
 
 func TestPurgeKeepsALayerThatAnotherMembersManifestNeeds(t *testing.T) {
 	inRemovalSites(t, func(t *testing.T, s *removalSite) {
-		w := s.members[0]
-		s.move(cachedA+":1", s.newBuild())
-		for i := range 6 { // some of these have another owner, and no client requests their layers
-			repo := fmt.Sprint("docker.io/other/app", i)
-			s.publish(w, repo, "1", s.newBuild())
-			w.get(at(repo, "1")).is(t, http.StatusOK)
-		}
 		isBase := func(d content.Digest) bool { return d == content.Sum(baseLayer) }
-		s.settle()
-		s.purge(w, cachedA+":*", false, false)
-		for i := range 6 {
+		for i := range 6 { // so that the two manifests and the layer have various owners
+			other := content.Ref{Registry: "docker.io", Repo: fmt.Sprint("other/app", i)}.Repository()
+			owner := s.members[slices.IndexFunc(s.members, func(w *pool) bool { return w.store.Keeps(other) })]
+			s.move(cachedA+":1", s.newBuild())
+			s.publish(owner, other.String(), "1", s.newBuild())
+			owner.get(at(other.String(), "1")).is(t, http.StatusOK) // its client has the layer already
 			s.settle()
-			if s.bytesOf(isBase) == 0 {
-				t.Fatalf("the base layer is gone, although %d images need it", 6-i)
+			s.purge(owner, cachedA+[]string{":1", ":*"}[i%2], false, false)
+			s.settle()
+			layer := other.Blob(content.Sum(baseLayer))
+			if !slices.ContainsFunc(s.members, func(w *pool) bool { return w.store.Keeps(layer) && w.store.Holds(layer.Digest) }) {
+				t.Errorf("the base layer is gone from its owner, although %s needs it", other)
 			}
-			s.purge(w, fmt.Sprint("docker.io/other/app", i, ":1"), false, false)
-		}
-		if left := s.diskUse(); left > 0 {
-			t.Errorf("%d bytes are left, want none", left)
+			s.purge(owner, other.String()+":1", false, false)
+			if s.settle(); s.bytesOf(isBase) > 0 {
+				t.Errorf("the base layer is left after the purge of %s", other)
+			}
 		}
 	}, "cluster")
 }

@@ -166,7 +166,7 @@ func (x *tagIndex) maintain(ctx context.Context) {
 func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	names := map[[2]string]string{} // so that the tags of a repository share its name
 	s.Store.EachImage(func(i cache.Image) {
-		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(cmp.Or(i.Ref.Tag, i.FormerTag), i.Digest) {
+		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(i.Ref.Tagged(cmp.Or(i.Ref.Tag, i.FormerTag)), i.Digest) {
 			return
 		}
 		key := [2]string{i.Ref.Registry, i.Ref.Repo}
@@ -194,12 +194,12 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	return rows, nil
 }
 
-func (s *service) isAttachment(tag string, digest content.Digest) bool {
-	if !strings.HasPrefix(tag, "sha") { // parsing every tag would be a noticeable part of building the index
+func (s *service) isAttachment(tag content.Ref, digest content.Digest) bool {
+	if !strings.HasPrefix(tag.Tag, "sha") { // parsing every tag would be a noticeable part of building the index
 		return false
 	}
-	image, attached := content.AttachedTo(tag)
-	return attached && image != digest && s.Store.Holds(image)
+	image, attached := content.AttachedTo(tag.Tag)
+	return attached && image != digest && s.Store.HoldsIn(tag.At(image))
 }
 
 // forgetAfterChanges discards the indexes after each admin request that may have changed something, so that operators see the result.

@@ -80,16 +80,16 @@ func mayBeOwnDigest(tag string) bool { return !strings.Contains(tag, ".") }
 // listImages returns the first images that are stored here. Signatures and the like belong to their images, and are listed only if
 // the text is a part of their tags.
 func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberImages) {
-	isHidden := func(tag string, digest content.Digest) bool {
+	isHidden := func(tag content.Ref, digest content.Digest) bool {
 		return !strings.Contains(q.search, "sha256-") && s.isAttachment(tag, digest)
 	}
 	isListed := func(ref cache.Ref) bool {
 		name := ref.String()
 		isWanted := strings.Contains(name, q.search) && name > q.after && ref.Registry != content.ListsRegistry
-		return isWanted && (mayBeOwnDigest(ref.Tag) || !isHidden(ref.Tag, content.Digest{})) && (q.mayRead == nil || q.mayRead(ref))
+		return isWanted && (mayBeOwnDigest(ref.Tag) || !isHidden(ref, content.Digest{})) && (q.mayRead == nil || q.mayRead(ref))
 	}
 	s.Store.Images(ctx, isListed, func(i cache.Image) bool {
-		if isHidden(i.Ref.Tag, i.Digest) {
+		if isHidden(i.Ref, i.Digest) {
 			return true
 		}
 		if list.More = len(list.Images) == q.most; list.More {
