@@ -200,3 +200,19 @@ func TestLayersThatAnotherRepositoryHasCountAsNoRoom(t *testing.T) {
 		w.image(ciRepo, "accepted", mebibytes(2, "rejected"))
 	})
 }
+
+func TestOnlyReplicasStorePushedLayers(t *testing.T) {
+	testenv.Slow(t)
+	bubble(t, "", func(t *testing.T) {
+		s := startHostingSite(t, inCluster, fleetSetup{})
+		for i := range 10 {
+			s.next().image(ciRepo, fmt.Sprint(i), mebibytes(0.1, fmt.Sprint(i)))
+		}
+		s.settle()
+		for _, w := range s.members {
+			if stats := w.store.Stats(); stats.DiskBytes != stats.PinnedBytes {
+				t.Errorf("%s stores %d bytes, want only the %d of its replicas", w.cluster.Self(), stats.DiskBytes, stats.PinnedBytes)
+			}
+		}
+	})
+}
