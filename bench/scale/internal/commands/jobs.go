@@ -27,7 +27,7 @@ const (
 var jobs = []job{
 	{name: "ls", isRepeated: true},
 	{name: "ls --since", line: "ls --since 1000h " + upstream + "/team/app000000:"},
-	{name: "ls --repositories"},
+	{name: "ls --repositories", isRepeated: true},
 	{name: "status"},
 	{name: "health"},
 	{name: "report"},
