@@ -33,6 +33,7 @@ func TestAging(t *testing.T) {
 		{Registry: "mcr.microsoft.com", Repo: "a", Kind: cache.KindTags}: {Fresh: 5 * time.Minute, Stale: cache.Forever},
 	} {
 		want.BuildCache = want.Fresh != 5*time.Minute // a rule fits
+		want.FollowsUpstream = !want.BuildCache
 		if got := l.Aging(ref); got != want {
 			t.Errorf("%v ages as %+v, want %+v", ref, got, want)
 		}
