@@ -61,6 +61,13 @@ func (o *Origin) Account(user, password string, repos ...string) {
 	o.guard.accounts[user] = account{password, repos}
 }
 
+// Public undoes Private for a repository.
+func (o *Origin) Public(repo string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.guard.private, repo)
+}
+
 // Private demands an account for the given repositories; none: for all of them.
 func (o *Origin) Private(repos ...string) {
 	o.mu.Lock()
