@@ -38,8 +38,8 @@ func TestAccess(t *testing.T) {
 func TestAccessFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		"{access: caller, endpoints: ['http://c.corp']}": "the credentials would be sent unencrypted",
-		"{access_for: 1m}":                                                 "this has an effect only with access: caller",
-		"{access: shared, access_for: 1m}":                                 "this has an effect only with access: caller",
+		"{access_for: 1m}":                                                 "this has an effect only at a built-in registry, or with access: caller",
+		"{access: shared, access_for: 1m}":                                 "this has an effect only at a built-in registry, or with access: caller",
 		"{access: caller, access_for: 30d}":                                "expected 1s to 1d",
 		"{access: caller, access_for: 0s}":                                 "expected 1s to 1d",
 		"{access: caller, access_if_down: true}":                           "is not a duration",

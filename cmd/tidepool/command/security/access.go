@@ -47,7 +47,7 @@ The exit code is 1 if the action is denied.`,
 		if err != nil {
 			return err
 		}
-		answer, err := guard.CheckAccess(cfg.Config, args[0], action, strings.Join(args[2:], ""))
+		answer, err := guard.CheckAccess(cfg.Config, clusterRevocations(cmd, cfg), args[0], action, strings.Join(args[2:], ""))
 		if err != nil {
 			return cli.Misuse(err)
 		}

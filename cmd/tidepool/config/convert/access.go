@@ -60,7 +60,9 @@ func (d *document) restrict(r restrictions, actions ...string) {
 		d.Access.Open = true
 	case d.Hosts[anyHost] != "", d.Bucket != nil && !d.Bucket.Cached: // the defaults would let local clients push and delete
 		d.Access.Rules = []rule{{Who: "anyone", May: actions}, localAdmin}
-	case d.mayHavePrivateImages():
+	}
+	isForAnyone := func(r rule) bool { return r.Who == "anyone" && slices.Contains(r.May, "pull") }
+	if !d.Access.Open && d.mayHavePrivateImages() && (len(d.Access.Rules) == 0 || slices.ContainsFunc(d.Access.Rules, isForAnyone)) {
 		d.Access.PullPrivate = string(config.PullAnyone)
 		d.note("as before, every client can pull private images: to require a login, add users and set access.pull_private: users")
 	}

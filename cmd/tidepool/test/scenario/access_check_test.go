@@ -64,7 +64,7 @@ func TestAccessCheckAgreesWithServer(t *testing.T) {
 			}
 			compare := func(action access.Action, image, method, path string) {
 				for who, headers := range clients {
-					checked, err := guard.CheckAccess(cfg, who, action, image)
+					checked, err := guard.CheckAccess(cfg, nil, who, action, image)
 					a := w.do(method, path, headers...)
 					if err != nil || a.err != nil {
 						t.Fatalf("seed %d: %s %s %s: %v, %v", seed, who, action, image, err, a)

@@ -90,7 +90,8 @@ func (r *Flags) Open(cfg config.Loaded, registries []string, push bool) (*Client
 	if err != nil {
 		return nil, err
 	}
-	isKnownOpen := r.Address == "" && cfg.File != "" && len(cfg.Access.Rules) == 0 && cfg.Access.PullPrivate != config.PullUsers
+	isKnownOpen := r.Address == "" && cfg.File != "" && len(cfg.Access.Rules) == 0 && cfg.Access.PullPrivate != config.PullUsers &&
+		!cfg.Access.HasAccounts()
 	return &Client{Registries: src, lacksToken: takesToken && token == "" && !isKnownOpen}, nil
 }
 
