@@ -12,32 +12,40 @@ import (
 // TestPrivateImagesNeedADecision checks that the chart renders exactly the values that the server starts with.
 func TestPrivateImagesNeedADecision(t *testing.T) {
 	const ecr = "upstreams: {1.dkr.ecr.eu-west-1.amazonaws.com: {credentials: [{aws: {}, endpoint: 1.dkr.ecr.eu-west-1.amazonaws.com}]}}"
-	const undecided, users = "set clientNetworks", "access: {htpasswd: /run/users}"
-	const keepsPushes = "): set config.access.pull_private" // the rules for clientNetworks would deny users their pushes
+	const undecided, opens, users = "set clientNetworks", `"pull_private: anyone" (as before`, "access: {htpasswd: /run/users}"
+	const hub, all = "upstreams: {docker.io: {credentials: [{username: a, password_file: /run/hub", "{who: anyone, may: pull}"
+	const ghcr = "extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, valueFrom: {secretKeyRef: {name: a, key: b}}}]"
+	const mirrored = "endpoints: [https://mirror.corp, https://registry-1.docker.io]}}"
 	for text, says := range map[string]string{
-		"config: {" + ecr + "}":                                                                            undecided,
-		"config: {upstreams: {r.corp: {docker_config: /run/r}}}":                                           "(r.corp)",
-		"config: {upstreams: {r.corp: {cert_file: /run/c, key_file: /run/k}}}":                             undecided,
-		"config: {upstreams: {r.corp: {type: hosted}}, " + users + "}":                                     keepsPushes,
-		"config: {upstreams: {r.corp: {push: true}}, access: {tokens: /run/tokens}}":                       keepsPushes,
-		"config: {upstreams: {r.corp: {offline: true}}, access: {htpasswd: /run/users}}":                   keepsPushes,
-		"config: {offline: true, " + users + "}":                                                           keepsPushes,
-		"extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, valueFrom: {secretKeyRef: {name: a, key: b}}}]":      undecided,
-		"extraEnv: [{name: TIDEPOOL_HOSTED, value: r.corp}, {name: TIDEPOOL_HTPASSWD, value: /run/users}]": keepsPushes,
-		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_OPEN, value: 'false'}]":                  undecided,
-		"config: {access: {pull_private: users}}\nclientNetworks: [10.0.0.0/8]":                            "users has no effect",
-		"config: {access: {pull_private: everyone}}":                                                       "pull_private",
+		"config: {" + ecr + "}":                                                                          undecided,
+		"config: {upstreams: {r.corp: {docker_config: /run/r}}}":                                         "from r.corp,",
+		"config: {upstreams: {r.corp: {cert_file: /run/c, key_file: /run/k}}}":                           undecided,
+		"config: {upstreams: {quay.io: {cert_file: /run/c, key_file: /run/k}}}":                          undecided,
+		"config: {" + hub + "}], endpoints: https://mirror.corp}}}":                                      undecided,
+		"config: {" + hub + "}], " + mirrored + "}":                                                      undecided,
+		"config: {upstreams: {r.corp: {}}}\nextraEnv: [{name: TIDEPOOL_PASSWORD_R_CORP, value: secret}]": undecided,
+		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_OPEN, value: 'false'}]":                undecided,
+		"config: {" + ecr + ", access: {rules: [" + all + "]}}":                                          opens,
+		"config: {access: {rules: [{who: [anyone], may: [pull], on: 'ghcr.io/**'}]}}\n" + ghcr:           opens,
+		"config: {access: {rules: [{who: anyone, deny: pull, on: 'quay.io/**'}, " + all + "]}}\n" + ghcr: opens,
+		"config: {access: {pull_private: users, open: true}}":                                            "users has no effect",
+		"config: {access: {pull_private: everyone}}":                                                     "pull_private",
 
-		"config: {" + ecr + "}\nclientNetworks: [10.0.0.0/8]":                                    "",
-		"config: {" + ecr + ", access: {pull_private: users}}":                                   "",
-		"config: {" + ecr + ", access: {pull_private: anyone}}":                                  "",
-		"config: {" + ecr + ", access: {open: true}}":                                            "",
-		"config: {" + ecr + ", access: {rules: [{who: anyone, may: pull}]}}":                     "",
-		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_PULL_PRIVATE, value: anyone}]": "",
-		"config: {offline: true, upstreams: {r.corp: {type: hosted}, s.corp: {}}}":               "",
-		"config: {upstreams: {r.corp: {access: caller}}}":                                        "",
-		"config: {" + users + "}":                                                                "",
-		"extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, value: ''}]":                               "",
+		"config: {" + hub + "}]}}}": "",
+		"config: {" + hub + ", endpoint: registry-1.docker.io}], " + mirrored + "}": "",
+		ghcr:                                   "",
+		"config: {" + ecr + ", " + users + "}": "",
+		"config: {offline: true, upstreams: {r.corp: {type: hosted}}, " + users + "}":                                   "",
+		"config: {" + ecr + "}\nclientNetworks: [10.0.0.0/8]":                                                           "",
+		"config: {" + ecr + ", access: {pull_private: users}}":                                                          "",
+		"config: {" + ecr + ", access: {pull_private: anyone}}":                                                         "",
+		"config: {" + ecr + ", access: {open: true}}":                                                                   "",
+		"config: {" + ecr + ", access: {pull_private: users, rules: [" + all + "]}}\nclientNetworks: [10.0.0.0/8]":      "",
+		"config: {" + ecr + ", access: {rules: [{who: anyone, may: pull, on: 'docker.io/**'}]}}":                        "",
+		"config: {" + hub + "}]}}, access: {rules: [{who: anyone, deny: pull, on: 'docker.io/acme/**'}, " + all + "]}}": "",
+		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_PULL_PRIVATE, value: anyone}]":                        "",
+		"config: {upstreams: {r.corp: {access: caller}}}":                                                               "",
+		"config: {upstreams: {r.corp: {}}}\nextraEnv: [{name: TIDEPOOL_PASSWORD_R_CORP, value: ''}]":                    "",
 	} {
 		texts, err := render(t, text)
 		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {

@@ -23,8 +23,8 @@ fullnameOverride: ""
 config: {}
 
 # The networks of your nodes and pods. Only they may pull, unless config.access.rules, which come first, allow more. They are also the
-# default of service.loadBalancerSourceRanges, and make service.externalTrafficPolicy default to Local. With upstream credentials, set
-# this, config.access.rules or config.access.pull_private.
+# default of service.loadBalancerSourceRanges, and make service.externalTrafficPolicy default to Local. Nodes need this to pull private
+# images without a login.
 clientNetworks: []
 
 # Run tidepool config check in a Job before each upgrade, with the new image, configuration and Secrets, and abort if it fails. Disable this
