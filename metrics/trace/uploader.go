@@ -13,8 +13,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // uploader is the exporter's transport. Unlike otlptracehttp, it links no gRPC, and Post keeps the URL's secrets out of errors.
@@ -64,9 +62,14 @@ func (u *uploader) send(ctx context.Context, body []byte) error {
 		}
 		pause := max(backoff, retryAfter(res.Header))
 		deadline, hasDeadline := ctx.Deadline()
-		if !slices.Contains(retryable, res.StatusCode) || hasDeadline && pause >= time.Until(deadline) || system.Sleep(ctx, pause) != nil {
-			return fmt.Errorf("the collector responded with %s", res.Status)
+		if slices.Contains(retryable, res.StatusCode) && (!hasDeadline || pause < time.Until(deadline)) {
+			select {
+			case <-time.After(pause):
+				continue
+			case <-ctx.Done():
+			}
 		}
+		return fmt.Errorf("the collector responded with %s", res.Status)
 	}
 }
 
