@@ -67,6 +67,7 @@ exec "$TIDEPOOL" "$@"`,
 	"jq":   `exec "$JQ" -e "$@"`,
 
 	"docker":  `case "$*" in "exec registry "*) printf 'PATH=/bin\0version: 0.1\n'; cat "$HOME/registry/config.yml" ;; esac`,
+	"crane":   `case "$1" in catalog) echo platform/app ;; esac`,
 	"kubectl": `case "$*" in "get pods,"*) echo '{"apiVersion": "v1", "items": [{"spec": {"containers": [{"image": "alpine:3"}]}}]}' ;; esac`,
 	"nginx":   `echo 'http { server { location / { proxy_pass https://registry-1.docker.io; proxy_cache images; } } }'`,
 }
