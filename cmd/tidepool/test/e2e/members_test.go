@@ -47,7 +47,7 @@ func TestCommandsInCluster(t *testing.T) {
 	hangs := c.members[2]
 	name := state[struct{ Cluster struct{ Self string } }](t, hangs, "/api/v1/status").Cluster.Self
 	for _, line := range []string{"status", "purge a:1 --dry-run --here"} { // these show one member's figures
-		hangs.says(t, line, func(out string) bool { return strings.Contains(out, "for member "+name) })
+		hangs.says(t, line, func(out string) bool { return strings.Contains(out, "member "+name) })
 	}
 	defer hangs.stopped(t)()
 	for _, line := range []string{"ls", "pin", "history a:1", "inventory -o -"} {

@@ -85,7 +85,7 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 				run(t, []string{"BINARY=" + binary}, "sh", "-c", `tidepool() { "$BINARY" "$@" --help; }; `+b.copies("the command"))
 			}
 			place := b.eval(`document.querySelector(".problem-head a")?.hash ?? ""`)
-			isAboutRequests := slices.Contains([]health.Kind{health.RequestsFailed, health.CheckFailed, health.CheckWarning}, k.Kind)
+			isAboutRequests := slices.Contains([]health.Kind{health.RequestsFailed, health.VisibilityUnknown, health.CheckFailed, health.CheckWarning}, k.Kind)
 			if place == "" || strings.Contains(place, "show=errors") != isAboutRequests {
 				t.Errorf("it links to %q, want a place of its own", place)
 			}
