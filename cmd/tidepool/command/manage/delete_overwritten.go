@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -47,7 +46,7 @@ func countOverwritten(cmd *cobra.Command, registry *remote.Flags, cfg config.Loa
 				return nil
 			}
 			for _, x := range page.Tags {
-				if isDeleted[repo+":"+x.FormerTag] && !isDeleted[x.Image] && x.Retention >= cache.RetainedReplaced {
+				if isDeleted[repo+":"+x.FormerTag] && !isDeleted[x.Image] && x.Retention.IsKept() {
 					counts[repo]++
 				}
 			}
