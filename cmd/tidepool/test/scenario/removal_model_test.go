@@ -304,7 +304,9 @@ func (m *removalModel) checkAccounted(w *pool) {
 	var layers int64
 	for _, w := range m.members {
 		for d, size := range m.contentOf(w) {
-			isNeededElsewhere := func(other *pool) bool { return other != w && slices.ContainsFunc(other.store.ParentsOf(d), other.store.Holds) }
+			isNeededElsewhere := func(other *pool) bool {
+				return other != w && slices.ContainsFunc(other.store.ParentsOf(d), other.store.Holds)
+			}
 			if m.isLayer[d] && !(isOrphan(w, d) && slices.ContainsFunc(m.members, isNeededElsewhere)) {
 				layers += size
 			}
@@ -358,7 +360,9 @@ func (m *removalModel) checkCollection() {
 		image := pick(m.random, replaced...)
 		stays[image], used = true, append(used, image)
 	}
-	mayGo := func(name string) bool { return !stays[name] && (strings.Contains(name, ":ci-") || strings.Contains(name, "@")) }
+	mayGo := func(name string) bool {
+		return !stays[name] && (strings.Contains(name, ":ci-") || strings.Contains(name, "@"))
+	}
 	maps.DeleteFunc(pulled, func(name, _ string) bool { return mayGo(name) })
 	maps.DeleteFunc(m.tags, func(name string, _ *build) bool { return mayGo(name) })
 	m.logf("hours pass, in which clients pull %v", used)
