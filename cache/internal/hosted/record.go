@@ -71,11 +71,6 @@ func appendRecord(b []byte, p Pin, t *sharedTexts) []byte {
 	b = appendText(b, p.Subject.Key())
 	b = order64.AppendUint64(b, uint64(p.At.UnixNano()))
 	b = t.append(b, p.FormerTags)
-	if p.IsInferred {
-		b = append(b, 1)
-	} else {
-		b = append(b, 0)
-	}
 	return appendParts(b, p.Parts, t)
 }
 
@@ -102,7 +97,7 @@ func decodeRecord(record string, t *sharedTexts) (p *stored, ok bool) {
 	p = &stored{texts: t}
 	p.Ref = content.Ref{Registry: r.shared(), Repo: r.shared(), Kind: content.KindManifest, Tag: r.text(), Digest: r.digest()}
 	p.Owner, p.Unused, p.Subject, p.At = r.shared(), Unused(r.shared()), r.digest(), r.time()
-	p.FormerTags, p.IsInferred = r.shared(), r.byte() == 1
+	p.FormerTags = r.shared()
 	p.parts = r.rest
 	return p, !r.bad
 }

@@ -60,7 +60,6 @@ type Pin struct {
 	Unused  string `json:"unused,omitempty"`  // why nothing uses pushed content
 
 	FormerTags string `json:"former_tags,omitempty"`
-	IsInferred bool   `json:"inferred,omitempty"`
 }
 
 type part struct {
@@ -73,7 +72,7 @@ type part struct {
 // PinOf encodes a pin.
 func PinOf(p cache.Pin) Pin {
 	doc := Pin{Image: ObjectOf(p.Ref, 0), Owner: p.Owner, At: p.At, Parts: make([]part, len(p.Parts)), Subject: p.Subject.String(),
-		Unused: string(p.Unused), FormerTags: p.FormerTags, IsInferred: p.IsInferred}
+		Unused: string(p.Unused), FormerTags: p.FormerTags}
 	for i, x := range p.Parts {
 		doc.Parts[i] = part{Object: ObjectOf(x.Ref, x.Size), Type: x.MediaType, AsOf: x.AsOf}
 		if x.Ref.Mutable() {
@@ -86,7 +85,7 @@ func PinOf(p cache.Pin) Pin {
 // Decode decodes doc. Its parts are checked when they are pinned.
 func (doc Pin) Decode() (p cache.Pin, err error) {
 	p = cache.Pin{Owner: content.OneLine(doc.Owner), At: doc.At, Unused: cache.Unused(content.OneLine(doc.Unused))}
-	p.FormerTags, p.IsInferred = doc.FormerTags, doc.IsInferred
+	p.FormerTags = doc.FormerTags
 	if p.Ref, err = doc.Image.Ref(); err != nil || p.Owner == "" || len(p.Owner) > membership.MaxOwner || p.At.IsZero() {
 		return p, errors.Join(ErrInvalidRequest, err)
 	}

@@ -117,15 +117,21 @@ func TestImagesFromBeforeTheUpgradeGetTheirWholePeriod(t *testing.T) {
 	})
 }
 
-func TestFullDiskReclaimsOverwrittenImagesOnlyUnderARule(t *testing.T) {
-	bubble(t, "", func(t *testing.T) {
-		s := startHostingSite(t, onDisk, fleetSetup{push: rulesByTag, disk: "8MiB"})
-		ofProd := s.overwrite("prod", mebibytes(2, "prod"))
-		for i := range 6 {
-			s.next().image(ciRepo, "latest", mebibytes(2, fmt.Sprint(i)))
-		}
-		s.wantExisting(true, ofProd)
-	})
+// TestFullDiskKeepsOverwrittenImagesForTheirRulesPeriod has images that a deployment may name by digest. Only push.replaced gives them up.
+func TestFullDiskKeepsOverwrittenImagesForTheirRulesPeriod(t *testing.T) {
+	for name, setup := range map[string]fleetSetup{"full disk": {push: rulesByTag, disk: "8MiB"}, "ceiling": {push: "disk: 8MiB, " + rulesByTag}} {
+		bubble(t, name, func(t *testing.T) {
+			s := startHostingSite(t, onDisk, setup)
+			w, ofCI := s.members[0], s.overwrite("latest", mebibytes(4, "ci"))
+			layer := []byte(mebibytes(5, "new"))
+			w.send(http.MethodPut, w.begin(ciRepo)+"?digest="+content.Sum(layer).String(), layer).refuses(t, http.StatusForbidden, "DENIED")
+			s.wantExisting(true, ofCI)
+
+			s.reconfigure(rulesByTag, "replaced: 30d, "+rulesByTag)
+			w.image(ciRepo, "new", string(layer))
+			s.wantExisting(false, ofCI)
+		})
+	}
 }
 
 // mebibytes returns a layer of a size that begins with a text.
