@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,6 +93,22 @@ func TestFirstCheckWaitsOutAShortThrottle(t *testing.T) {
 		s := newMixedSite(t, 1, func(*Instance) {})
 		s.Hub.When(origintest.Token, isAnonymous).Times(2).Status(http.StatusTooManyRequests)
 		s.pullAnonymously(s.repos[0].name, s.repos[0].images[0], http.StatusOK)
+	})
+}
+
+func TestFirstCheckReportsARequestLimitAsAPullDoes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newMixedSite(t, 1, func(m *Instance) { m.Settings.In("upstreams", Hub)["requests"] = "20/h" })
+		for i := range 20 {
+			r := &mixedRepository{name: fmt.Sprint("new/app", i)}
+			status, response := s.send(s.Members[0], "", "GET", s.publish(r, false).paths(r.name)[0], "")
+			if status != http.StatusOK && (status == http.StatusBadGateway || !strings.Contains(string(response), "limits requests")) {
+				t.Fatalf("at the limit, got %d %s", status, response)
+			}
+			if i == 19 && status == http.StatusOK {
+				t.Error("the limit was not reached")
+			}
+		}
 	})
 }
 
