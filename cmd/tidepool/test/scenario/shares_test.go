@@ -31,7 +31,7 @@ import (
 // drain has a client fetch the manifests of new images until it is refused, or has got the most. It returns how many it got.
 func (c *officeClient) drain(most int) (got int, refusal answered) {
 	for ; got < most; got++ {
-		name := fmt.Sprintf("library/many:%d", c.images)
+		name := fmt.Sprintf("library/many%d:1", c.images) // as tags of one repository, they would make it a crawler
 		c.publish(name)
 		if a := c.get(name); a.status != http.StatusOK {
 			return got, a
