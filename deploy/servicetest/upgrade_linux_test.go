@@ -96,7 +96,7 @@ func TestUpgradeIsCheckedAsTheServiceWouldStart(t *testing.T) {
 			echo TIDEPOOL_PASSWORD_QUAY_IO_FILE=/run/credentials/tidepool.service/password >/etc/tidepool/environment`)
 		const dropIn = `[Service]
 LoadCredential=password:/root/password
-Environment=TIDEPOOL_USERNAME_QUAY_IO=ann
+Environment=TIDEPOOL_USERNAME_QUAY_IO=ann TIDEPOOL_ACCESS_PULL_PRIVATE=users
 EnvironmentFile=/etc/tidepool/environment
 ExecStart=
 ExecStart=/usr/bin/tidepool serve \
