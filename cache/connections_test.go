@@ -63,6 +63,8 @@ type farRanges struct {
 
 func (r farRanges) Connections() int { return r.h.limit }
 
+func (r farRanges) Link() content.Link { return content.Link{RoundTrip: farAway} }
+
 func (r farRanges) Open(ctx context.Context, want Want, optional bool) (Answer, error) {
 	if optional && r.h.refuse != nil {
 		return Answer{}, r.h.refuse
