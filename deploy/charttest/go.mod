@@ -2,7 +2,7 @@
 // some 150 modules that tidepool does not need.
 module github.com/tidepool-oci/tidepool/deploy/charttest
 
-go 1.27.3
+go 1.27.5
 
 require (
 	github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring v0.96.0

@@ -17,8 +17,7 @@ import (
 // t.TLSClientConfig. Call it after setting t.Proxy and t.DialContext.
 //
 // net/http uses one tls.Config for the proxy and for the server behind it. The proxy would get the server's client certificate and
-// exemptions from verification, and be offered HTTP/2 although CONNECT is always sent as HTTP/1.1. So t is told that the proxy speaks plain
-// HTTP, and the dialer adds TLS.
+// exemptions from verification. So t is told that the proxy speaks plain HTTP, and the dialer adds TLS.
 func SeparateProxyTLS(t *http.Transport) {
 	choose, dial := t.Proxy, t.DialContext
 	if choose == nil {

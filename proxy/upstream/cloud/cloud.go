@@ -54,8 +54,6 @@ func Trusting(caFile string, maker upstream.Maker) upstream.Maker {
 func configure(ctx context.Context, t *http.Transport) {
 	roots, _ := ctx.Value(authoritiesKey{}).(*x509.CertPool)
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
-	t.Protocols = new(http.Protocols)
-	t.Protocols.SetHTTP1(true) // net/http would offer HTTP/2 to an https:// proxy too, and then not speak it
 	t.Proxy, t.OnProxyConnectResponse = upstream.ProxyFromEnvironment, upstream.CheckTunnel
 	if proxy, ok := ctx.Value(proxyKey{}).(proxyFunc); ok {
 		t.Proxy = proxy

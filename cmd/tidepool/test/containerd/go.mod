@@ -2,7 +2,7 @@
 // modules which tidepool does not need, gRPC among them, and would have a say in the versions of those that it does.
 module github.com/tidepool-oci/tidepool/cmd/tidepool/test/containerd
 
-go 1.27.3
+go 1.27.5
 
 require (
 	github.com/containerd/containerd/v2 v2.4.4
