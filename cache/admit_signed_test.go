@@ -48,7 +48,7 @@ func TestUnsignedAfterMember(t *testing.T) {
 		tag := registry.addTag("docker.io", "library/a", "1", manifestOf(1))
 		for _, ref := range []Ref{tag, tag.At(Sum(manifestOf(1)))} {
 			for range 3 {
-				b, err := c.Open(Request{}.WithDirect().Context(t.Context()), ref, Whole)
+				b, err := c.Open(Request{For: content.ForMember}.WithDirect().Context(t.Context()), ref, Whole)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -262,7 +262,7 @@ func TestPinnedHere(t *testing.T) {
 		c := newCluster(t, w, 5)
 		c.pullAll(c.nodes, refs)
 		n := c.nodes[0]
-		ahead := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming))
+		ahead := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming), content.ForPin)
 		for i := 0; i < len(refs); i += 4 { // an image and its layers
 			b, err := n.store.Open(ahead, refs[i], cache.Whole)
 			if err != nil {

@@ -255,7 +255,7 @@ func TestPinsElsewhere(t *testing.T) {
 // pin pins an image, given with its layers.
 func (n *node) pin(t *testing.T, refs []cache.Ref) {
 	t.Helper()
-	ctx := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming))
+	ctx := content.WithKeep(content.WithUrgency(t.Context(), cache.Warming), content.ForPin)
 	p := cache.Pin{Ref: refs[0], Owner: "test"}
 	for _, ref := range refs {
 		b, err := n.store.Open(ctx, ref, cache.Whole)

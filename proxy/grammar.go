@@ -3,13 +3,15 @@ package proxy
 import (
 	"strconv"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // validHost reports whether s may be the name of a registry that is not configured: a host name or an IPv4 address in
 // lower case, with or without a port. The dialer decides whether the address is allowed.
 func validHost(s string) bool {
 	host, port, hasPort := strings.Cut(s, ":")
-	if _, err := strconv.ParseUint(port, 10, 16); hasPort && (err != nil || port[0] == '0') || len(host) > 253 || !looksLikeHost(s) {
+	if _, err := strconv.ParseUint(port, 10, 16); hasPort && (err != nil || port[0] == '0') || len(host) > 253 || !content.IsHost(s) {
 		return false
 	}
 	for more := true; more; {

@@ -32,7 +32,7 @@ func (a *response) limited(r *httpError) *httpError {
 		a.refused.Fallback = FallbackNo // to the client, this is the registry itself
 	case a.parsed.ns.given:
 		a.refused.Fallback = client.fallback.mirrored
-	case more && looksLikeHost(first):
+	case more && content.IsHost(first):
 		a.refused.Fallback = client.fallback.named
 	}
 	r.status, r.code = client.status, client.code

@@ -78,7 +78,7 @@ func (a *response) requestFor(method string, ref content.Ref) *memberRequest {
 	q.header.Set(repositoryHeader, repository(ref))
 	q.query.Set("ns", ref.Registry) // only this overrides a Host that is mapped to an upstream
 	q.base = "/v2/" + ref.Repo
-	if looksLikeHost(ref.Registry) { // the parser removes one such component, which must not be the repository's own
+	if content.IsHost(ref.Registry) { // the parser removes one such component, which must not be the repository's own
 		q.base = "/v2/" + repository(ref)
 	}
 	q.rest = strings.TrimPrefix(apiPath(ref), "/v2/"+repository(ref))

@@ -91,7 +91,7 @@ func (n *Names) Image(name string) (registry, repo string, err error) {
 // upstream always means that upstream.
 func (n *Names) CutOwnHost(name string) (host, path string) {
 	host, path, more := strings.Cut(name, "/")
-	if _, isUpstream := n.configured(host); more && looksLikeHost(host) && !isUpstream && n.IsOwn != nil && n.IsOwn(host) {
+	if _, isUpstream := n.configured(host); more && content.IsHost(host) && !isUpstream && n.IsOwn != nil && n.IsOwn(host) {
 		return host, path
 	}
 	return "", name
@@ -102,9 +102,9 @@ func (n *Names) CutOwnHost(name string) (host, path string) {
 func (n *Names) byPath(p place) (registry, repo string, err error) {
 	first, rest, more := strings.Cut(p.name, "/")
 	switch standIn := n.standIn(p, first); {
-	case more && looksLikeHost(first) && standIn != "":
+	case more && content.IsHost(first) && standIn != "":
 		return standIn, p.name, nil
-	case more && looksLikeHost(first), more && n.Upstreams[first].Prefix:
+	case more && content.IsHost(first), more && n.Upstreams[first].Prefix:
 		registry, err = n.named(first)
 		return registry, rest, err
 	case n.Default == "":
@@ -132,7 +132,7 @@ func (n *Names) byOuter(p place) (string, error) {
 	if p.outer == "" {
 		return "", nil
 	}
-	if _, ok := n.configured(p.outer); !ok && !looksLikeHost(p.outer) {
+	if _, ok := n.configured(p.outer); !ok && !content.IsHost(p.outer) {
 		return "", errRoute
 	}
 	return n.named(cmp.Or(n.standIn(p, p.outer), p.outer))
@@ -156,7 +156,7 @@ func (n *Names) named(s string) (string, error) {
 		return u, nil
 	}
 	if (n.Any || n.Imported) && validHost(s) {
-		return canonical(s), nil
+		return content.CanonicalHub(s), nil
 	}
 	if n.Any {
 		return "", refuse(nameInvalid, "%q is not the host name of a registry", s)
@@ -174,7 +174,7 @@ func (n *Names) configured(s string) (string, bool) {
 	if _, ok := n.Upstreams[s]; ok {
 		return s, true
 	}
-	c := canonical(s)
+	c := content.CanonicalHub(s)
 	_, ok := n.Upstreams[c]
 	return c, ok
 }
@@ -182,7 +182,7 @@ func (n *Names) configured(s string) (string, bool) {
 // trimRegistry removes the first component of name if it repeats the registry.
 func (n *Names) trimRegistry(registry, name string) string {
 	first, rest, more := strings.Cut(name, "/")
-	if c, _ := n.configured(first); more && looksLikeHost(first) && c == registry {
+	if c, _ := n.configured(first); more && content.IsHost(first) && c == registry {
 		return rest
 	}
 	return name
@@ -194,15 +194,3 @@ func (n *Names) library(registry, repo string) string {
 	}
 	return repo
 }
-
-// canonical maps the other host names of Docker Hub to docker.io.
-func canonical(registry string) string {
-	switch registry {
-	case "index.docker.io", "registry-1.docker.io":
-		return "docker.io"
-	}
-	return registry
-}
-
-// looksLikeHost applies docker's rule: a host contains a dot or a colon, or is localhost.
-func looksLikeHost(s string) bool { return strings.ContainsAny(s, ".:") || s == "localhost" }

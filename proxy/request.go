@@ -94,7 +94,7 @@ func (n *Names) readUpload(r *http.Request, base string) (parsedRequest, error) 
 // namesRegistry reports whether a request names its registry. If not, it is for the default one.
 func (n *Names) namesRegistry(at place) bool {
 	first, _, more := strings.Cut(at.name, "/")
-	return at.ns.given || at.byHost != "" || at.outer != "" || more && (looksLikeHost(first) || n.Upstreams[first].Prefix)
+	return at.ns.given || at.byHost != "" || at.outer != "" || more && (content.IsHost(first) || n.Upstreams[first].Prefix)
 }
 
 // plainPath returns u's path without escapes. Names, tags and digests need none, so an escape would only allow a second

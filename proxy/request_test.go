@@ -384,7 +384,7 @@ func FuzzRequest(f *testing.F) {
 // them, and the repository may begin with the registry's name too.
 func canonicalTarget(ref cache.Ref) string {
 	repo := ref.Repo
-	if looksLikeHost(ref.Registry) {
+	if content.IsHost(ref.Registry) {
 		repo = ref.Registry + "/" + repo
 	}
 	last := map[cache.Kind]string{cache.KindTags: "tags/list", cache.KindReferrers: "referrers/", cache.KindBlob: "blobs/",

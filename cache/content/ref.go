@@ -142,21 +142,6 @@ func (r Ref) CheckPath() error {
 	return nil
 }
 
-// OldHubName is a host of Docker Hub that some images are still named after. Clients take it for another registry.
-const OldHubName = "registry.hub.docker.com"
-
-// CanonicalRegistry returns the same name for all spellings of a registry: a host without :443, and docker.io for Docker Hub's other hosts.
-func CanonicalRegistry(name string) string {
-	host, _ := strings.CutSuffix(name, ":443")
-	switch {
-	case host == "index.docker.io", host == "registry-1.docker.io", host == OldHubName:
-		return "docker.io"
-	case host == "localhost", strings.Contains(host, ".") && !strings.Contains(host, ":"):
-		return host
-	}
-	return name // without its port, it could not begin an image's name
-}
-
 // ValidRepo and ValidTag are written by hand because every request needs them. A regular expression would take longer than
 // the rest of a request for cached content.
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 )
 
 // Cost returns how many pulls the images of an order would spend at each registry with a pull rate limit, without their signatures. It
@@ -35,7 +36,7 @@ type estimate struct {
 
 // concerns reports whether the images that a text represents may cost pulls.
 func (e *estimate) concerns(text string) bool {
-	item, err := Parse(text)
+	item, err := imagename.Parse(text)
 	if err != nil {
 		return false
 	}

@@ -33,3 +33,16 @@ func TestPlatformsMatchAsInContainerd(t *testing.T) {
 		}
 	}
 }
+
+func TestParsePlatform(t *testing.T) {
+	for _, s := range []string{"linux/amd64", "linux/arm/v7", "windows/amd64"} {
+		if p, err := ParsePlatform(s); err != nil || p.String() != s {
+			t.Errorf("%s: %v, %v", s, p, err)
+		}
+	}
+	for _, s := range []string{"", "linux", "amd64", "linux/", "/amd64", "linux//v7", "linux/arm/v7/x", "linux/arm/"} {
+		if p, err := ParsePlatform(s); err == nil {
+			t.Errorf("%q: %v", s, p)
+		}
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // dockerConfig finds logins in a file of docker's format, which contains them or names credential helpers. The file is
@@ -71,7 +72,7 @@ func (doc dockerDoc) login(o origin, repo string) (l credential, helper, server 
 		return credential{username: a.Username, password: Secret(a.Password), identity: Secret(a.IdentityToken),
 			bearer: Secret(a.RegistryToken)}, "", ""
 	}
-	if o.host == dockerHub {
+	if o.host == content.HubAPI {
 		return l, doc.CredsStore, authn.DefaultAuthKey // what docker itself files it under
 	}
 	return l, doc.CredsStore, names[0]
@@ -79,7 +80,7 @@ func (doc dockerDoc) login(o origin, repo string) (l credential, helper, server 
 
 // serverNames returns the names under which a login for the endpoint at o may stand: its host and port.
 func serverNames(o origin) []string {
-	if o.host == dockerHub && o.port == "443" {
+	if o.host == content.HubAPI && o.port == "443" {
 		return dockerNames
 	}
 	if o.String() == o.hostport() {

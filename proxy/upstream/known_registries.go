@@ -1,6 +1,10 @@
 package upstream
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
 
 // knownRegistry has built-in facts about a public registry that uses several hosts.
 type knownRegistry struct {
@@ -13,10 +17,10 @@ func (k knownRegistry) isZero() bool { return len(k.realms)+len(k.stores) == 0 }
 // sites are the public registries, by host. They are listed for their realms, to which logins may be sent, or for their
 // storage hosts, which may be reached through a proxy. No entry allows private addresses.
 var sites = map[string]knownRegistry{
-	"registry-1.docker.io": {realms: []string{"auth.docker.io"}, stores: dockerStores},
-	"dhi.io":               {stores: dockerStores},
-	"hf.co":                {stores: []string{"huggingface.co", "*.hf.co"}},
-	"huggingface.co":       {stores: []string{"*.hf.co"}},
+	content.HubAPI:   {realms: []string{"auth.docker.io"}, stores: dockerStores},
+	"dhi.io":         {stores: dockerStores},
+	"hf.co":          {stores: []string{"huggingface.co", "*.hf.co"}},
+	"huggingface.co": {stores: []string{"*.hf.co"}},
 	"registry.gitlab.com": {
 		realms: []string{"gitlab.com"},
 		stores: []string{"cdn.registry.gitlab-static.net", "storage.googleapis.com"},
@@ -57,10 +61,8 @@ var wideSites = []struct {
 		"*.data.azurecr.cn", "*.blob.core.usgovcloudapi.net", "*.data.azurecr.us"}}},
 }
 
-// dockerHub is the host of docker.io's API, and dockerNames are the names under which its logins are stored.
-const dockerHub = "registry-1.docker.io"
-
-var dockerNames = []string{"index.docker.io", "docker.io", dockerHub}
+// dockerNames are the names under which Docker Hub's credentials are stored.
+var dockerNames = []string{content.HubIndex, content.Hub, content.HubAPI}
 
 // site returns the built-in facts about the endpoint. Public registries use TLS on its usual port.
 func (e *endpoint) site() knownRegistry {

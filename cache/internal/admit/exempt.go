@@ -41,7 +41,7 @@ func (c *Controller) isWithheldAnywhere(ctx context.Context, blob Ref) bool {
 
 // Withholds reports whether this member knows a blob only as a part of images that are too new.
 func (c *Controller) Withholds(ctx context.Context, blob Ref) bool {
-	rule, req := c.RuleOf(blob), Request{Ref: blob, HeldOnly: true}
+	rule, req := c.RuleOf(blob), Request{Ref: blob, For: content.ForMember, HeldOnly: true}
 	if rule == nil || rule.Age == 0 {
 		return false
 	}

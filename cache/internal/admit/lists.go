@@ -139,7 +139,7 @@ func (l listing) lookUpNewest(ctx context.Context, req Request, allowed, omitted
 	_, _, _ = l.lookups.rounds.Do(ctx, l.repo, fetch.BriefWait, func(ctx context.Context) (none struct{}, _ error) {
 		var running sync.WaitGroup
 		for _, tag := range newestOf(due, lookupsPerRound) {
-			running.Go(func() { l.lookUp(ctx, req.For(l.repo.Tagged(tag))) })
+			running.Go(func() { l.lookUp(ctx, req.About(l.repo.Tagged(tag))) })
 		}
 		running.Wait()
 		l.lookups.paused.Begin(round, roundPause)

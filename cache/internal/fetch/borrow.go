@@ -23,7 +23,7 @@ func (f *Fetcher) sendOrBorrow(ctx context.Context, req Request, want content.Wa
 
 // sendHedged is separate from sendOrBorrow so that its large frame is not on the stack of every request that waits for its turn.
 func (f *Fetcher) sendHedged(ctx context.Context, req Request, want content.Want, call sourceCall) (content.Answer, error) {
-	repo := req.For(req.Ref.Repository())
+	repo := req.About(req.Ref.Repository())
 	borrow := func(ctx context.Context) (content.Answer, error) { return f.borrow(ctx, req, want, call) }
 	if f.InBackoff(repo) {
 		if held, err := borrow(ctx); err == nil {

@@ -20,7 +20,7 @@ func (f *Fetcher) ConfirmSharedLayers(ctx context.Context, req Request, image Di
 		return
 	}
 	for _, child := range doc.Children {
-		layer := req.For(req.Ref.Blob(child.Digest))
+		layer := req.About(req.Ref.Blob(child.Digest))
 		isStored := child.Layer && !child.Elsewhere && f.store.Disk.Holds(child.Digest)
 		if isStored && !f.permissions.Access.IsConfirmed(layer) && !f.InBackoff(layer) {
 			f.authorizeInBackground(ctx, layer)

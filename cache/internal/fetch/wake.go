@@ -33,7 +33,7 @@ func (f *Fetcher) wake(ctx context.Context, blob Request, since time.Time) bool 
 	if f.policy.HostedOrInBucket(blob.Ref.Registry) || f.policy.Offline(blob.Ref.Registry) || blob.HeldOnly {
 		return false
 	}
-	imageOf := func(d Digest) Request { return blob.For(blob.Ref.Repository().At(d)) }
+	imageOf := func(d Digest) Request { return blob.About(blob.Ref.Repository().At(d)) }
 	parents := f.store.Catalog.ParentsOf(blob.Ref.Digest)
 	i := slices.IndexFunc(parents, func(d Digest) bool { return f.permissions.Access.IsConfirmed(imageOf(d)) && f.store.Holds(d) })
 	if i < 0 {

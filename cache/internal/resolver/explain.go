@@ -53,12 +53,12 @@ func (r *Resolver) CheckAdmission(ctx context.Context, image Ref) error {
 		return err
 	}
 	for _, tag := range r.admission.TagsOf(image) {
-		current, err := r.Preview(ctx, req.For(tag))
+		current, err := r.Preview(ctx, req.About(tag))
 		if err != nil || current.Digest == image.Digest {
 			continue
 		}
 		current.Digest = image.Digest
-		if err := r.inUse.CheckRest(ctx, req.For(tag), current.Found); err != nil {
+		if err := r.inUse.CheckRest(ctx, req.About(tag), current.Found); err != nil {
 			return err
 		}
 	}

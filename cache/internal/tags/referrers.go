@@ -44,7 +44,7 @@ func (t *Tags) wasPushed(manifest Ref) bool {
 // mayOmitSignatures reports whether a caller gets an empty list of referrers in an outage. Callers' lists are not saved, and Docker would
 // abort a permitted pull over signatures that it only stores.
 func (t *Tags) mayOmitSignatures(req Request) bool {
-	return req.Attests && t.permissions.Callers.HasSavedGrant(req.For(req.Ref.Repository().At(req.Ref.Digest)))
+	return req.Attests && t.permissions.Callers.HasSavedGrant(req.About(req.Ref.Repository().At(req.Ref.Digest)))
 }
 
 // addPushed adds pushed manifests to a list in the order of their pushes. It holds only one of them at a time, because each may be large.

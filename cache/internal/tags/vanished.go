@@ -198,7 +198,7 @@ func (v *Vanished) WithReason(tag Ref, a store.Result) store.Result {
 // kept returns what a tag gave before it vanished, if a rule keeps it or it is being pinned. So an operator can save it afterwards.
 func (v *Vanished) kept(req Request) (a store.Result) {
 	x, ok := v.view.Load().tags[req.Ref]
-	if !ok || !v.policy.IsSharedTag(req) || !v.policy.Aging(req.Ref).Keep && !policy.IsPinning(req) {
+	if !ok || !v.policy.IsSharedTag(req) || !v.policy.Aging(req.Ref).Keep && !req.IsPinning() {
 		return a
 	}
 	if doc := v.store.PeekDocument(content.KindManifest, x.Digest); doc != nil {
@@ -217,7 +217,7 @@ func (v *Vanished) outlives(req Request, known store.Result, err error) bool {
 	_, pinned := v.records.Pinned(req)
 	pinned = pinned || policy.IsSimulated(req) && !v.policy.Owns(req.Ref) && v.view.Load().tags[req.Ref].Pinned // a pull would ask the owner
 	isKept := v.policy.Aging(req.Ref).Keep && v.policy.Unexpired(req.Ref.Registry, known.AsOf)
-	return (pinned || policy.IsPinning(req)) && !v.records.IsPushed(req) || isKept
+	return (pinned || req.IsPinning()) && !v.records.IsPushed(req) || isKept
 }
 
 // MentionCopy adds to the registry's refusal of a tag that its image is still here, and how to get it back.

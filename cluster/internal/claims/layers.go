@@ -85,7 +85,7 @@ func (c *Claims) Sources(ref content.Ref, all bool) (members []member) {
 
 // fetcher returns what fetches the parts of entries, from a sender first. Unless they are needed, it does without those that no member has.
 func (c *Claims) fetcher(ctx context.Context, sender string, needed bool) func(cache.Pin, cache.Part) error {
-	ctx = content.WithKeep(content.WithUrgency(ctx, content.Repair))
+	ctx = content.WithKeep(content.WithUrgency(ctx, content.Repair), content.ForPush)
 	return func(p cache.Pin, x cache.Part) error {
 		old := p.IsUnused() && p.Unused != cache.Waiting // replaced or deleted: no push waits for it, and it takes no room from others
 		if old && (needed || c.store.Room() < minFree) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 )
 
@@ -129,7 +129,7 @@ func listOf(in *input) List {
 		l.Images[i.Name] = i.Digest
 	}
 	for _, name := range in.bundle.Site.Absent {
-		if item, err := warm.Parse(name); err == nil && !item.One() {
+		if item, err := imagename.Parse(name); err == nil && !item.One() {
 			l.Ranges = append(l.Ranges, name)
 		} else {
 			l.Images[name] = content.Digest{}

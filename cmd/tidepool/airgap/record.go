@@ -16,7 +16,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/retry"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -66,7 +66,7 @@ func (r *Record) names(image string) bool {
 
 // isIn reports whether a range or a pattern of tags matches an image.
 func isIn(text, image string) bool {
-	item, err := warm.Parse(text)
+	item, err := imagename.Parse(text)
 	tag, isSame := strings.CutPrefix(image, item.Name+":")
 	return err == nil && isSame && len(item.Choose([]string{tag}, 0)) > 0
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
 )
 
 // Alias makes repositories available under another name.
@@ -86,8 +88,8 @@ func (l *loader) checkAlias(a Alias) (side, why string) {
 		return "to", fmt.Sprintf("the upstream %q is not configured", to)
 	case a.When == Missing && !l.known(from) && !l.AnyUpstream:
 		return "when", fmt.Sprintf("%q is not configured, so it cannot be tried first: list it under upstreams, or set when: always", from)
-	case Library(from) && at(from, string(repo)) != string(repo) && repo != "**":
-		return "from", fmt.Sprintf("%q can match no name: write %s/%s", a.From, from, at(from, string(repo)))
+	case Library(from) && content.WithLibrary(from, string(repo)) != string(repo) && repo != "**":
+		return "from", fmt.Sprintf("%q can match no name: write %s/%s", a.From, from, content.WithLibrary(from, string(repo)))
 	}
 	return "", ""
 }
@@ -101,8 +103,8 @@ func (l *loader) misplaced(g Glob) string {
 	switch {
 	case strings.Contains(registry, "*"):
 		return fmt.Sprintf("%q must name its registry, without wildcards", g)
-	case otherNames[registry] != "":
-		return fmt.Sprintf("%q uses another name for %s: use that name instead", g, otherNames[registry])
+	case content.CanonicalHub(registry) != registry:
+		return fmt.Sprintf("%q uses another name for %s: use that name instead", g, content.Hub)
 	}
 	return ""
 }
@@ -152,7 +154,7 @@ func (l *loader) reach(g Glob) []Glob {
 			of = u.InsideOf
 		}
 		for _, m := range of {
-			all = append(all, Glob(m+"/"+string(repo)), Glob(m+"/"+at(m, string(repo))))
+			all = append(all, Glob(m+"/"+string(repo)), Glob(m+"/"+content.WithLibrary(m, string(repo))))
 		}
 	}
 	return all

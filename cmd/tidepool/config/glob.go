@@ -168,14 +168,6 @@ func sameLetter(x, y byte) bool {
 // Library reports whether an upstream has repositories of one part under library/.
 func Library(upstream string) bool { return upstream == "docker.io" }
 
-// at returns the name that an upstream has for a repository.
-func at(upstream, repo string) string {
-	if Library(upstream) && !strings.Contains(repo, "/") {
-		return "library/" + repo
-	}
-	return repo
-}
-
 // spellings returns the names that clients use for a repository: docker adds library/ to those of one part for any
 // server.
 func spellings(repo string) []string {

@@ -1,6 +1,10 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
 
 // registryBesideMirror returns the registry's own host if the endpoints of the upstream with this name have it and another one, or else "".
 // That other host is usually somebody else's, such as mirror.gcr.io.
@@ -8,7 +12,7 @@ func (u *Upstream) registryBesideMirror(name string) (own string) {
 	hasMirror := false
 	for _, e := range u.Endpoints {
 		switch host := e.hostname(); {
-		case host != usualEndpoint(name).hostname() && otherNames[host] != name:
+		case host != usualEndpoint(name).hostname() && content.CanonicalHub(host) != name:
 			hasMirror = true
 		case own == "":
 			own = host

@@ -7,6 +7,8 @@ import (
 
 	"github.com/netresearch/go-cron"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 )
 
@@ -22,13 +24,13 @@ type WarmRule struct {
 	Pin       bool       `yaml:"pin" doc:"never evict these images"`
 }
 
-// Image is an image or a range of images, as warm.Parse reads it.
+// Image is an image or a range of images, as imagename.Parse reads it.
 type Image string
 
 // UnmarshalText refuses what is not an image.
 func (i *Image) UnmarshalText(b []byte) error {
 	text := strings.TrimSpace(string(b))
-	if _, err := warm.Parse(text); err != nil {
+	if _, err := imagename.Parse(text); err != nil {
 		return err
 	}
 	*i = Image(text)
@@ -37,9 +39,9 @@ func (i *Image) UnmarshalText(b []byte) error {
 
 // registry returns the registry in i; "" if it has none.
 func (i Image) registry() string {
-	item, err := warm.Parse(string(i))
+	item, err := imagename.Parse(string(i))
 	first, _, more := strings.Cut(item.Name, "/")
-	if err != nil || !more || !strings.ContainsAny(first, ".:") && first != "localhost" {
+	if err != nil || !more || !content.IsHost(first) {
 		return ""
 	}
 	return first

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -61,7 +62,7 @@ func withDaemonSettings(hosts, daemon string) string {
 	isInsecure := func(url string) bool {
 		return slices.Contains(insecure, url) || slices.Contains(insecure, strings.TrimPrefix(url, "https://"))
 	}
-	if isInsecure("https://registry-1.docker.io") {
+	if isInsecure("https://" + content.HubAPI) {
 		hosts = "skip_verify = true\n" + hosts
 	}
 	for _, url := range mirrors {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/deploy"
 )
 
@@ -172,7 +173,7 @@ func (c client) hostsMirrors() (all []Mirror) {
 			continue
 		}
 		_, last, _ := strings.Cut(c.mirror(file, registry, said.Server, "https").URL, "://")
-		itself := slices.Contains([]string{"", registry, "registry-1.docker.io"}, last)
+		itself := slices.Contains([]string{"", registry, content.HubAPI}, last)
 		hosts := slices.Sorted(maps.Keys(said.Host))
 		if !itself {
 			hosts = append(hosts, said.Server)

@@ -72,7 +72,7 @@ func (n *naming) storedRepository(repo string) string {
 	if n.isTakeover() {
 		return n.StandIn + "/" + repo
 	}
-	if first, _, _ := strings.Cut(repo, "/"); !strings.ContainsAny(first, ".:") && n.Base != "" {
+	if _, _, hasHost := content.CutHost(repo); !hasHost && n.Base != "" {
 		repo = strings.TrimSuffix(n.Base, "/") + "/" + repo
 	}
 	return dockerName(repo)
@@ -134,19 +134,12 @@ func (a *Foreign) rename(n *naming) error {
 
 // dockerName returns the complete form of a name, by docker's rules.
 func dockerName(text string) string {
-	first, rest, slash := strings.Cut(text, "/")
-	switch {
-	case text == "":
+	if text == "" {
 		return ""
-	case !slash:
-		return "docker.io/library/" + text
-	case first == "index.docker.io" || first == "docker.io":
-		if !strings.Contains(rest, "/") {
-			rest = "library/" + rest
-		}
-		return "docker.io/" + rest
-	case !strings.ContainsAny(first, ".:") && first != "localhost":
-		return "docker.io/" + text
 	}
-	return text
+	host, repo, _ := content.CutHost(text)
+	if host == content.HubIndex {
+		host = content.Hub
+	}
+	return host + "/" + content.WithLibrary(host, repo)
 }

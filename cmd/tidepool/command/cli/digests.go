@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
@@ -149,7 +149,7 @@ func (t *AdminClient) history(ctx context.Context, tag string) (doc images.Histo
 // DigestOfTag returns IMAGE@DIGEST for an image that is written with a tag, and any other text unchanged. The digest is the newest that the
 // server has seen. Unless orNewest is set, it is an error if clients get an earlier one, because either may be meant.
 func DigestOfTag(cmd *cobra.Command, find AdminFinder, text string, orNewest bool) (string, error) {
-	item, err := warm.Parse(text)
+	item, err := imagename.Parse(text)
 	if err != nil || item.Tag == "" || !strings.HasSuffix(text, ":"+item.Tag) {
 		return text, nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -38,7 +38,7 @@ func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded
 	})
 	var refs []content.Ref
 	for _, c := range choices {
-		if strings.HasSuffix(warm.Clean(c.Text), ":*") && c.Repo.Repo != "" && pushed()[c.Repo] != nil {
+		if strings.HasSuffix(imagename.Clean(c.Text), ":*") && c.Repo.Repo != "" && pushed()[c.Repo] != nil {
 			c.Refs, c.Err = append(c.Refs, pushed()[c.Repo]...), nil // it has every pushed tag too
 		}
 		if c.Err != nil {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/recalls"
 )
@@ -48,7 +48,7 @@ func versionsOf(ctx context.Context, t *cli.AdminClient, tag content.Ref) (versi
 	}
 	for _, place := range past.Places {
 		for _, was := range place.Was {
-			versions = append(versions, feature.TagOf(place.Image).Repository().String()+"@"+was.Digest)
+			versions = append(versions, imagename.TagOf(place.Image).Repository().String()+"@"+was.Digest)
 		}
 	}
 	if len(versions) == 0 {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/doctor"
@@ -113,7 +113,7 @@ func diagnose(cmd *cobra.Command, cfg config.Loaded, registry *remote.Flags, fin
 		cfg.AnyUpstream = true // this host's configuration says nothing about that server
 		cfg.Offline = false
 		if _, host, _ := strings.Cut(registry.Address, "//"); len(args) > 0 {
-			args = []string{strings.TrimPrefix(warm.Clean(args[0]), host+"/")}
+			args = []string{strings.TrimPrefix(imagename.Clean(args[0]), host+"/")}
 		}
 		found = examine(cfg, find, args).RunRemote(cmd.Context(), t.URL, registry.Address)
 	} else {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
@@ -125,8 +126,8 @@ func readProviderRequest(in io.Reader) (req providerRequest, err error) {
 // registryOfImage returns the registry that a container runtime reads from an image's name.
 func registryOfImage(image string) string {
 	host, _, ok := strings.Cut(image, "/")
-	if !ok || host == "index.docker.io" || !strings.ContainsAny(host, ".:") && host != "localhost" && host == strings.ToLower(host) {
-		return "docker.io"
+	if !ok || host == content.HubIndex || !content.IsHost(host) && host == strings.ToLower(host) {
+		return content.Hub
 	}
 	return host
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
@@ -175,8 +176,8 @@ func (t setupTarget) nameForClient(said string) (name, why string, err error) {
 	said = strings.ToLower(strings.TrimSpace(said))
 	host, part, _ := strings.Cut(strings.TrimSuffix(said, "/**"), "/")
 	switch {
-	case host == "index.docker.io", host == "registry-1.docker.io":
-		host = "docker.io"
+	case content.CanonicalHub(host) == content.Hub:
+		host = content.Hub
 	case cli.RegistryHost.MatchString(host):
 	case !upstreamName.MatchString(host):
 		return "", "", fmt.Errorf("--registry: %q is not a registry: use its host as it appears in image names, such as ghcr.io or registry.corp:5000",

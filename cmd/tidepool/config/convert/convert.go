@@ -156,8 +156,7 @@ func (d *document) upstream(address string) (name string, err error) {
 		return "", fmt.Errorf("%q is not the URL of a registry", address)
 	}
 	name = u.Host
-	switch strings.TrimSuffix(name, ":443") {
-	case "registry-1.docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com", "docker.io":
+	if host := content.CanonicalRegistry(name); host == content.Hub || host == "hub.docker.com" {
 		name, u.Scheme, u.Path = "docker.io", "https", ""
 	}
 	var endpoints []string

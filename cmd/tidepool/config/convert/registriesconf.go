@@ -10,6 +10,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 )
 
@@ -215,9 +216,7 @@ func (d *document) places(name string, sources []mirror) error {
 	var urls []string
 	for _, m := range sources {
 		host, path, _ := strings.Cut(m.Location, "/")
-		if host == "docker.io" {
-			host = "registry-1.docker.io"
-		}
+		host = content.APIHost(host)
 		if path != "" {
 			path = "/v2/" + path
 		}

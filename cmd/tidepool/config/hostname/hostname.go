@@ -30,7 +30,7 @@ func DifferByPort(a, b string) bool { return a+defaultPort == b || a == b+defaul
 
 // others returns all names that have the same canonical name as a registry.
 func others(registry string) (all []string) {
-	for _, host := range []string{content.CanonicalRegistry(registry), "index.docker.io", "registry-1.docker.io", content.OldHubName} {
+	for _, host := range []string{content.CanonicalRegistry(registry), content.HubIndex, content.HubAPI, content.OldHubName} {
 		for _, name := range []string{host, host + defaultPort} {
 			if name != registry && content.CanonicalRegistry(name) == content.CanonicalRegistry(registry) {
 				all = append(all, name)

@@ -19,7 +19,8 @@ const module = "github.com/tidepool-oci/tidepool/"
 // layers orders the product's packages from the bottom up. A package may import only those on earlier lines, so features cannot import each
 // other, and neither can groups of commands. Patterns are globs with ** and {a,b}, separated by spaces.
 var layers = []string{
-	"cache/content cache/base/system cache/internal/{bounded,testmode} metrics/trace deploy docs",
+	"cache/content cache/base/system cache/internal/{bounded,testmode} metrics/trace docs",
+	"cache/imagename deploy",
 	"cache/base/* cache/{inflight,inspect,signature} cache/internal/{manifest,metadata,vanished} deploy/ownimage",
 	"cache/waiting cache/internal/{admission,catalog,disk,recall}",
 	"cache/internal/{download,hosted,policy}",

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
@@ -265,7 +266,7 @@ func TestMembersSayWhenTagsWerePulled(t *testing.T) {
 		wirings = append(wirings, w)
 		return feature.Base{}, nil
 	})
-	tags := []content.Ref{feature.TagOf(apps + "/app:1"), feature.TagOf(apps + "/app:2")}
+	tags := []content.Ref{imagename.TagOf(apps + "/app:1"), imagename.TagOf(apps + "/app:2")}
 	all[1].store.MarkPulled(tags[1])
 	if at, err := wirings[0].Cache.PulledElsewhere(t.Context(), tags); err != nil || !at[0].IsZero() || at[1].IsZero() {
 		t.Errorf("%v, %v", at, err)

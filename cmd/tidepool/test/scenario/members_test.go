@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
@@ -212,7 +212,7 @@ func TestOrdersToCluster(t *testing.T) {
 		w.order("POST", "/api/v1/tag", `{"image":"app:`+name+`","tag":"1"}`).is(t, http.StatusBadRequest)
 	}
 
-	owner := all[0].cluster.Router.Order(feature.TagOf("docker.io/" + repo + ":1"))[0]
+	owner := all[0].cluster.Router.Order(imagename.TagOf("docker.io/" + repo + ":1"))[0]
 	all[1].order("POST", "/api/v1/warm", `{"images":["app:1"],"pin":true}`).is(t, http.StatusOK)
 	for _, w := range all {
 		pins := docOf[pins.Pins](t, w, "/api/v1/pins?here=false")
@@ -294,7 +294,7 @@ func TestPinnedInCluster(t *testing.T) {
 	}
 	for _, w := range all {
 		for tag, img := range images {
-			at := feature.TagOf("docker.io/" + repo + ":" + tag)
+			at := imagename.TagOf("docker.io/" + repo + ":" + tag)
 			digests := []cache.Digest{img.Top.Digest}
 			for _, b := range img.Blobs {
 				digests = append(digests, b.Digest)

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/activity"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -60,7 +60,7 @@ func TestTimingsAttributeWaitingForAMember(t *testing.T) {
 	o.PutImage(repo, "1", origintest.Spec{})
 	all := membersOf(t, o, 2, "")
 	asked := all[0]
-	if asked.cluster.Owner(feature.TagOf(appTag)) == asked.cluster.Name {
+	if asked.cluster.Owner(imagename.TagOf(appTag)) == asked.cluster.Name {
 		asked = all[1]
 	}
 	const delay = 100 * time.Millisecond

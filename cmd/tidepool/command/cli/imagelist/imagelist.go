@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tidepool-oci/tidepool/cache/base/textfile"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
@@ -162,8 +162,8 @@ func (l *List) add(n int, text string) {
 		l.reject(n, "%q is not an image name: it is longer than %d bytes", text, maxName)
 		return
 	}
-	image := warm.Clean(text)
-	item, err := warm.Parse(image)
+	image := imagename.Clean(text)
+	item, err := imagename.Parse(image)
 	if err == nil && !imageName.MatchString(item.Name) {
 		err = fmt.Errorf("%q is not an image name: write it as you would for docker, such as alpine:3", text)
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cache/warm"
 )
 
 // FuzzImageList checks that whatever is taken from a file is an image.
@@ -27,7 +27,7 @@ func FuzzImageList(f *testing.F) {
 			return
 		}
 		for _, image := range l.names {
-			if item, err := warm.Parse(image); err != nil || !imageName.MatchString(item.Name) {
+			if item, err := imagename.Parse(image); err != nil || !imageName.MatchString(item.Name) {
 				t.Errorf("%q is taken: %v", image, err)
 			}
 		}

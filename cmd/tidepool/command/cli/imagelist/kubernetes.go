@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
@@ -130,11 +131,8 @@ func plainValue(n *yaml.Node, wanted workloads.Fields) any {
 
 // FullyQualified adds docker.io to a short name. That is what it means to Kubernetes, whatever the server's default_upstream is.
 func FullyQualified(image string) string {
-	first, _, hasPath := strings.Cut(image, "/")
-	if hasPath && (strings.ContainsAny(first, ".:") || first == "localhost") {
-		return image
-	}
-	return "docker.io/" + image
+	host, path, _ := content.CutHost(image)
+	return host + "/" + path
 }
 
 // digests returns the images that pods run, as NAME:TAG@DIGEST, and the names that these stand for.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 )
 
 func (l *List) lines(text []byte) {
@@ -80,7 +80,7 @@ func (l *List) read(n int, line string, isFirst bool) {
 		return
 	}
 	line = mapping.ReplaceAllString(unquoted(bullet.ReplaceAllString(line, "")), "$1")
-	isCommand := !strings.ContainsAny(words[0], ":/") && warm.Clean(line) != line // as docker pull alpine:3
+	isCommand := !strings.ContainsAny(words[0], ":/") && imagename.Clean(line) != line // as docker pull alpine:3
 	if several.MatchString(line) || isCommand {
 		l.add(n, line)
 		return

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
@@ -15,7 +15,7 @@ import (
 
 // Choice is what one text stands for.
 type Choice struct {
-	warm.Item
+	imagename.Item
 	Text string
 	Repo content.Ref   // zero if the name stands for no registry
 	Refs []content.Ref // its images
@@ -44,7 +44,7 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 	var all []Choice
 	var registries []string
 	for _, text := range texts {
-		item, err := warm.Parse(text)
+		item, err := imagename.Parse(text)
 		if err != nil {
 			return nil, nil, cli.Misuse(fmt.Errorf("%q: %w", text, err))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
@@ -102,7 +103,7 @@ func (s *service) restoreDecisions(ctx context.Context, d Decisions) (doc Restor
 
 func (s *service) addHistories(_ context.Context, all Histories) (struct{}, error) {
 	for name, history := range all {
-		tag := feature.TagOf(name)
+		tag := imagename.TagOf(name)
 		if err := tag.Check(); err != nil {
 			return struct{}{}, fmt.Errorf("the history of %.200q: %w", name, err)
 		}

@@ -66,7 +66,7 @@ func (s withFallbacks) fetchFallback(tag content.Ref, current content.Digest) {
 		if s.Store.Recalled(tag.At(v.Digest)) != nil {
 			continue
 		}
-		if b, err := s.Store.Open(content.WithKeep(ctx), tag.At(v.Digest), content.Whole); err == nil {
+		if b, err := s.Store.Open(content.WithKeep(ctx, content.ForPush), tag.At(v.Digest), content.Whole); err == nil {
 			_ = b.Close()
 			s.Store.AddHistory(tag, versions)
 			return

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -85,7 +85,7 @@ func (s *service) withBucket(ctx context.Context, q imagesQuery, list func() Ima
 		switch {
 		case there && i.Pulled.After(images[k].Pulled):
 			images[k].Pulled = i.Pulled
-		case !there && (i.Pushed || !s.InBucket(feature.TagOf(i.Image).Registry)): // what was pushed to a disk is on its way to the bucket
+		case !there && (i.Pushed || !s.InBucket(imagename.TagOf(i.Image).Registry)): // what was pushed to a disk is on its way to the bucket
 			images = append(images, i)
 		}
 	}
@@ -98,7 +98,7 @@ func (s *service) withBucket(ctx context.Context, q imagesQuery, list func() Ima
 func (s *service) historyInBucket(one *HistoryPlace) error {
 	ctx, cancel := context.WithTimeout(s.Ends, bucketListTimeout)
 	defer cancel()
-	versions, err := s.Bucket.History(ctx, feature.TagOf(one.Image))
+	versions, err := s.Bucket.History(ctx, imagename.TagOf(one.Image))
 	if err != nil || len(versions) == 0 {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
@@ -111,7 +112,7 @@ func (s *service) mergeHistory(doc *History, others map[string]History, silent [
 	for i := range doc.Places {
 		one := &doc.Places[i]
 		stored, known := map[string]bool{}, slices.Clone(one.Was)
-		owners := s.Cluster.Router.Order(feature.TagOf(one.Image))
+		owners := s.Cluster.Router.Order(imagename.TagOf(one.Image))
 		for _, name := range slices.Sorted(maps.Keys(others)) {
 			other := others[name]
 			if len(other.Places) != len(doc.Places) || other.Places[i].Image != one.Image {

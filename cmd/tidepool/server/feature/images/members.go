@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
@@ -59,7 +60,7 @@ func (s *service) imagesOfMember(ctx context.Context, member string, q imagesQue
 		}
 		for _, i := range page.Images {
 			q.after = i.Image
-			if q.mayRead(feature.TagOf(i.Image)) {
+			if q.mayRead(imagename.TagOf(i.Image)) {
 				all.Images = append(all.Images, i)
 			}
 		}
@@ -105,7 +106,7 @@ func (s *service) imagesOfAll(ctx context.Context, q imagesQuery, own memberImag
 // oneOf returns what the members say of an image as one. If a tag stands for different digests, that of its owner counts.
 func (s *service) oneOf(name string, by map[string]memberImage) memberImage {
 	members := slices.Sorted(maps.Keys(by))
-	if owner := s.Decider(feature.TagOf(name)); slices.Contains(members, owner) {
+	if owner := s.Decider(imagename.TagOf(name)); slices.Contains(members, owner) {
 		members = slices.Insert(members, 0, owner)
 	}
 	one := by[members[0]]

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -78,7 +79,7 @@ func (p *recentPulls) load(text []byte) {
 	_ = json.Unmarshal(text, &saved) // without the file, the list begins now
 	p.last, p.forgotten = map[pullKey]time.Time{}, saved.Forgotten
 	for _, i := range saved.Images {
-		repo := feature.TagOf(i.Repository + ":")
+		repo := imagename.TagOf(i.Repository + ":")
 		p.last[pullKey{repo.Registry, repo.Repo, i.Tag, i.Digest}] = i.At
 	}
 }

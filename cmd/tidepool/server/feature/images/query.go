@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
 )
 
@@ -56,7 +56,7 @@ const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
 // searchText returns what to look for in names, without what was pasted along with it, such as docker pull and this server's address.
 func (s *service) searchText(typed string) string {
-	_, text := s.Live().Names().CutOwnHost(warm.Clean(typed))
+	_, text := s.Live().Names().CutOwnHost(imagename.Clean(typed))
 	return text
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -97,7 +97,7 @@ const skippedSuffix = "/skipped"
 func (s *service) listSkipped(list string, skipped []ListedFail, isComplete bool) {
 	var digests []content.Digest
 	for _, x := range skipped {
-		if item, err := warm.Parse(x.Image); err == nil && !item.Digest.IsZero() {
+		if item, err := imagename.Parse(x.Image); err == nil && !item.Digest.IsZero() {
 			digests = append(digests, item.Digest)
 		}
 	}

@@ -90,9 +90,10 @@ func (k *keeper) restoreFiles(ctx context.Context) (isDone bool) {
 		return len(pinned)+len(pushed) < maxMissing
 	})
 	losses, isCertain := k.withoutReplicas(ctx, pushed)
+	asPin := content.WithKeep(content.WithUrgency(ctx, content.Warming), content.ForPin)
 	for _, x := range pinned {
 		part := []cache.Part{{Ref: parts[x.part], Digest: x.part}}
-		if x.err = k.Store.Stage(content.WithUrgency(ctx, content.Warming), part, nil, func() error { return nil }); x.err != nil {
+		if x.err = k.Store.Stage(asPin, part, nil, func() error { return nil }); x.err != nil {
 			losses = append(losses, x)
 		}
 	}

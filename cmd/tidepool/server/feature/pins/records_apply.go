@@ -1,6 +1,7 @@
 package pins
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,7 +79,8 @@ func (k *keeper) applyHere(ctx context.Context, x feature.Pin, open openPart) er
 func (k *keeper) applyAs(ctx context.Context, x feature.Pin, owner string, open openPart) error {
 	p := feature.PinOf(x)
 	p.Owner = owner
-	ctx = content.WithKeep(ctx) // the decision was made before, so it applies to a recalled or quarantined image too
+	// The decision was made before, so it applies to a recalled or quarantined image too, unless the pin must be fetched anew.
+	ctx = content.WithKeep(ctx, cmp.Or(content.RecipientOf(ctx), content.ForPush))
 	if open == nil {
 		p.Parts = k.withCurrentReferrers(ctx, p.Parts)
 	}

@@ -159,7 +159,7 @@ func (k *keeper) unheld(ctx context.Context, records []feature.Pin) (missing []f
 // restore fetches and pins an image. While a member is down, that one probably has the pin, so this is only a copy, which goes back to it
 // if it returns.
 func (k *keeper) restore(ctx context.Context, x feature.Pin) (err error) {
-	ctx = content.WithUrgency(ctx, content.Warming)
+	ctx = content.WithKeep(content.WithUrgency(ctx, content.Warming), content.ForPin)
 	p := feature.PinOf(x)
 	if down := k.Cluster.Down(); len(down) > 0 && p.Owner == feature.ManualOwner {
 		err = k.applyAs(ctx, x, cluster.HeldFor(down[0], feature.ManualOwner), nil)

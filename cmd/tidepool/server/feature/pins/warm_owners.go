@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/warm"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -64,7 +64,7 @@ func (s *service) pinAtOwners(ctx context.Context, o admin.WarmOrder, tell func(
 // ownerOf returns the member that owns the tags of an image, or of several that a text describes. If the text is not valid, it is
 // this member, which says why.
 func (s *service) ownerOf(ctx context.Context, text string) string {
-	item, err := warm.Parse(text)
+	item, err := imagename.Parse(text)
 	if err != nil {
 		return s.Cluster.Name
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 )
 
 // extra is the content of a record's Extra, which earlier versions pass on unchanged.
@@ -92,7 +92,7 @@ func (s *service) followHistories(ctx context.Context) {
 		handled = version.Change
 		for _, r := range records {
 			for name, versions := range extraOf(r).Histories {
-				if tag := feature.TagOf(name); tag.Check() == nil {
+				if tag := imagename.TagOf(name); tag.Check() == nil {
 					s.Store.AddHistory(tag, versions)
 				}
 			}

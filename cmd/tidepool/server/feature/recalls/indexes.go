@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -78,7 +78,7 @@ func (x *spread) includeIndex(index, platform cache.Recall) {
 func (x *spread) nameIndexes() {
 	names := map[string][]string{}
 	for _, tag := range x.tags {
-		ref := feature.TagOf(tag.Image)
+		ref := imagename.TagOf(tag.Image)
 		names[tag.Was] = append(names[tag.Was], ref.Registry+"/"+ref.Repo+"@"+tag.Was)
 	}
 	for i, r := range x.records {

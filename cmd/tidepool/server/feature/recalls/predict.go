@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
@@ -16,7 +17,7 @@ func (x *spread) predict(ctx context.Context) {
 	run := func(mode content.DryRun, first, end int) {
 		q := feature.DryRun{Mode: mode, Within: learnTimeout, Recalls: x.records}
 		for _, tag := range x.tags[first:end] {
-			q.Names = append(q.Names, feature.TagOf(tag.Image))
+			q.Names = append(q.Names, imagename.TagOf(tag.Image))
 		}
 		for i, o := range x.DryRun(ctx, q, 2*x.Timing.MemberTimeout, x.silent) {
 			switch tag := &x.tags[first+i]; {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/waiting"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
@@ -155,7 +156,7 @@ func (s *service) whyStale(ctx context.Context, tag content.Ref) string {
 // adopt discards what this member has cached about a tag that another member has refreshed. Gossip does the same for a changed digest, but
 // only after a moment, and not for a cached 404.
 func (s *service) adopt(ctx context.Context, doc Refreshed) (struct{}, error) {
-	tag := feature.TagOf(doc.Image)
+	tag := imagename.TagOf(doc.Image)
 	digest, err := content.ParseDigest(doc.Digest)
 	if s.Cluster == nil || err != nil {
 		return struct{}{}, nil

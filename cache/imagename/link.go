@@ -1,4 +1,4 @@
-package warm
+package imagename
 
 import (
 	"regexp"

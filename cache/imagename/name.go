@@ -1,9 +1,13 @@
-package warm
+// Package imagename parses what people write for an image: a name with a tag, a digest, a pattern or a range of versions. Which registry
+// a name means depends on the configuration, and is not decided here.
+package imagename
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -27,6 +31,9 @@ type Item struct {
 
 // One reports whether i always stands for a single image.
 func (i Item) One() bool { return i.match == nil }
+
+// Matches reports whether a pattern or a range covers a tag.
+func (i Item) Matches(tag string) bool { return i.match != nil && i.match(tag) }
 
 // Parse parses a text such as alpine:3, ghcr.io/org/app@sha256:…, app:~1.4, "app:>=1.2 <2", app:^2-alpine or app:v1.*.
 // It also accepts everything that Clean does.
@@ -105,3 +112,33 @@ func parseRange(text string) (func(tag string) bool, error) {
 }
 
 var dateForm = regexp.MustCompile(`(^|[^\d.])\d{6}`)
+
+// Choose returns the tags that the item stands for, of those that a registry lists: the newest first, and at most so many.
+// 0 means all. Signatures and the like come with their images, so their tags are left out if there are others.
+func (i Item) Choose(tags []string, newest int) []string {
+	tags = slices.DeleteFunc(slices.Clone(tags), func(t string) bool { return !content.ValidTag(t) || i.match != nil && !i.match(t) })
+	isImage := func(t string) bool {
+		_, belongs := content.AttachedTo(t)
+		return !belongs
+	}
+	if slices.ContainsFunc(tags, isImage) {
+		tags = slices.DeleteFunc(tags, func(t string) bool { return !isImage(t) })
+	}
+	slices.SortFunc(tags, func(a, b string) int {
+		if i.isRange { // a range ignores the v of a version, and so must its order
+			return cmp.Or(content.CompareTags(strings.TrimPrefix(b, "v"), strings.TrimPrefix(a, "v")), content.CompareTags(b, a))
+		}
+		return content.CompareTags(b, a)
+	})
+	if newest > 0 {
+		tags = tags[:min(newest, len(tags))]
+	}
+	return tags
+}
+
+// TagOf parses a complete name with a tag, as Ref.String writes it.
+func TagOf(image string) content.Ref {
+	registry, rest, _ := strings.Cut(image, "/")
+	colon := max(0, strings.LastIndexByte(rest, ':'))
+	return content.Ref{Registry: registry, Repo: rest[:colon], Kind: content.KindManifest, Tag: strings.TrimPrefix(rest[colon:], ":")}
+}

@@ -1,4 +1,4 @@
-package warm
+package imagename
 
 import (
 	"strings"
@@ -93,19 +93,6 @@ func TestNewestOfARangeIgnoresTheV(t *testing.T) {
 		i, err := Parse("chart:" + text)
 		if got := strings.Join(i.Choose([]string{"v0.34.1", "1.2.0", "v1.2.0", "0.33.0", "v1.10.0"}, 3), " "); err != nil || got != want {
 			t.Errorf("%s: got %s (%v), want %s", text, got, err, want)
-		}
-	}
-}
-
-func TestParsePlatform(t *testing.T) {
-	for _, s := range []string{"linux/amd64", "linux/arm/v7", "windows/amd64"} {
-		if p, err := ParsePlatform(s); err != nil || p.String() != s {
-			t.Errorf("%s: %v, %v", s, p, err)
-		}
-	}
-	for _, s := range []string{"", "linux", "amd64", "linux/", "/amd64", "linux//v7", "linux/arm/v7/x", "linux/arm/"} {
-		if p, err := ParsePlatform(s); err == nil {
-			t.Errorf("%q: %v", s, p)
 		}
 	}
 }
