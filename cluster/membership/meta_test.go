@@ -48,12 +48,9 @@ func TestMetaOfOtherVersions(t *testing.T) {
 	}
 }
 
-// Members of 1.6.0 stop claiming repositories unless all members announce tag 8. Later versions go by tag 9.
-func TestMetaAnnouncesClaimsAndTheProtocol(t *testing.T) {
-	for _, tag := range []byte{8, 9} {
-		if got := fieldOf(encodeMeta(Member{}), tag); !bytes.Equal(got, []byte{1}) {
-			t.Errorf("tag %d is %v, want [1]", tag, got)
-		}
+func TestMetaAnnouncesTheProtocol(t *testing.T) {
+	if got := fieldOf(encodeMeta(Member{}), 9); !bytes.Equal(got, []byte{1}) {
+		t.Errorf("tag 9 is %v, want [1]", got)
 	}
 }
 

@@ -21,10 +21,8 @@ func TestOutdatedMembersAreKeptOffTheRingAndNamed(t *testing.T) {
 		meta  says
 		named string // empty: it is accepted
 	}{
-		{"1.6.0", withoutProtocol("1.6.0"), ""},
-		{"v1.6.0", withoutProtocol("v1.6.0"), ""},
 		{"a custom version with a protocol", append(withoutProtocol("corp-7"), 9, 1, 1), ""},
-		{"1.5.0", withoutProtocol("1.5.0"), "other (1.5.0)"},
+		{"1.6.0", withoutProtocol("1.6.0"), "other (1.6.0)"},
 		{"a custom version", withoutProtocol("corp-7"), "other (corp-7)"},
 		{"no version", withoutProtocol(""), "other (unknown version)"},
 	} {
@@ -62,14 +60,18 @@ func (d withEvents) LocalState(bool) []byte { return d.state }
 
 // The first event arrives with the state exchange that introduces its sender, and the second one as a message of its own.
 func TestEventsOfOutdatedMembersAreIgnored(t *testing.T) {
-	for version, want := range map[string]int{"1.5.0": 0, "1.6.0": 1} {
+	for version, want := range map[string]int{"1.6.0": 0, "1.7.0": 1} {
 		t.Run(version, func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				var e ears
 				f.joinAll(2, e.on)
 				_, state := membership.EncodeEvent(t, "other", purge("exchanged"))
 				message, _ := membership.EncodeEvent(t, "other", purge("sent"))
-				other := f.bareWith("other", 3, withEvents{withoutProtocol(version), state})
+				meta := withoutProtocol(version)
+				if version == "1.7.0" {
+					meta = append(meta, 9, 1, 1)
+				}
+				other := f.bareWith("other", 3, withEvents{meta, state})
 				defer other.Shutdown()
 				other.Join([]string{host(1).String()})
 				other.SendReliable(&memberlist.Node{Name: "m1", Addr: host(1).Addr().AsSlice(), Port: host(1).Port()}, message)
@@ -90,7 +92,7 @@ func TestOutdatedMemberIsAcceptedAfterItsUpgrade(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		var e ears
 		f.joinAll(1, e.on)
-		m, old := f.all["m1"], f.bare("m2", 2, withoutProtocol("1.5.0"))
+		m, old := f.all["m1"], f.bare("m2", 2, withoutProtocol("1.6.0"))
 		old.Join([]string{host(1).String()})
 		f.until("it is refused", exchanged, func() bool { return m.View().IsOutdated("m2") })
 		old.Shutdown()

@@ -55,7 +55,7 @@ func TestUpgradeFromTheLastChart(t *testing.T) {
 	r.rig("image", "quay.io/acme/small:1", "2")
 	install := func(flags string) {
 		r.run("helm uninstall tidepool -n tidepool --ignore-not-found --wait --cascade foreground; kubectl -n tidepool delete pvc --all")
-		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version 1.6.0 " + values + " " + flags)
+		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version 1.7.0 " + values + " " + flags)
 		r.awaitRollout()
 		r.query("crane copy --insecure quay.io/acme/small:1 " + pushed)
 		r.step("installed the last release")

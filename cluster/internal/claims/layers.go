@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/tidepool-oci/tidepool/cache"
@@ -106,12 +105,6 @@ func (c *Claims) fetcher(ctx context.Context, sender string, needed bool) func(c
 		}
 		return nil
 	}
-}
-
-// skipsLayers reports whether a member stores some entries without their layers, and has to be told to fetch them. Version 1.6.0 takes
-// the mark of a client's push for that of a replaced image.
-func skipsLayers(m member, e cache.Entries) bool {
-	return strings.HasPrefix(strings.TrimPrefix(m.Version, "v"), "1.6.") && slices.ContainsFunc(e.Pins, cache.Pin.IsByClient)
 }
 
 func (c *Claims) serveLayers(ctx context.Context, x *claim, _ claimRequest, from string) (any, error) {

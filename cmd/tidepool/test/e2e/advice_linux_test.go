@@ -287,10 +287,10 @@ func TestAdviceAfterRecall(t *testing.T) {
 }
 
 func TestUpgradeOfDockerSetup(t *testing.T) {
-	releases := []string{lastRelease(t)}
-	if n := len(olderReleases); n > 0 { // 1.5.0 wrote other files, which setup still has to remove
-		releases = append(releases, olderReleases[n-1])
-	}
+	// 1.5.0 wrote other files, which setup still has to remove.
+	releases := append([]string{lastRelease(t)}, slices.DeleteFunc(slices.Clone(olderReleases), func(binary string) bool {
+		return !strings.HasSuffix(binary, "61921d95")
+	})...)
 	if !inAdviceNetwork(t) {
 		return
 	}

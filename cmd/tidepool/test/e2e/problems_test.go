@@ -132,21 +132,20 @@ func TestUpgradeKeepsStatusAndDoctor(t *testing.T) {
 	current, err := program()
 	must(t, err)
 	for _, c := range []struct {
-		name                string
-		flags               []string
-		breaks              func(*origintest.Origin)
-		doctorCode          int
-		earlierText, health string // the first is in both commands of the last release
-		title               string
+		name          string
+		flags         []string
+		breaks        func(*origintest.Origin)
+		doctorCode    int
+		health, title string
 	}{
-		{name: "healthy", earlierText: "ok", health: "ok", title: "ok"},
-		{name: "offline", flags: []string{"--offline"}, earlierText: "offline", health: "ok, in offline mode", title: "Offline mode is on"},
+		{name: "healthy", health: "ok", title: "ok"},
+		{name: "offline", flags: []string{"--offline"}, health: "ok, in offline mode", title: "Offline mode is on"},
 		{name: "down", breaks: func(o *origintest.Origin) { o.When().Status(http.StatusServiceUnavailable) },
-			earlierText: "is down", health: "failing: upstream docker.io", title: "docker.io is down"},
+			health: "failing: upstream docker.io", title: "docker.io is down"},
 		{name: "denied", breaks: func(o *origintest.Origin) { o.RateLimit(1, time.Hour, "192.0.2.7") }, doctorCode: 1,
-			earlierText: "are being denied", health: "failing: rate limit of docker.io", title: "Pulls from docker.io are being denied"},
+			health: "failing: rate limit of docker.io", title: "Pulls from docker.io are being denied"},
 		{name: "expired", flags: expiredTLS(t), doctorCode: 1,
-			earlierText: "expired", health: "failing: certificate", title: "The TLS certificate has expired"},
+			health: "failing: certificate", title: "The TLS certificate has expired"},
 	} {
 		for version, server := range map[string]string{"earlier": earlier, "current": current} {
 			t.Run(fmt.Sprintf("%s, %s server", c.name, version), func(t *testing.T) {
@@ -167,10 +166,10 @@ func TestUpgradeKeepsStatusAndDoctor(t *testing.T) {
 					code, text := viewOnTerminal(t, binary, command, "http://"+pool.admin)
 					wantView(t, binary+" "+command, code, wantCode, text, wants...)
 				}
-				check(earlier, "status", 0, c.earlierText)
-				check(earlier, "doctor", c.doctorCode, c.earlierText)
-				check(current, "status", 0, "Health "+c.health, c.title)
-				check(current, "doctor", c.doctorCode, c.title)
+				for _, binary := range []string{earlier, current} {
+					check(binary, "status", 0, "Health "+c.health, c.title)
+					check(binary, "doctor", c.doctorCode, c.title)
+				}
 			})
 		}
 	}

@@ -131,7 +131,7 @@ func TestUpgradeOfAStoppedCluster(t *testing.T) {
 	})
 }
 
-const refusalOfOlderMembers = "members before 1.6.0 are refused"
+const refusalOfOlderMembers = "members before 1.7.0 are refused"
 
 // TestUpgradeRefusesOlderMembers attempts a rolling upgrade, follows the advice of the first new member, and then adds an old member.
 // That one changes nothing in the cluster until it is upgraded too.
@@ -235,56 +235,31 @@ func (p *tidepool) probe(path string) string {
 	return w.Body.String()
 }
 
-// TestUpgradeKeepsDryRunsDry checks that a member of the last release stores the recalls of a new member, but not those of a dry run.
-func TestUpgradeKeepsDryRunsDry(t *testing.T) {
-	release := lastRelease(t)
-	c := gather(t, 1, nowhere)
-	c.binary = release
-	current, earlier := c.members[0], c.start(nowhere)
-	c.settle(2)
-	recall := func(digit string, flags ...string) {
-		if code, out := current.tells(t, append([]string{"recall", "-y", "app@sha256:" + strings.Repeat(digit, 64)}, flags...)...); code != 0 {
-			t.Fatalf("recall exits with %d: %s", code, out)
-		}
-	}
-	recall("1", "--because", "GHSA-dry", "--dry-run")
-	recall("2", "--because", "GHSA-real")
-	current.Kill()
-	if _, out := earlier.tells(t, "recall"); !strings.Contains(out, "GHSA-real") || strings.Contains(out, "GHSA-dry") {
-		t.Errorf("want only the real recall at the member of the last release, got:\n%s", out)
-	}
-}
-
-func TestUpgradeLeavesEarlierMembersOutOfRevocations(t *testing.T) {
+func TestUpgradeKeepsRevocations(t *testing.T) {
 	release := lastRelease(t)
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	must(t, err)
 	c := gather(t, 0, nowhere)
 	var files []string
-	for i, binary := range []string{release, "", ""} {
+	for i, binary := range []string{release, ""} {
 		files = append(files, filepath.Join(t.TempDir(), "users"))
-		mustWrite(t, files[i], "ann:"+string(hash)+"\n")
+		mustWrite(t, files[i], fmt.Sprintf("ann:%s\nbob:%[1]s\n", hash))
 		c.binary, c.args = binary, []string{"--htpasswd", files[i]}
 		c.start(nowhere)
 	}
-	c.settle(3)
-	earlier, edited, other := c.members[0], c.members[1], c.members[2]
-	accepts := func(m *tidepool) bool {
-		res, err := http.Get("http://ann:secret@" + m.addr + "/v2/")
-		must(t, err)
-		must(t, res.Body.Close())
-		return res.StatusCode == http.StatusOK
-	}
-	run(t, nil, edited.Path, "passwd", "--htpasswd", files[1], "--delete", "ann")
-	eventually(t, "the other upgraded member rejects the user", func() bool { return !accepts(other) })
-	if !accepts(earlier) {
-		t.Error("the member of the last release rejects a user in its file")
-	}
-	mustWrite(t, files[0], read(t, files[1]))
-	eventually(t, "the member of the last release follows the copied file", func() bool { return !accepts(earlier) })
-	for _, m := range []*tidepool{earlier, edited} {
-		if _, out := m.tells(t, "status", "--json"); !strings.Contains(strings.Join(strings.Fields(out), ""), `"problems":[]`) {
-			t.Errorf("want no problems, got %s", out)
+	c.settle(2)
+	for i, user := range []string{"ann", "bob"} {
+		edited, other := c.members[i], c.members[1-i]
+		accepts := func() bool {
+			res, err := http.Get("http://" + user + ":secret@" + other.addr + "/v2/")
+			must(t, err)
+			must(t, res.Body.Close())
+			return res.StatusCode == http.StatusOK
 		}
+		if !accepts() {
+			t.Fatalf("%s is rejected before the revocation", user)
+		}
+		run(t, nil, edited.Path, "passwd", "--htpasswd", files[i], "--delete", user)
+		eventually(t, "the member of the other version rejects "+user, func() bool { return !accepts() })
 	}
 }
