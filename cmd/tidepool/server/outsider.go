@@ -39,7 +39,8 @@ func (r *Server) awaitOutsider(ctx context.Context) (hasWaited bool) {
 			stop()
 		}
 	})
-	if join := h.Config.Cluster.Join; len(join) == 0 || slices.ContainsFunc(join, isKubernetesService) || !r.isEmpty(ctx) {
+	// Waiting for the pod of a workload would never end, because a rollout replaces the old pods only when the new ones are ready.
+	if join := h.Config.Cluster.Join; len(join) == 0 || slices.ContainsFunc(join, membership.IsKubernetesService) || !r.isEmpty(ctx) {
 		return false
 	}
 	var outsider netip.Addr
@@ -62,13 +63,6 @@ func (r *Server) awaitOutsider(ctx context.Context) (hasWaited bool) {
 		hasWaited = true
 		releaseClients()
 	}
-}
-
-// isKubernetesService reports whether a name under --join leads to the pods of a workload. Waiting for one of those would never end, because
-// a rollout replaces the old pods only when the new ones are ready.
-func isKubernetesService(address string) bool {
-	host, _, _ := strings.Cut(address, ":")
-	return strings.Contains(host+".", ".svc.")
 }
 
 // isEmpty reports whether the store has no content. One that takes long to scan has some.

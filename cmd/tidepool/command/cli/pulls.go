@@ -52,13 +52,24 @@ func AskPulls(ctx context.Context, find AdminFinder, digests []string) (doc reca
 // ShowPulls shows who has pulled images.
 func ShowPulls(out io.Writer, doc recalls.Pulls) error {
 	fmt.Fprintln(out, "\nPulled by:")
-	for _, m := range doc.Members {
+	listed := slices.DeleteFunc(slices.Clone(doc.Members), func(m recalls.MemberPulls) bool { return m.HasLeft })
+	former := len(doc.Members) - len(listed)
+	if former <= maxFormerMembers {
+		listed = doc.Members
+	}
+	for _, m := range listed {
 		if err := showPullsOf(out, m); err != nil {
 			return err
 		}
 	}
+	if former > maxFormerMembers {
+		fmt.Fprintf(out, "  %d former members: unknown: search their audit logs for the digests (POST %s lists them)\n", former, pullsPath)
+	}
 	return nil
 }
+
+// maxFormerMembers is how many get a line each. An autoscaler leaves thousands.
+const maxFormerMembers = 3
 
 func showPullsOf(out io.Writer, m recalls.MemberPulls) error {
 	name := ""

@@ -113,7 +113,7 @@ func requestCatalog(ctx context.Context, t *cli.AdminClient, path string) (r bun
 		return r, err
 	}
 	if len(doc.Silent) > 0 {
-		const why = "no response, or an earlier version, so what is stored only there is missing"
+		const why = "no response, or an earlier version, so what is stored only there is missing; if a member will not return, run tidepool ring --lost"
 		r.Absent = []bundle.LeftOut{{Image: strings.Join(doc.Silent, ", "), Error: why}}
 	}
 	for _, m := range doc.Manifests {

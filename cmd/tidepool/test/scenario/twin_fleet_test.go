@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -40,6 +41,8 @@ type fleetSetup struct {
 	upstreams    string           // further keys of that section
 	anyUpstream  bool
 	file         string // further sections of the configuration
+
+	service func(context.Context, string) ([]netip.Addr, error) // if set, members join through a Kubernetes Service with these pods
 }
 
 // fleet is a cluster in virtual time whose members can be added, restarted and replaced. With one member it is a single server.
@@ -73,6 +76,9 @@ func startFleet(t *testing.T, hub *origintest.Origin, members int, setup fleetSe
 		f.join = f.join[:min(members, len(f.join))] // a new cluster takes no pushes until each address has responded
 		f.gossip = clustertest.New(1)
 	}
+	if f.service != nil {
+		f.join = []string{"tidepool-headless.cache.svc"}
+	}
 	for range members {
 		f.add()
 	}
@@ -94,7 +100,7 @@ func (f *fleet) addOn(dir string) *pool {
 	n := len(f.members)
 	host := fmt.Sprint("127.0.1.", n+1)
 	p := plan{net: f.network, dir: dir, fromLoopback: true, flags: map[string][]string{"listen": {host + ":5000"}, "admin": {host + ":5001"}}}
-	p.environment.Timing = f.timing
+	p.environment.Timing, p.environment.Lookup = f.timing, f.service
 	p.file = fmt.Sprintf("access: {%s}\n", cmp.Or(f.access, "open: true")) + f.file
 	tagRule := cmp.Or(f.tagRule, fmt.Sprintf("fresh: %v, grace: 0s", fleetTTL))
 	tagRules := []string{f.firstTagRule, "{match: '" + offlineRegistry + "/**', fresh: 5m}", "{match: '**', " + tagRule + "}"}

@@ -81,6 +81,13 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 // pushed also adds the histories of the tags in the bucket to histories.
 func (s *service) pushed(ctx context.Context, histories Histories) (Pushed, error) {
 	others, silent := shared.AskAll[[]Manifest](ctx, s.Cluster, memberTimeout, memberPath, struct{}{})
+	if s.Cluster != nil { // Gossip forgets members at a restart, after a day, or with their pods. The roster knows whether any of them matters.
+		unheard, err := s.Cluster.Claims.Unheard(func(member string) bool { _, ok := others[member]; return ok })
+		if err != nil {
+			return Pushed{}, err
+		}
+		silent = shared.Union(silent, unheard)
+	}
 	inBucket, err := s.inBucket(ctx, histories)
 	if err != nil {
 		return Pushed{}, fmt.Errorf("cannot list the bucket: %w", err)

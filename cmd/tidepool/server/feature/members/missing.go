@@ -27,14 +27,6 @@ func (s *service) applyLost() {
 	}
 }
 
-// lostKeepers returns the lost members that may have had all replicas of a pushed image, unless an operator has given them up.
-func (s *service) lostKeepers() []cluster.MissingMember {
-	return slices.DeleteFunc(s.Cluster.Claims.LostKeepers(), func(x cluster.MissingMember) bool {
-		declared, ok := s.lost.Value(lostKey(x))
-		return ok && declared.Version >= x.Version
-	})
-}
-
 func lostKey(x cluster.MissingMember) string { return x.Name + "/" + x.Disk }
 
 // lose has all members go on without a missing one. Those that have not confirmed it hear of it later.
@@ -44,7 +36,7 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 	}
 	s.Cluster.Claims.Refresh(ctx) // it may have died a moment ago
 	status, _ := s.Cluster.Claims.Status()
-	lost := slices.DeleteFunc(append(status.Missing, s.lostKeepers()...), func(x cluster.MissingMember) bool { return x.Name != name })
+	lost := slices.DeleteFunc(append(status.Missing, s.Cluster.Claims.LostKeepers()...), func(x cluster.MissingMember) bool { return x.Name != name })
 	if len(lost) == 0 && slices.Contains(s.Cluster.Down(), name) {
 		lost = []cluster.MissingMember{{Name: name}} // no pushed image waits for it, but the views still report it
 	}

@@ -111,7 +111,7 @@ func (s *service) status(ctx context.Context) *ClusterStatus {
 		},
 	}
 	if doc.Pushes = s.pushStatus(); doc.Pushes != nil {
-		for _, x := range s.lostKeepers() { // too costly for probes and metrics
+		for _, x := range s.Cluster.Claims.LostKeepers() { // too costly for probes and metrics
 			doc.Pushes.Lost = append(doc.Pushes.Lost, LostStatus{x.Name, x.Since.UTC()})
 		}
 	}

@@ -137,6 +137,7 @@ components:
             properties:
               member: {type: string}
               unknown: {type: string, description: Why nothing is known.}
+              left: {type: boolean, description: It is no longer a member.}
               since: {type: string, format: date-time, description: When the audit log begins.}
               missing: {type: array, items: {type: string}, description: "What is missing from the log, or cannot be read."}
               pulls:

@@ -27,6 +27,7 @@ type Pulls struct {
 type MemberPulls struct {
 	Member  string    `json:"member,omitempty"`
 	Unknown string    `json:"unknown,omitempty"` // why nothing is known
+	HasLeft bool      `json:"left,omitempty"`    // it is no longer a member
 	Since   time.Time `json:"since,omitzero"`    // when its audit log begins
 	Missing []string  `json:"missing,omitempty"` // what is not in the log, or cannot be read
 	Pulls   []Pull    `json:"pulls"`
@@ -66,19 +67,17 @@ func (s *service) pulls(ctx context.Context, o admin.PullsOrder) (Pulls, error) 
 		return Pulls{}, err
 	}
 	byMember := map[string]MemberPulls{}
-	unknown := func(member, why string) {
-		byMember[member] = MemberPulls{Member: member, Unknown: why, Pulls: []Pull{}}
-	}
 	for _, x := range s.seen.All() {
 		if s.Now().Sub(x.At) <= goneFor && s.Cluster != nil {
-			unknown(x.Of, "it has left the cluster, and was last seen on "+x.At.Format(time.DateOnly)+": search its audit log for the digests")
+			why := "it has left the cluster, and was last seen on " + x.At.Format(time.DateOnly) + ": search its audit log for the digests"
+			byMember[x.Of] = MemberPulls{Member: x.Of, Unknown: why, HasLeft: true, Pulls: []Pull{}}
 		}
 	}
 	byMember[own.Member] = own
 	others, silent := shared.AskAll[MemberPulls](ctx, s.Cluster, pullsTimeout, pullsPath, digests)
 	maps.Copy(byMember, others)
 	for _, member := range silent {
-		unknown(member, "it is not responding")
+		byMember[member] = MemberPulls{Member: member, Unknown: "it is not responding", Pulls: []Pull{}}
 	}
 	doc := Pulls{Schema: feature.Schema, Members: slices.Collect(maps.Values(byMember))}
 	slices.SortStableFunc(doc.Members, func(a, b MemberPulls) int { return strings.Compare(a.Member, b.Member) })
