@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
@@ -138,6 +137,7 @@ type Roster struct {
 	presence  uint64
 	epoch     uint64
 	sum       uint64
+	digest    Digest
 }
 
 // Open reads the roster of a member. If there is none, the member begins with what first returns. With an error it does so too, and
@@ -206,13 +206,6 @@ func (r *Roster) Records() []Record {
 
 func (r *Roster) sorted() []Record {
 	return slices.SortedFunc(maps.Values(r.records), func(a, b Record) int { return strings.Compare(a.Name+" "+a.Disk, b.Name+" "+b.Disk) })
-}
-
-// Sum is equal at members that wait for the same members, and know the same of them.
-func (r *Roster) Sum() uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.sum
 }
 
 // Epoch changes when a member appears that may have taken pushes without a claim from this one, and when AllPlace changes. Earlier claims
@@ -325,6 +318,9 @@ func apartAfter(merged, a, b Record) Span {
 	}
 	for _, lost := range []time.Time{a.Lost, b.Lost} {
 		if merged.Lost.IsZero() && !lost.IsZero() && !lost.Equal(last.From) {
+			if lost.After(last.From) && lost.Before(last.To) { // another member has noticed the same absence earlier
+				lost = last.From
+			}
 			return Span{lost, system.Later(time.Now(), last.To.Add(1))} // whichever clock made the last one
 		}
 	}
@@ -340,7 +336,7 @@ func (r *Roster) set(x Record) {
 	old, known := r.records[x.ID]
 	allPlaced := r.earlier == 0
 	if known {
-		r.sum ^= old.sum()
+		r.toggleChecksums(old)
 		r.earlier -= old.countsAsEarlier()
 	}
 	if r.earlier += x.countsAsEarlier(); allPlaced != (r.earlier == 0) {
@@ -350,7 +346,7 @@ func (r *Roster) set(x Record) {
 		r.presence++
 	}
 	r.records[x.ID] = x
-	r.sum ^= x.sum()
+	r.toggleChecksums(x)
 	r.changes++
 	r.absent = nil
 	if x.IsGone() {
@@ -376,6 +372,7 @@ func (r *Roster) ForgetGone() {
 	for i, x := range gone {
 		if i >= maxGone || x.hasExpired() {
 			delete(r.records, x.ID)
+			r.toggleChecksums(x)
 			if r.answering[x.Name] == x.ID {
 				delete(r.answering, x.Name)
 			}
@@ -389,13 +386,4 @@ func (r Record) goneSince() time.Time {
 		return r.Left
 	}
 	return r.Lost
-}
-
-func (r Record) sum() uint64 {
-	if r.IsGone() {
-		return 0
-	}
-	h := fnv.New64a()
-	fmt.Fprintln(h, r.Name, r.Disk, r.Version, r.Apart.To.UnixMicro())
-	return h.Sum64()
 }

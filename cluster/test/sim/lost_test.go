@@ -203,8 +203,9 @@ func TestEmptyDiskIsMissing(t *testing.T) {
 		if refused == 0 || refused == len(repos) || len(missing) != 1 || missing[0].Name != "m2" || !missing[0].Replaced {
 			s.t.Fatalf("%d are refused; missing: %+v", refused, missing)
 		}
-		s.members[0].run.claims.Lose(missing[0].Name, missing[0].Disk, missing[0].Version)
-		time.Sleep(time.Second)
+		for _, r := range s.live() { // as the list of tidepool ring --lost does
+			r.claims.Lose(missing[0].Name, missing[0].Disk, missing[0].Version)
+		}
 		for _, repo := range repos {
 			s.push(2, repo, 2)
 			s.has(1, repo, 2)
@@ -293,5 +294,51 @@ func TestMemberWithOnlyCopyIsWaitedFor(t *testing.T) {
 		s.must(s.crash(s.members[0], false)) // now the image has its copies
 		time.Sleep(2 * notice)
 		s.has(1, app, 1)
+	})
+}
+
+// TestLossCausesNoExchangeBetweenAllPairs counts greetings around the moment at which twelve members stop waiting for another one.
+func TestLossCausesNoExchangeBetweenAllPairs(t *testing.T) {
+	skipIfShort(t)
+	scripted(t, 13, 2, func(s script) {
+		s.must(s.crash(s.members[12], false))
+		time.Sleep(2 * notice)
+		missing := s.status(0).Missing[0]
+		for _, r := range s.live() {
+			r.greetings.Store(0)
+		}
+		for _, r := range s.live() {
+			r.claims.Lose(missing.Name, missing.Disk, missing.Version)
+		}
+		time.Sleep(time.Minute)
+		var greetings int64
+		for _, r := range s.live() {
+			greetings += r.greetings.Load()
+		}
+		if greetings > 12 {
+			s.t.Errorf("the loss has caused %d greetings, want at most one for each member", greetings)
+		}
+	})
+}
+
+// TestLateMemberWaitsNoLongerThanTheOthers restarts a member, and so its timer, while the only keeper of some repositories is missing.
+func TestLateMemberWaitsNoLongerThanTheOthers(t *testing.T) {
+	skipIfShort(t)
+	scripted(t, 3, 1, func(s script) {
+		s.pushMany("app", 6)
+		s.must(s.crash(s.busiest(), false))
+		time.Sleep(missingPatience - 2*time.Minute)
+		late := s.live()[0].member
+		s.must(s.crash(late, false))
+		s.after.Wait() // see startAll
+		s.must(s.restart(late))
+		time.Sleep(time.Minute)
+		if late.run.claims.Complete() == nil {
+			s.t.Fatal("no repository waits for the missing member")
+		}
+		time.Sleep(time.Minute + 3*notice)
+		if err := late.run.claims.Complete(); err != nil {
+			s.t.Errorf("the others have stopped waiting, but %s reports: %v", late.name, err)
+		}
 	})
 }

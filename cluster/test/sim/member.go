@@ -76,6 +76,7 @@ type running struct {
 	serves    atomic.Bool   // clients may ask it
 	ready     chan struct{} // closed when a rollout may continue
 	answering atomic.Int64  // requests of clients
+	greetings atomic.Int64  // exchanges of rosters that other members have begun
 }
 
 // changes is closed when what it knows of the others changes.
@@ -134,7 +135,7 @@ func (s *Sim) start(m *member) error {
 		s.serveClients(r, peer)
 	}
 	r.server = peer.Server()
-	r.server.Handler = &corruptPeer{m, r.server.Handler}
+	r.server.Handler = r.countingGreetings(&corruptPeer{m, r.server.Handler})
 	if r.line, err = s.net.Listen(m.addr()); err != nil {
 		return err
 	}

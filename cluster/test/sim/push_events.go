@@ -46,6 +46,7 @@ var pushEvents = map[string]pushEvent{
 	"crash and rollout of a pair":  {2, func(s *Sim) error { return s.crashAndRoll(false) }},
 	"two empty disks":              {3, (*Sim).loseDisks},
 	"kill of 2 in 8":               {8, (*Sim).killUnrelated},
+	"lost at different times":      {5, (*Sim).loseAtDifferentTimes},
 	"hanging disk":                 {3, (*Sim).freezeDisk},
 	"full disk":                    {3, (*Sim).fillDisk},
 	"old snapshot":                 {3, (*Sim).restoreSnapshot},

@@ -106,6 +106,30 @@ func (s *Sim) killUnrelated() error {
 	return errors.New("all members have a repository in common")
 }
 
+// loseAtDifferentTimes kills a member, has only one of the others lose it, and starts it again. The second time, all others lose it, one
+// after the other.
+func (s *Sim) loseAtDifferentTimes() error {
+	for _, losers := range []int{1, len(s.members) - 1} {
+		m := s.anyMember()
+		if err := s.crash(m, true); err != nil {
+			return err
+		}
+		time.Sleep(2 * notice)
+		for _, r := range s.live()[:losers] {
+			status, _ := r.claims.Status()
+			for _, missing := range status.Missing {
+				r.claims.Lose(missing.Name, missing.Disk, missing.Version)
+			}
+			time.Sleep(time.Duration(s.random.Int64N(int64(2 * time.Second))))
+		}
+		if err := s.startAll(); err != nil {
+			return err
+		}
+		s.rest(repairTime)
+	}
+	return nil
+}
+
 func (s *Sim) keeps(m *member, r *repository) bool {
 	_, known := m.run.store.TagsAfter(r.ref(), "", 0)
 	return known

@@ -49,6 +49,15 @@ func (s *Sim) serveClients(r *running, peer *cluster.Peer) {
 	peer.Clients = proxy.FromMembers(r.clients)
 }
 
+func (r *running) countingGreetings(peer http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/v1/roster" {
+			r.greetings.Add(1)
+		}
+		peer.ServeHTTP(w, req)
+	})
+}
+
 // Name implements Target.
 func (r *running) Name() string { return r.member.name }
 

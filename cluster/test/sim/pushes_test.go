@@ -83,7 +83,7 @@ func copiesFor(event string) []int {
 	switch {
 	case *eventRuns == 1 && slices.Contains(variantEvents, event):
 		return nil
-	case event == "full disk":
+	case event == "full disk", event == "lost at different times": // with one replica, a loss hides pushes
 		return []int{2, 3}
 	case event == "old snapshot" && *eventRuns > 1: // restoring the only replica undoes later pushes, which the model forbids
 		return []int{2, 3}
