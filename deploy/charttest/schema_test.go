@@ -12,7 +12,7 @@ import (
 // TestOnAndOff has rules as the manual writes them.
 func TestOnAndOff(t *testing.T) {
 	o, err := render(t, `
-replicas: 1
+cluster: {enabled: false}
 config:
   hold: 20s
   scrub: off

@@ -166,8 +166,8 @@ func TestValues(t *testing.T) {
 	if c := get(sets["a bucket, and no volumes"]); !strings.HasSuffix(c.Bucket.SecretKeyFile, "bucket/secret") || c.Bucket.AccessKey != "tidepool" || c.Disk.Bytes != 0 {
 		t.Errorf("the bucket is %+v, the disk %v", c.Bucket, c.Disk)
 	}
-	if c := get(sets["one alone"]); c.Cluster.On() {
-		t.Error("one alone is a cluster")
+	if c := get(sets["one alone"]); !c.Cluster.On() {
+		t.Error("a single replica is not a member")
 	}
 }
 

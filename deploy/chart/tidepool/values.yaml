@@ -32,7 +32,7 @@ clientNetworks: []
 checkUpgrades: true
 
 cluster:
-  # Whether the members share one cache. A StatefulSet with one replica is never a cluster.
+  # Whether the members share one cache. A single replica is a member too, so that it can be scaled safely.
   enabled: true
   # The replication factor. With 2, losing a member causes no new downloads.
   replicas: 1

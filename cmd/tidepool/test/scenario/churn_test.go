@@ -158,11 +158,7 @@ func TestAutoscalerNeedsNoOperator(t *testing.T) {
 			if problems := slices.DeleteFunc(m.status(t).Problems, isIntended); len(problems) > 0 {
 				t.Errorf("%s reports %+v, want no problem", m.cluster.Name, problems)
 			}
-			for i, name := range w.pushed {
-				if got, want := m.nodeGets(apps+"/"+name, "1"), smallImage(i).Top.Digest.String(); got != want {
-					t.Errorf("%s serves %s for %s, want %s", m.cluster.Name, got, name, want)
-				}
-			}
+			w.wantPushed("in the end", m)
 		}
 		t.Logf("%d nodes were replaced", len(w.pushed))
 	})

@@ -72,7 +72,7 @@ func startFleet(t *testing.T, hub *origintest.Origin, members int, setup fleetSe
 	origintest.ServeIn(t, f.network, "hub.test:80", hub)
 	f.writeSecrets(firstSecret)
 	f.join = []string{"127.0.1.1:7946", "127.0.1.2:7946", "127.0.1.3:7946"}
-	if members > 1 {
+	if members > 1 || f.service != nil {
 		f.join = f.join[:min(members, len(f.join))] // a new cluster takes no pushes until each address has responded
 		f.gossip = clustertest.New(1)
 	}

@@ -89,7 +89,7 @@ spec:
       volumeMounts:
         - {name: data, mountPath: /var/lib/tidepool}
         - {name: config, mountPath: /etc/tidepool, readOnly: true}
-        {{- if include "tidepool.clustered" . }}
+        {{- if .Values.cluster.enabled }}
         - {name: cluster, mountPath: /run/tidepool/cluster, readOnly: true}
         {{- end }}
         {{- if include "tidepool.memberTLS" . }}
@@ -128,7 +128,7 @@ spec:
 - name: POD_VOLUME_SIZE # what a share in disk refers to, if the volume is only a directory on the node's disk
   value: {{ default "50Gi" .Values.persistence.size }}B
 {{- end }}
-{{- if include "tidepool.clustered" . }}
+{{- if .Values.cluster.enabled }}
 - name: TIDEPOOL_CLUSTER_NAME
   valueFrom: {fieldRef: {fieldPath: {{ $field }}}}
 - name: TIDEPOOL_CLUSTER_LABEL
@@ -168,7 +168,7 @@ spec:
 - name: data
   emptyDir: {{ with .Values.persistence.size }}{sizeLimit: {{ . }}}{{ else }}{}{{ end }}
 {{- end }}
-{{- if include "tidepool.clustered" . }}
+{{- if .Values.cluster.enabled }}
 - name: cluster
   secret:
     secretName: {{ include "tidepool.secretName" . }}

@@ -3,7 +3,7 @@ with a token that is good for nothing else. */ -}}
 {{- with include "tidepool.imageList" . | fromYaml }}
 {{- $list := . }}
 {{- with $ }}
-{{- if and (not (include "tidepool.clustered" .)) (or (eq .Values.kind "DaemonSet") (gt (int .Values.replicas) 1)) }}
+{{- if and (not .Values.cluster.enabled) (include "tidepool.several" .) }}
 {{- fail "imageList.enabled needs cluster.enabled or a single replica: otherwise only the pod that happens to get the list would know it" }}
 {{- end }}
 {{- $name := include "tidepool.imageListName" . }}

@@ -26,14 +26,14 @@ spec:
     - ports: [{port: metrics}]
       from: {{- toYaml .Values.networkPolicy.metrics | nindent 8 }}
     {{- end }}
-    {{- if include "tidepool.clustered" . }}
+    {{- if .Values.cluster.enabled }}
     - ports: {{- include "tidepool.memberPorts" . | nindent 8 }}
       from:
         - podSelector:
             matchLabels: {{- include "tidepool.selector" . | nindent 14 }}
     {{- end }}
   egress:
-    {{- if include "tidepool.clustered" . }}
+    {{- if .Values.cluster.enabled }}
     - ports: {{- include "tidepool.memberPorts" . | nindent 8 }}
       to:
         - podSelector:

@@ -38,7 +38,7 @@ spec:
       nodePort: {{ . }}
       {{- end }}
 ---
-# Where members find each other: also those that are not ready yet, as none would be before the first one is.
+# Where members find each other, ready or not. They forget a lost member once it is no longer listed here.
 apiVersion: v1
 kind: Service
 metadata:
@@ -60,9 +60,10 @@ spec:
     {{- if include "tidepool.monitored" . }}
     - {name: metrics, port: 5002, targetPort: metrics}
     {{- end }}
-{{- if include "tidepool.clustered" . }}
+{{- if and .Values.cluster.enabled (include "tidepool.several" .) }}
 ---
 # Where members meet while DNS is down. They derive this name from the headless Service's, and find the address in their environment.
+# It also tells a starting member to wait for a peer, so a single replica has none.
 apiVersion: v1
 kind: Service
 metadata:

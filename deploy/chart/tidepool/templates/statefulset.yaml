@@ -1,4 +1,10 @@
 {{- if eq .Values.kind "StatefulSet" }}
+{{- /* Kubernetes adds pods before it replaces the first one, so new members would serve clients beside a server that they cannot ask. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tidepool.fullname" .) | dig "spec" dict }}
+{{- $isSingleServer := and (eq (int $running.replicas) 1) (not (contains "TIDEPOOL_CLUSTER_NAME" (toYaml $running.template))) }}
+{{- if and $isSingleServer .Values.cluster.enabled (include "tidepool.several" .) }}
+{{- fail "the running pod is not a cluster member yet, so new pods would lack its recalls and pushed images: upgrade with --set replicas=1 first, wait for the rollout, and then raise replicas" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
