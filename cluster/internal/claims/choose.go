@@ -70,7 +70,7 @@ func (a *attempt) chooseReplicas(ctx context.Context) (*holding, error) {
 
 // candidates returns the members that can keep a copy. The owners of the repository come first, unless they are behind or full.
 func (a *attempt) candidates() (all []candidate) {
-	owners, sum, mayLag := a.owners(a.x.repo, a.o.Count+maxOrder), sumOf(a.own.versions), a.roster.AllPlace()
+	owners, sum := a.owners(a.x.repo, a.o.Count+maxOrder), sumOf(a.own.versions)
 	everything := sync.OnceValue(func() []cache.Version { return latest{}.lacks(a.own.versions) })
 	for _, g := range a.others {
 		if g.Draining || a.hasNoRoom(g.Name) {
@@ -82,7 +82,7 @@ func (a *attempt) candidates() (all []candidate) {
 		} else if g.Sum != sum {
 			next.lacks = latestIn(g.versions).lacks(a.own.versions)
 		}
-		next.behind = mayLag && len(next.lacks) > entriesAtOnce
+		next.behind = len(next.lacks) > entriesAtOnce
 		all = append(all, next)
 	}
 	class := func(g candidate) int {

@@ -27,9 +27,6 @@ func (c *Claims) takesPart(m member) bool {
 
 // keepersOf returns the names of a repository's keepers that respond.
 func (c *Claims) keepersOf(repo content.Ref) (names []string) {
-	if !c.roster.AllPlace() { // some member may have moved repositories without recording it
-		return nil
-	}
 	for _, k := range c.placementOf(repo).Keepers {
 		if c.roster.IsPresent(k) {
 			names = append(names, k.Name)

@@ -64,7 +64,7 @@ func (c *Claims) sendSealedCopies(ctx context.Context, repo content.Ref, wanted 
 // already, and then the others in the order of the ring.
 func (c *Claims) sealRecipients(repo content.Ref) []member {
 	keepers, owners := c.keepersOf(repo), c.owners(repo, c.o.Count+maxOrder)
-	members := slices.DeleteFunc(c.Reachable(), func(m member) bool { return c.roster.Answering(m.Name).Protocol < roster.Protocol })
+	members := c.Reachable()
 	keepersFirst := func(m member) int {
 		if slices.Contains(keepers, m.Name) {
 			return 0

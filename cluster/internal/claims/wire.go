@@ -33,8 +33,6 @@ import (
 //	/v1/layers                        fetch the layers that your entries lack
 //	/v1/repair    → repaired          claim the repository, and see that its owners have all of it
 //	/v1/seal      → roster.Keeper     keep these entries and their layers until the next claim
-//
-// Members whose record has no Protocol know neither placements, place, replicas nor seal.
 const (
 	rosterPath     = "/v1/roster"
 	placementsPath = "/v1/placements"

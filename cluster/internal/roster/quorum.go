@@ -20,7 +20,7 @@ func (r *Roster) Blocking(present map[ID]bool, keepers ...Keeper) []Missing {
 			return (present[k.ID] || k.ID == r.self) && r.records[k.ID].Restored == k.Restored
 		})
 		isKeeper := func(m Missing) bool { return slices.ContainsFunc(keepers, func(k Keeper) bool { return k.ID == m.ID }) }
-		isUnplaced := func(m Missing) bool { return !m.Placed || r.earlier > 0 }
+		isUnplaced := func(m Missing) bool { return !m.Placed }
 		missing = slices.DeleteFunc(missing, func(m Missing) bool { return !isKeeper(m) && !isUnplaced(m) })
 		mayHaveAll := func(m Missing) bool { return isKeeper(m) && !hasKeeper || isUnplaced(m) && len(missing) >= m.Copies }
 		if !slices.ContainsFunc(missing, mayHaveAll) {

@@ -14,7 +14,7 @@ func TestMissingMemberBlocksOnlyWhatItKeeps(t *testing.T) {
 		{"ab", "ab", "", false},   // no majority
 		{"abc", "", "de", false},  // they may have both copies of anything
 		{"abc", "", "e", true},    // the other copy is at a member that responds
-		{"abc", "ad", "e", false}, // an earlier version may have moved it from a to e
+		{"abc", "ad", "e", false}, // it may have moved from a to e without a placement
 	} {
 		all := met("abcde", 2)
 		present, keepers := map[ID]bool{}, []Keeper(nil)

@@ -2,9 +2,11 @@ package roster
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -134,4 +136,45 @@ func TestIdentityOfDirectory(t *testing.T) {
 	if damaged, err := open(&memoryFile{data: []byte(saved[:40])}, "a", 2); err == nil || damaged.self == first.self {
 		t.Errorf("a damaged file: %v", err)
 	}
+}
+
+func TestFileWithRecordsFromBeforePlacementsIsMigratedOnce(t *testing.T) {
+	const earlier = `{"self": {"name": "a", "disk": "1"}, "members": [
+		{"name": "a", "disk": "1", "version": 3, "copies": 2, "votes": true, "protocol": 1, "placed": true},
+		{"name": "b", "disk": "1", "version": 3, "copies": 2, "votes": true, "protocol": 1, "placed": true},
+		{"name": "c", "disk": "1", "version": 3, "copies": 2, "votes": true%s}]}`
+	for more, staysPlaced := range map[string]bool{"": false, `, "left": "2026-01-01T00:00:00Z"`: true, `, "protocol": 1`: true} {
+		file := &memoryFile{data: fmt.Appendf(nil, earlier, more)}
+		r, err := open(file, "a", 2)
+		if b, _ := r.Get(ID{"b", "1"}); err != nil || r.self.Disk != "1" || r.Self().Placed != staysPlaced || b.Placed != staysPlaced {
+			t.Errorf("with %q: got %+v and %v, want placed: %t", more, r.Records(), err, staysPlaced)
+		}
+		r.Update(func(own *Record) { own.Placed = true })
+		if err := r.Save(); err != nil || strings.Count(string(file.data), `"protocol": 1`) != 3 {
+			t.Errorf("with %q: saved %s (%v), want the protocol in each record", more, file.data, err)
+		}
+		if again, _ := open(file, "a", 2); !again.Self().Placed {
+			t.Errorf("with %q: the file was migrated again", more)
+		}
+	}
+}
+
+// Conflicts are looked for from the beginning of the span, so the latest member to notice an absence must not shorten it.
+func TestAbsenceCountsFromItsFirstNotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := met("abc", 2)
+		c, began := all[2], time.Now()
+		for _, r := range all[:2] {
+			r.Lose(c.self, c.Self().Version)
+			time.Sleep(time.Minute)
+		}
+		c.Merge(all[0].Records()...)
+		all[1].Merge(c.Self())
+		meet(all...)
+		for _, r := range all {
+			if since, was := r.Apart(c.self); !was || !since.Equal(began) || r.Digest() != c.Digest() {
+				t.Errorf("%s has %+v, want c apart since %v", r.self.Name, r.Records(), began)
+			}
+		}
+	})
 }
