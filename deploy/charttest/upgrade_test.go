@@ -169,7 +169,8 @@ func TestUpgradeTakesTheNewImageUnlessOneWasChosen(t *testing.T) {
 	}{
 		"defaults":                   {"", released, false},
 		"values without a digest":    {"digest: null", released, false},
-		"a tag":                      {"tag: mine", ":mine", false},
+		"a tag":                      {"tag: mine", ":mine", true},
+		"an earlier version":         {"tag: 1.5.0", ":1.5.0", true},
 		"a digest":                   {"digest: " + mine + ", tag: " + mine, mine, false},
 		"a digest as the tag":        {"tag: " + mine, mine, true},
 		"the release's as the tag":   {"tag: " + released, released, false},
@@ -188,31 +189,6 @@ func TestUpgradeTakesTheNewImageUnlessOneWasChosen(t *testing.T) {
 		}
 		if notes := texts["tidepool/templates/NOTES.txt"]; strings.Contains(notes, "--set image.tag= ") != x.hasNote {
 			t.Errorf("%s: want a note that the image was not upgraded: %t, got:\n%s", name, x.hasNote, notes)
-		}
-	}
-}
-
-func TestUpgradeRejectsAnOldImage(t *testing.T) {
-	digest := "sha256:" + strings.Repeat("2", 64)
-	const ofFirstChart = "\nservice: {trafficDistribution: null}"
-	for text, isRejected := range map[string]bool{
-		"image: {digest: null, tag: " + digest + "}" + ofFirstChart:           true,
-		"image: {digest: '', tag: " + digest + "}" + ofFirstChart:             true,
-		"image: {digest: " + digest + ", tag: " + digest + "}" + ofFirstChart: false,
-		"image: {digest: null, tag: ''}" + ofFirstChart:                       false,
-		"image: {tag: 1.5.0}":                   true,
-		"image: {tag: 1.6.0}":                   false,
-		"image: {tag: 1.10.0}":                  false,
-		"image: {tag: 1.5.0, repository: mine}": false,
-	} {
-		c, err := loader.Load(dir)
-		must(t, err)
-		c.Metadata.Annotations["tidepool/image-repository"] = "tidepool"
-		v, err := util.ToRenderValues(c, values(t, text), common.ReleaseOptions{Name: release, Namespace: namespace, IsUpgrade: true}, nil)
-		must(t, err)
-		_, err = withCluster(t)(c, v)
-		if (err != nil) != isRejected || isRejected && !strings.Contains(err.Error(), "--set image.tag= ") {
-			t.Errorf("%q: got %v, want it rejected with the flag to add: %t", text, err, isRejected)
 		}
 	}
 }
