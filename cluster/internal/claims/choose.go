@@ -35,6 +35,9 @@ func (a *attempt) chooseReplicas(ctx context.Context) (*holding, error) {
 		if g.Sum != 0 {
 			h.holders = append(h.holders, g.member)
 		}
+		if g.Draining {
+			h.leaving = append(h.leaving, g.member)
+		}
 	}
 	for _, g := range a.candidates() {
 		if h.copies >= a.o.Count {

@@ -29,6 +29,7 @@ type holding struct {
 	copies   int             // how many members store each change
 	draining bool            // this member is none of them
 	holders  []member        // that had entries, and so may have layers
+	leaving  []member        // that drain, although gossip may still have them on the ring
 
 	lost [][]roster.Keeper // see placement
 
