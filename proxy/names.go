@@ -127,6 +127,21 @@ func (n *Names) standIn(p place, registry string) string {
 	return upstream
 }
 
+// StandIns returns the names under which Hosts["*"] serves an image's name, or nil if it does not. A node that uses this server as its
+// mirror requests the path alone, with Docker Hub's library/, whereas other clients request the whole name.
+func (n *Names) StandIns(name string) []string {
+	standIn := n.Hosts["*"]
+	host, path, _ := content.CutHost(name)
+	if _, isUpstream := n.Upstreams[host]; standIn == "" || isUpstream {
+		return nil
+	}
+	if own, _ := n.CutOwnHost(name); own != "" {
+		return nil
+	}
+	path = content.WithLibrary(content.CanonicalRegistry(host), path)
+	return []string{standIn + "/" + path, standIn + "/" + host + "/" + path}
+}
+
 // byOuter returns the upstream that the path component before /v2/ names.
 func (n *Names) byOuter(p place) (string, error) {
 	if p.outer == "" {

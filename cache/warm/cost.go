@@ -40,7 +40,11 @@ func (e *estimate) concerns(text string) bool {
 	if err != nil {
 		return false
 	}
-	_, places, _ := e.w.Find(item.Name)
+	registry, repo, err := e.w.Name(item.Name)
+	if err != nil {
+		return false
+	}
+	places, _ := e.w.places(content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest})
 	return slices.ContainsFunc(places, func(ref content.Ref) bool { return e.mayLimit(ref.Registry) })
 }
 

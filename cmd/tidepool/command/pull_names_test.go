@@ -8,60 +8,132 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
+
+// standInConfig has one hosted registry answer for all others.
+const standInConfig = "well_known: false\ndefault_upstream: apps.test\nhosts: {'*': apps.test}\nupstreams: {apps.test: {type: hosted}}\n"
+
+// nameCase is a name that leads to the tag 1 of a repository.
+type nameCase struct{ name, stored string }
 
 func TestCommandsTakeNamesAsClientsPullThem(t *testing.T) {
 	testenv.Slow(t)
 	o := origintest.New()
 	img := o.PutImage(repo, "1", origintest.Spec{})
-	hub := origintest.Serve(t, o).URL
-	file := "well_known: false\nhosts: {hub.test: docker.io}\nupstreams: {apps.test: {type: hosted}, docker.io: {endpoints: ['" + hub + "']}}\n"
-	s := running(t, hub, file)
-	_, port, _ := net.SplitHostPort(s.Addr.String())
-	local := []string{"--config", fileWith(t, file+"admin: "+s.AdminAddr.String())}
-	digest, bundle := img.Top.Digest.String(), filepath.Join(t.TempDir(), "site.tar")
-	for _, name := range []string{
-		s.Addr.String() + "/docker.io/library/app", "localhost:" + port + "/app", "hub.test:" + port + "/app",
-	} {
-		pull(t, s, "1", img)
-		for _, c := range []struct{ line, want string }{
-			{"why NAME:1", digest},
-			{"show NAME:1", digest},
-			{"history NAME:1", digest},
-			{"ls NAME", "docker.io/library/app:1"},
-			{"doctor NAME:1", "Where the time went"},
-			{"refresh NAME:1", "unchanged"},
-			{"warm NAME:1", "0 failed"},
-			{"pin NAME:1", "0 failed"},
-			{"unpin NAME:1", "docker.io/library/app:1: unpinned"},
-			{"tag NAME@" + digest[:19] + " 1", digest},
-			{"tag --release NAME:1", "follows its upstream again"},
-			{"export -o " + bundle + " -f " + fileWith(t, name+":1\n"), "1 image"},
-			{"recall NAME:1 --because test --yes", digest},
-			{"recall --undo NAME@" + digest + " --yes", "no longer recalled"},
-			{"purge NAME:1 --yes", "docker.io/library/app:1"},
+	hub, empty := origintest.Serve(t, o).URL, origintest.Serve(t, origintest.New()).URL
+	t.Run("cached", func(t *testing.T) {
+		file := "well_known: false\nhosts: {hub.test: docker.io}\naliases: [{from: 'old.test/**', to: 'docker.io/library/**'}]\n" +
+			"upstreams: {docker.io: {endpoints: ['" + hub + "']}, empty.test: {endpoints: ['" + empty + "']},\n" +
+			"  all.test: {type: virtual, of: [empty.test, docker.io]}}\n"
+		s := running(t, hub, file)
+		_, port, _ := net.SplitHostPort(s.Addr.String())
+		const stored = "docker.io/library/app"
+		for _, name := range []string{
+			s.Addr.String() + "/" + stored, "localhost:" + port + "/app", "hub.test:" + port + "/app", "old.test/app", "all.test/app",
 		} {
-			line, want := strings.Fields(strings.ReplaceAll(c.line, "NAME", name)), strings.ReplaceAll(c.want, "NAME", name)
-			code, out, said := typed(t, append(line, local...)...)
-			if code != 0 || !strings.Contains(out, want) {
-				t.Errorf("%s: want %q, got exit code %d:\n%s%s", line, want, code, out, said)
+			pull(t, s, "1", img)
+			checkCommands(t, s, file, nameCase{name, stored}, img, []commandCheck{
+				{"refresh NAME:1", "unchanged"},
+				{"tag NAME@SHORT 1", "DIGEST"},
+				{"tag --release NAME:1", "follows its upstream again"},
+				{"purge NAME:1 --yes", "app:1"},
+			})
+			if out := succeeds(t, "ls"); strings.Contains(out, stored+":1") {
+				t.Errorf("purge %s has left the image:\n%s", name, out)
 			}
 		}
-		if out := succeeds(t, "verify", bundle, "--json"); !strings.Contains(out, `"docker.io/library/app:1@`) {
-			t.Errorf("%s was exported under another name: %s", name, out)
+	})
+	ofPushed := []commandCheck{{"tag NAME@SHORT 2", "STORED:2"}, {"delete --yes NAME:2", "app:2"}, {"delete --yes NAME:*", "app:1"}}
+	t.Run("pushed", func(t *testing.T) {
+		s := running(t, hub, standInConfig)
+		for _, c := range []nameCase{
+			{s.Addr.String() + "/apps.test/app", "apps.test/app"}, {"app", "apps.test/library/app"}, {"quay.io/acme/app", "apps.test/acme/app"},
+		} {
+			pushed(t, s, c.stored, "1", img)
+			checkCommands(t, s, standInConfig, c, img, ofPushed)
+			pushed(t, s, c.stored, "1", img)
+			succeeds(t, "delete", "--yes", c.name+":1", "--from", "http://"+s.Addr.String())
+			if has(t, s, c.stored, "1") {
+				t.Errorf("delete %s has left the tag", c.name)
+			}
 		}
-		pull(t, s, "1", img)
-		if page := fetched(t, "http://"+s.Addr.String()+"/why?image="+url.QueryEscape(name+":1")); !strings.Contains(string(page), digest) {
-			t.Errorf("the page about %s lacks its digest:\n%s", name, page)
+	})
+	t.Run("imported", func(t *testing.T) {
+		const file, name = "offline: true\n", "far.test/team/app"
+		s := running(t, hub, file)
+		o.Put(name, "1", img)
+		bundle := filepath.Join(t.TempDir(), "site.tar")
+		succeeds(t, "export", "--from", hub, "-o", bundle, name+":1")
+		succeeds(t, "import", bundle, "--to", "http://"+s.Addr.String())
+		checkCommands(t, s, file, nameCase{name, name}, img, ofPushed)
+	})
+}
+
+// commandCheck is a command line, and a part of its output. Both may have NAME, STORED, DIGEST and SHORT, the beginning of the digest.
+type commandCheck struct{ line, want string }
+
+// checkCommands checks the pages and the commands that work with any image, and then some more.
+func checkCommands(t *testing.T, s *server.Server, file string, c nameCase, img *origintest.Image, more []commandCheck) {
+	t.Helper()
+	digest, bundle := img.Top.Digest.String(), filepath.Join(t.TempDir(), "site.tar")
+	for _, page := range []string{s.Addr.String() + "/why", s.AdminAddr.String() + "/api/v1/image"} {
+		if text := fetched(t, "http://"+page+"?image="+url.QueryEscape(c.name+":1")); !strings.Contains(string(text), digest) {
+			t.Errorf("%s lacks the digest of %s:\n%s", page, c.name, text)
 		}
 	}
-	for _, where := range [][]string{local, {"--from", "http://" + s.Addr.String()}} {
-		pushed(t, s, "apps.test/app", "1", img)
-		succeeds(t, append([]string{"delete", "--yes", s.Addr.String() + "/apps.test/app:1"}, where...)...)
-		if has(t, s, "apps.test/app", "1") {
-			t.Errorf("delete %s has left the tag", where)
+	config := fileWith(t, file+"admin: "+s.AdminAddr.String())
+	fill := strings.NewReplacer("NAME", c.name, "STORED", c.stored, "DIGEST", digest, "SHORT", digest[:19]).Replace
+	for _, check := range append([]commandCheck{
+		{"why NAME:1", "DIGEST"},
+		{"show NAME:1", "DIGEST"},
+		{"history NAME:1", "DIGEST"},
+		{"ls " + s.Addr.String() + "/STORED", "STORED:1"},
+		{"doctor NAME:1", "Where the time went"},
+		{"warm NAME:*", "0 failed"},
+		{"pin NAME:1", "0 failed"},
+		{"unpin NAME:1", "app:1: unpinned"},
+		{"export -o " + bundle + " -f " + fileWith(t, c.name+":1\n"), "1 image"},
+		{"recall NAME:1 --because test --yes", "DIGEST"},
+		{"recall --undo NAME@DIGEST --yes", "no longer recalled"},
+	}, more...) {
+		line, want := strings.Fields(fill(check.line)), fill(check.want)
+		if code, out, said := typed(t, append(line, "--config", config)...); code != 0 || !strings.Contains(out, want) {
+			t.Errorf("%s: want %q, got exit code %d:\n%s%s", line, want, code, out, said)
 		}
+	}
+	wanted := c.stored
+	if strings.HasPrefix(c.name, "old.test/") || strings.HasPrefix(c.name, "all.test/") {
+		wanted = c.name // the site may not have the alias
+	}
+	if out := succeeds(t, "verify", bundle, "--json"); !strings.Contains(out, `"`+wanted+":1@") {
+		t.Errorf("%s was exported under another name: %s", c.name, out)
+	}
+}
+
+func TestChangingCommandsRejectANameWithTwoImages(t *testing.T) {
+	testenv.Slow(t)
+	s := running(t, "http://127.0.0.1:1", standInConfig)
+	config := "--config=" + fileWith(t, standInConfig+"admin: "+s.AdminAddr.String())
+	direct, mirrored := origintest.Build(origintest.Spec{}), origintest.Build(origintest.Spec{Seed: 1})
+	pushed(t, s, "apps.test/app", "1", direct)
+	pushed(t, s, "apps.test/library/app", "1", mirrored)
+	for _, line := range []string{"recall app:1 --because test --yes", "delete app:1 --yes", "tag app:1 2", "pin app:1", "unpin app:1"} {
+		code, out, said := typed(t, append(strings.Fields(line), config)...)
+		if all := out + said; code == 0 || !strings.Contains(all, "apps.test/app:1@") || !strings.Contains(all, "apps.test/library/app:1@") {
+			t.Errorf("%s should fail and list both images, but has exit code %d:\n%s", line, code, all)
+		}
+	}
+	for _, command := range []string{"why", "history"} {
+		if out := succeeds(t, command, "app:1", config); !strings.Contains(out, "ambiguous") {
+			t.Errorf("%s does not mention the other image:\n%s", command, out)
+		}
+	}
+	succeeds(t, "delete", "apps.test/app:1", "--yes", config)
+	pushed(t, s, "apps.test/app", "1", mirrored)
+	if out := succeeds(t, "recall", "app:1", "--because", "test", "--yes", config); !strings.Contains(out, mirrored.Top.Digest.String()) {
+		t.Errorf("one image under both names should be recalled:\n%s", out)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/webhook"
 	"github.com/tidepool-oci/tidepool/metrics/trace"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -46,7 +47,7 @@ func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) 
 		cfg.Listen = config.Address(net.JoinHostPort(host, port))
 	}
 	l = &live{Live: feature.NewLive(cfg), pushRules: cfg.PushRules()}
-	l.HasImported = h.HasImported
+	l.Names = names.New(cfg, h.HasImported)
 	l.Webhooks = webhook.New(h.ID, webhookTargets(cfg.Webhooks), h.Transport(), h.Log.Named("webhook"))
 	var previous *access.Callers
 	if old := r.live.Load(); old != nil {

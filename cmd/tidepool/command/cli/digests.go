@@ -161,6 +161,9 @@ func DigestOfTag(cmd *cobra.Command, find AdminFinder, text string, orNewest boo
 	if err != nil {
 		return "", err
 	}
+	if history.Ambiguous != "" {
+		return "", errors.New(Printable(text + ": " + history.Ambiguous))
+	}
 	n := slices.IndexFunc(history.Places, func(p images.HistoryPlace) bool { return p.Answered && len(p.Was) > 0 })
 	tried := history.Places // up to the one that resolved the tag: other clients may have been served by any of them
 	if n >= 0 {

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 )
 
 // pull follows a client's pull through the running server: the token, the manifest, and then whether its config and layers are there.
@@ -20,10 +20,9 @@ func (e Examination) pull(ctx context.Context) []Finding {
 		return nil
 	}
 	part := "pull " + e.Image
-	anyName := e.Config
-	anyName.AnyUpstream = true // the server decides: it may have imported images of a registry that is not configured
-	ref, err := server.Named(anyName, e.Image)
-	if err != nil {
+	name, err := names.New(e.Config, nil).Resolve(e.Image)
+	ref := name.Ref
+	if ref.Registry == "" { // for a valid name the server decides: it may have imported images of a registry that is not configured
 		return []Finding{problem(part, "write the image name as you would for docker", "%v", err)}
 	}
 	s := e.newSession()

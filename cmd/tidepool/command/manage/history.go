@@ -77,6 +77,9 @@ func showHistory(out io.Writer, doc images.History) error {
 		}
 	}
 	err := table.Flush()
+	if err == nil && doc.Ambiguous != "" {
+		_, err = fmt.Fprintln(out, "Note:", cli.Printable(doc.Ambiguous))
+	}
 	if why := cli.UnrecordedHistory(doc.Places); err == nil && why != nil && known(doc) == nil {
 		_, err = fmt.Fprintln(out, "This may be incomplete:", why)
 	}

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/doctor"
@@ -112,12 +112,11 @@ func diagnose(cmd *cobra.Command, cfg config.Loaded, registry *remote.Flags, fin
 		}
 		cfg.AnyUpstream = true // this host's configuration says nothing about that server
 		cfg.Offline = false
-		if _, host, _ := strings.Cut(registry.Address, "//"); len(args) > 0 {
-			args = []string{strings.TrimPrefix(imagename.Clean(args[0]), host+"/")}
-		}
+		args = completeNames(cmd.Context(), cfg, registry, args)
 		found = examine(cfg, find, args).RunRemote(cmd.Context(), t.URL, registry.Address)
 	} else {
 		cfg.Listen = remote.FindLocal(cmd.Context(), cfg).Listen
+		args = completeNames(cmd.Context(), cfg, registry, args)
 		found = append(warningsFound(cfg), examine(cfg, find, args).Run(cmd.Context())...)
 	}
 	if len(args) == 0 {
@@ -128,6 +127,22 @@ func diagnose(cmd *cobra.Command, cfg config.Loaded, registry *remote.Flags, fin
 		measured.Unknown = err.Error()
 	}
 	return found, &measured, nil
+}
+
+// completeNames returns images under the names that the server has for them. It leaves the others for the examination to report.
+func completeNames(ctx context.Context, cfg config.Loaded, registry *remote.Flags, images []string) []string {
+	if len(images) == 0 {
+		return nil
+	}
+	src, choices, err := (&remote.Flags{Flag: "doctor", Address: registry.Address, Inspects: true}).FindEach(ctx, cfg, images, 1, false)
+	if err != nil {
+		return images
+	}
+	_ = src.Close()
+	if c := choices[0]; c.Err == nil && c.One() {
+		return []string{c.Refs[0].String()}
+	}
+	return images
 }
 
 // localAdmin returns the client for the admin listener of the server that the configuration describes.

@@ -17,8 +17,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/activity"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 )
 
 // PullTiming is where the time of an image's last pull went. Layers download in parallel, so the sum can exceed the time on the clock.
@@ -40,10 +40,11 @@ const (
 // timePull asks the server what it has measured for the parts of an image. By the time somebody wonders about a slow pull the image is
 // cached, so repeating the pull would show nothing.
 func timePull(ctx context.Context, cfg config.Loaded, find cli.AdminFinder, clientURL, image string) (PullTiming, error) {
-	ref, err := server.Named(cfg.Config, image)
+	name, err := names.New(cfg.Config, nil).Resolve(image)
 	if err != nil {
 		return PullTiming{}, err
 	}
+	ref := name.Ref
 	t, err := find()
 	if err != nil {
 		return PullTiming{}, err

@@ -17,6 +17,7 @@ var nameRules = []struct {
 }{
 	{regexp.MustCompile(`(Contains|Index)Any\(.*"(\.:|:\.)"\)`), "cache/content/hosts.go", "content.IsHost or content.CutHost"},
 	{regexp.MustCompile(`(index|registry-1)\.docker\.io|registry\.hub\.docker\.com`), "cache/content/hosts.go", "the constants of package content"},
+	{regexp.MustCompile(`proxy\.Names\{|\.Candidates\(\)`), "cmd/tidepool/server/{names/*,routes.go,feature/about/setup.go}", "package names"},
 }
 
 func TestRulesForNamesAreWrittenOnce(t *testing.T) {

@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 )
 
 // Choice is what one text stands for.
@@ -40,63 +42,104 @@ func (r *Flags) Find(ctx context.Context, cfg config.Loaded, texts []string, new
 // FindEach is find with a result for each text.
 func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string, newest int,
 	push bool) (*Client, []Choice, error) {
-	name := r.imageNames(ctx, cfg)
-	var all []Choice
+	resolve := r.resolver(ctx, cfg)
+	all := make([]Choice, len(texts))
+	resolved := make([]names.Name, len(texts))
 	var registries []string
-	for _, text := range texts {
+	for i, text := range texts {
 		item, err := imagename.Parse(text)
 		if err != nil {
 			return nil, nil, cli.Misuse(fmt.Errorf("%q: %w", text, err))
 		}
-		c := Choice{Item: item, Text: text}
-		if registry, repo, err := name(item.Name); err != nil {
-			c.Err = cli.Misuse(fmt.Errorf("%q: %w", text, err))
-		} else {
-			c.Repo, registries = content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}, append(registries, registry)
+		all[i] = Choice{Item: item, Text: text}
+		if resolved[i], err = resolve(item.Name); err != nil {
+			all[i].Err = cli.Misuse(fmt.Errorf("%q: %w", text, err))
+			continue
 		}
-		all = append(all, c)
+		registries = append(registries, resolved[i].Ref.Registry)
+		for _, meaning := range resolved[i].Meanings {
+			registries = append(registries, meaning.Ref.Registry)
+		}
 	}
 	src, err := r.Open(cfg, registries, push)
 	if err != nil {
 		return nil, nil, err
 	}
-	for n := range all {
-		if c := &all[n]; c.Err == nil {
-			c.Refs, c.Err = c.images(content.WithAsking(ctx), src, newest)
+	ctx = content.WithAsking(ctx)
+	for i := range all {
+		c := &all[i]
+		if c.Err != nil {
+			continue
+		}
+		name, err := names.Locate(resolved[i], func(meaning names.Name) (content.Digest, bool) { return c.lookUp(ctx, src, meaning.Ref) })
+		c.Repo = name.Ref
+		if err != nil && push {
+			c.Err = cli.Misuse(fmt.Errorf("%q: %w", c.Text, err))
+		} else {
+			c.Refs, c.Err = c.images(ctx, src, c.Repo, newest)
 		}
 	}
 	return src, all, nil
 }
 
-// imageNames returns the function that finds the registry and the repository of a name. A server that is named decides that itself.
-func (r *Flags) imageNames(ctx context.Context, cfg config.Loaded) func(name string) (registry, repo string, err error) {
-	names := cfg.Config
-	names.AnyUpstream = allowsAnyRegistry(cfg) || r.Address != FromUpstreams // the registry that is asked knows which it has
-	here, tells := feature.Names(names).Image, r.Address != ""
+// resolver returns the function that finds the repositories that a name may mean. The server decides that. The local configuration does
+// only if there is no server, and for a name that begins with a registry, which means that registry everywhere.
+func (r *Flags) resolver(ctx context.Context, cfg config.Loaded) func(text string) (names.Name, error) {
+	settings := cfg.Config
+	settings.AnyUpstream = allowsAnyRegistry(cfg) || r.Address != FromUpstreams // the registry that is asked knows which it has
+	local := names.New(settings, nil)
 	base, _ := r.base(cfg) // Open reports an invalid address
-	local := feature.NewLive(cfg.Config).Names()
-	return func(name string) (registry, repo string, err error) {
-		first, _, more := strings.Cut(name, "/")
-		ownHost, _ := local.CutOwnHost(name)
-		mayBePrefixed := strings.Contains(base, "//"+first+"/") || r.Address == "" && ownHost != "" // or was imported under that name
-		if !mayBePrefixed && (!tells || more && cli.RegistryHost.MatchString(first)) {
-			return here(name)
+	hasServer, mayStandIn := true, true
+	return func(text string) (names.Name, error) {
+		host, _, hasHost := content.CutHost(text)
+		ownHost, _ := local.Parser().CutOwnHost(text)
+		mayBeServer := strings.Contains(base, "//"+host+"/") || r.Address == "" && ownHost != "" // or was imported under that name
+		hasRegistry := hasHost && !mayBeServer
+		var doc about.About
+		if hasServer && (!hasRegistry || mayStandIn) {
+			doc = r.About(ctx, cfg, text)
+			hasServer, mayStandIn = doc.Name+doc.NameError != "", doc.StandIn != ""
 		}
-		doc := r.About(ctx, cfg, name)
-		if doc.NameError != "" {
-			return "", "", errors.New(cli.Printable(doc.NameError))
+		name := names.Name{Ref: repositoryOf(doc.Name)}
+		switch {
+		case hasRegistry || !hasServer:
+			var err error
+			if name.Ref, err = local.AsWritten(text); err != nil {
+				return name, err
+			}
+		case doc.NameError != "":
+			return name, errors.New(cli.Printable(doc.NameError))
 		}
-		if registry, repo, ok := strings.Cut(doc.Name, "/"); ok {
-			return registry, repo, nil
+		for _, other := range doc.Also {
+			name.Meanings = append(name.Meanings, names.Name{Ref: repositoryOf(other)})
 		}
-		tells = false
-		return here(name)
+		if name.Meanings != nil {
+			name.Meanings = slices.Insert(name.Meanings, 0, names.Name{Ref: name.Ref})
+		}
+		return name, nil
 	}
 }
 
-// images returns the images that the text stands for.
-func (c *Choice) images(ctx context.Context, src content.Source, newest int) (refs []content.Ref, err error) {
-	ref := c.Repo
+func repositoryOf(name string) content.Ref {
+	registry, repo, _ := strings.Cut(name, "/")
+	return content.Ref{Registry: registry, Repo: repo, Kind: content.KindManifest}
+}
+
+// lookUp reports whether a repository has any image that the text stands for. Only the registry's word counts as evidence that it has none.
+func (c *Choice) lookUp(ctx context.Context, src content.Source, repo content.Ref) (digest content.Digest, exists bool) {
+	refs, err := c.images(ctx, src, repo, 1)
+	if err != nil {
+		return digest, false
+	}
+	a, err := src.Resolve(ctx, refs[0], content.Whole)
+	if a.Body != nil {
+		_ = a.Body.Close()
+	}
+	return a.Digest, !errors.Is(err, content.ErrNotFound)
+}
+
+// images returns the images of a repository that the text stands for.
+func (c *Choice) images(ctx context.Context, src content.Source, ref content.Ref, newest int) (refs []content.Ref, err error) {
 	if c.One() {
 		ref.Tag, ref.Digest = c.Tag, c.Digest
 		return []content.Ref{ref}, nil

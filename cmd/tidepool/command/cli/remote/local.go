@@ -20,6 +20,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/guard"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 )
 
 // LocalServer is where this host's server is.
@@ -105,7 +106,7 @@ func listenerURL(cfg config.Config) string {
 // isOwnAddress reports whether HOST:PORT is on this host.
 func isOwnAddress(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
-	return feature.IsLocalHost(host)
+	return names.IsLocalHost(host)
 }
 
 // identity is who responds at an address.

@@ -28,14 +28,14 @@ type deleted struct {
 
 // serveDelete deletes a pushed tag or digest by sending the registry API the request that the operator would send. So the delete permission,
 // immutable tags, replication and the audit log apply as they do to any client.
-func serveDelete(registry http.Handler, find feature.Find) http.HandlerFunc {
+func (s *service) serveDelete(registry http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		admin.Ordered(func(ctx context.Context, o deleteOrder) (deleted, error) {
-			ref, _, err := find(o.Image)
+			name, err := s.Target(ctx, o.Image)
 			if err != nil {
 				return deleted{}, err
 			}
-			req := r.Clone(ctx)
+			ref, req := name.Ref, r.Clone(ctx)
 			req.Method, req.Body, req.ContentLength = http.MethodDelete, http.NoBody, 0
 			req.URL = &url.URL{Path: "/v2/" + deploy.PathName(ref.Registry) + "/" + ref.Repo + "/manifests/" + ref.Tag + ref.Digest.String()}
 			req.RequestURI = req.URL.RequestURI()

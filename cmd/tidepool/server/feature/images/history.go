@@ -2,14 +2,17 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
@@ -19,6 +22,8 @@ type History struct {
 	Asked  string         `json:"asked"`
 	Places []HistoryPlace `json:"places"`
 	Silent []string       `json:"silent,omitempty"` // members that did not answer
+
+	Ambiguous string `json:"ambiguous,omitempty"` // set if clients get different images under the name
 }
 
 // HistoryPlace is one name under which an image is looked for.
@@ -48,18 +53,35 @@ func (v HistoryVersion) digest() content.Digest {
 }
 
 // history returns the digests that a tag had, for each of its names.
-func (s *service) history(ctx context.Context, find feature.Find, text string) (History, error) {
-	ref, places, err := find(text)
-	if err == nil && ref.Tag == "" {
+func (s *service) history(r *http.Request) (History, error) {
+	ctx, text := r.Context(), r.URL.Query().Get("image")
+	name, err := s.Live().Names.Resolve(text)
+	if err == nil && name.Ref.Tag == "" {
 		err = fmt.Errorf("%q is not a tag: only tags have a history, such as alpine:3", text)
 	}
 	if err != nil {
 		return History{}, err
 	}
-	doc := History{Schema: feature.Schema, Asked: ref.String(), Places: []HistoryPlace{}}
+	doc := s.historyHere(ctx, name)
+	if feature.IsFromMember(ctx) {
+		return doc, nil
+	}
+	_, err = s.Locate(ctx, name)
+	if several, ok := errors.AsType[*names.AmbiguousError](err); ok && !several.IsOneImage() {
+		doc.Ambiguous = several.Error()
+	}
+	if len(doc.Places[0].Was) > 0 { // it outlasts the last imported image of a registry
+		return doc, nil
+	}
+	return doc, name.Unknown()
+}
+
+// historyHere returns what this member knows of the places of a tag.
+func (s *service) historyHere(ctx context.Context, name names.Name) History {
+	doc := History{Schema: feature.Schema, Asked: name.Ref.String(), Places: []HistoryPlace{}}
 	var latest time.Time
 	answered := -1
-	for i, at := range places {
+	for i, at := range name.Places {
 		one := HistoryPlace{Image: at.String(), Was: []HistoryVersion{}}
 		served, newest, until := s.substitution(ctx, at)
 		for _, was := range s.Store.History(at) {
@@ -88,7 +110,7 @@ func (s *service) history(ctx context.Context, find feature.Find, text string) (
 	if answered >= 0 {
 		doc.Places[answered].Answered = true
 	}
-	return doc, nil
+	return doc
 }
 
 // substitution returns the earlier image that a tag resolves to, if any, and the newest one with the end of its quarantine. It asks no other

@@ -56,7 +56,7 @@ const defaultPage, maxPage, maxOffset = 50, 500, 10_000_000
 
 // searchText returns what to look for in names, without what was pasted along with it, such as docker pull and this server's address.
 func (s *service) searchText(typed string) string {
-	_, text := s.Live().Names().CutOwnHost(imagename.Clean(typed))
+	_, text := s.Live().Names.Parser().CutOwnHost(imagename.Clean(typed))
 	return text
 }
 

@@ -52,7 +52,7 @@ func (s *service) lose(ctx context.Context, name string) (doc Ring, err error) {
 			return doc, err
 		}
 	}
-	doc, err = s.ring(ctx, "", nil)
+	doc, err = s.ring(ctx, "")
 	doc.Silent = slices.DeleteFunc(silent, func(other string) bool { return other == name })
 	return doc, err
 }

@@ -27,7 +27,7 @@ type Ring struct {
 var errNoCluster = errors.New("this instance is not in a cluster (set cluster.bind to make it a member)")
 
 // ring returns the members' shares and the owners of a blob or an image.
-func (s *service) ring(ctx context.Context, what string, find feature.Find) (Ring, error) {
+func (s *service) ring(ctx context.Context, what string) (Ring, error) {
 	if s.Cluster == nil {
 		return Ring{}, errNoCluster
 	}
@@ -44,11 +44,12 @@ func (s *service) ring(ctx context.Context, what string, find feature.Find) (Rin
 		}
 		of, doc.Digest = content.Ref{Kind: content.KindBlob, Digest: d}, d.String()
 	} else {
-		_, places, err := find(what)
+		name, err := s.Live().Names.Resolve(what)
 		if err != nil {
 			return Ring{}, err
 		}
-		of = places[0]
+		name, _ = s.Locate(ctx, name) // of several, the first is shown with its name
+		of = s.Store.Route(ctx, name.Places).Last()
 		doc.Repo = of.Registry + "/" + of.Repo
 	}
 	for _, m := range s.Cluster.Gossip.View().Ring.Owners(cluster.KeyOf(of), max(2, s.Cluster.Router.Replicas)) {

@@ -8,7 +8,9 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cluster"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -35,12 +37,12 @@ func TestRing(t *testing.T) {
 	n := &node.Node{Name: "m1", Gossip: gossip, Router: router, Copies: copies, Claims: cluster.NewClaims(cluster.ClaimOptions{Copies: copies})}
 	n.Claims.Open(t.Context(), store)
 	c := &service{Host: &feature.Host{Now: time.Now, Store: store, Cluster: n,
-		Live: func() *feature.Live { return &feature.Live{Registries: registries} }}}
-	ref := cache.Ref{Registry: "docker.io", Repo: "library/app", Kind: cache.KindManifest, Tag: "1"}
-	find := func(text string) (cache.Ref, []cache.Ref, error) { return ref, []cache.Ref{ref}, nil }
+		Live: func() *feature.Live {
+			return &feature.Live{Registries: registries, Names: names.New(config.Config{DefaultUpstream: "docker.io"}, nil)}
+		}}}
 	blob := cache.Sum([]byte("a blob")).String()
-	for what, want := range map[string]Ring{"": {}, blob: {Digest: blob}, "app:1": {Repo: "docker.io/library/app"}} {
-		doc, err := c.ring(t.Context(), what, find)
+	for what, want := range map[string]Ring{"": {}, blob: {Digest: blob}, "library/app:1": {Repo: "docker.io/library/app"}} {
+		doc, err := c.ring(t.Context(), what)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,10 +51,10 @@ func TestRing(t *testing.T) {
 			t.Errorf("%q: %+v", what, doc)
 		}
 	}
-	if _, err := c.ring(t.Context(), "sha256:nope", find); err == nil {
+	if _, err := c.ring(t.Context(), "sha256:nope"); err == nil {
 		t.Error("sha256:nope is an image")
 	}
-	if _, err := (&service{Host: new(feature.Host)}).ring(t.Context(), "app:1", find); err == nil || !strings.Contains(err.Error(), "not in a cluster") {
+	if _, err := (&service{Host: new(feature.Host)}).ring(t.Context(), "app:1"); err == nil || !strings.Contains(err.Error(), "not in a cluster") {
 		t.Error(err)
 	}
 }

@@ -148,17 +148,17 @@ type Scanned struct {
 }
 
 // reportScan records a scanner's report. It waits briefly for the other members; a silent one gets it later.
-func (s *service) reportScan(ctx context.Context, o ScanOrder, find feature.Find) (Scanned, error) {
-	_, places, err := find(o.Image)
+func (s *service) reportScan(ctx context.Context, o ScanOrder) (Scanned, error) {
+	name, err := s.Target(ctx, o.Image)
 	switch {
 	case err != nil:
 		return Scanned{}, err
-	case places[0].Digest.IsZero():
+	case name.Ref.Digest.IsZero():
 		return Scanned{}, errors.New("name the image by its digest, as NAME@sha256:…: its tag may have moved during the scan")
 	case scanStates[o.State] == "":
 		return Scanned{}, fmt.Errorf("%.40q is not a state: write scanning, failed or rejected", o.State)
 	}
-	image := places[0]
+	image := name.Places[0]
 	q, _ := s.quarantine.Get(entryOf(image).Key())
 	if o.State == rejected || !s.isRejectedButServed(q) { // a rescan without a result must not hide that
 		because := strings.ToValidUTF8(o.Because[:min(len(o.Because), maxBecause)], "")

@@ -58,11 +58,10 @@ func (s *service) nextHistory(was *fact, c workloads.Cluster) *history {
 		return len(n.FirstImages) == 0 || !n.Created.After(h.Judged) || now.Sub(n.Created) > keptUnlisted
 	})
 	slices.SortFunc(fresh, func(a, b workloads.Node) int { return a.Created.Compare(b.Created) })
-	find := s.Live().Finder()
-	watched := watchFor(find, was.Cluster.BootImages)
+	watched := s.watchFor(was.Cluster.BootImages)
 	for _, n := range fresh {
 		h.Judged = n.Created
-		b, isConclusive := s.bootOf(n, c.Nodes, find, watched)
+		b, isConclusive := s.bootOf(n, c.Nodes, watched)
 		switch {
 		case !isConclusive:
 		case len(b.Missing) > 0:
@@ -78,11 +77,11 @@ func (s *service) nextHistory(was *fact, c workloads.Cluster) *history {
 }
 
 // bootOf judges a node. That is inconclusive if all that is missing are images whose requests were not being recorded yet.
-func (s *service) bootOf(n workloads.Node, all []workloads.Node, find feature.Find, watched watchlist) (b *boot, isConclusive bool) {
+func (s *service) bootOf(n workloads.Node, all []workloads.Node, watched watchlist) (b *boot, isConclusive bool) {
 	b = &boot{Node: n.Name, At: n.Created}
 	var seen []*fact
 	for _, image := range n.FirstImages {
-		places := placesOf(find, image)
+		places := s.placesOf(image)
 		if f := s.findFetch(n, places); f != nil {
 			seen = append(seen, f)
 		} else if len(places) == 0 || watched.has(places[0]) {

@@ -5,24 +5,23 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/workloads"
 )
 
-// placesOf returns where a pull of an image looks. The name may begin with an address of this server, as in cache.corp:5000/quay.io/app.
-func placesOf(find feature.Find, image string) []content.Ref {
-	_, places, err := find(image)
-	_, path, _ := strings.Cut(image, "/")
-	if registry, _, _ := strings.Cut(path, "/"); err != nil && strings.Contains(registry, ".") {
-		_, places, _ = find(path) // an image that is not found has no places
+// placesOf returns where a node's pull of an image looks, or nil if it does not arrive here.
+func (s *service) placesOf(image string) []content.Ref {
+	name, err := s.Live().Names.ResolveWorkload(image, names.Evidence{})
+	if err != nil {
+		return nil
 	}
-	return places
+	return name.Places
 }
 
 // watchlist has the repositories of boot images, and whether nodes request one of those by digest. A new node often has newer versions than
@@ -31,10 +30,10 @@ type watchlist map[repository]bool
 
 type repository struct{ registry, repo string }
 
-func watchFor(find feature.Find, images []string) watchlist {
+func (s *service) watchFor(images []string) watchlist {
 	w := watchlist{}
 	for _, image := range images {
-		for _, place := range placesOf(find, image) {
+		for _, place := range s.placesOf(image) {
 			at := repository{place.Registry, place.Repo}
 			w[at] = w[at] || place.Tag == ""
 		}
@@ -61,7 +60,7 @@ func (s *service) watchBootImages() {
 	for _, f := range clusters {
 		images = append(images, f.Cluster.BootImages...)
 	}
-	s.watched.Store(new(watchFor(s.Live().Finder(), images)))
+	s.watched.Store(new(s.watchFor(images)))
 }
 
 // dryRunsAtOnce limits the requests to other members.
@@ -72,18 +71,17 @@ const dryRunsAtOnce = 8
 func (s *service) checkImages(ctx context.Context, v *Verdict, c *workloads.Cluster, images *cache.InUseReport, showsNames bool) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timing.MemberTimeout/2) // the rest of the status has used up the other half
 	defer cancel()
-	find := s.Live().Finder()
-	names := slices.Clone(c.BootImages)
-	reasons := make([]string, len(names))
+	shown := slices.Clone(c.BootImages)
+	reasons := make([]string, len(shown))
 	var dryRuns errgroup.Group
 	dryRuns.SetLimit(dryRunsAtOnce)
 	for i, image := range c.BootImages {
 		dryRuns.Go(func() error {
-			places := placesOf(find, image)
+			places := s.placesOf(image)
 			reasons[i] = s.whyUnsafe(ctx, image, places, c, images)
 			isPrivate := slices.ContainsFunc(places, func(at content.Ref) bool { return s.Live().Upstream(at.Registry).Callers > 0 })
 			if reasons[i] != "" && isPrivate && !showsNames {
-				names[i] = "a private image of " + places[0].Registry
+				shown[i] = "a private image of " + places[0].Registry
 				reasons[i] = "run tidepool status on the server"
 			}
 			if reasons[i] != "" {
@@ -101,9 +99,9 @@ func (s *service) checkImages(ctx context.Context, v *Verdict, c *workloads.Clus
 		if reason == "" {
 			continue
 		}
-		unsafe = append(unsafe, names[i])
+		unsafe = append(unsafe, shown[i])
 		if v.LastBoot != nil {
-			v.Obstacles = append(v.Obstacles, fmt.Sprintf("it needs %s (%s)", names[i], reason))
+			v.Obstacles = append(v.Obstacles, fmt.Sprintf("it needs %s (%s)", shown[i], reason))
 		}
 	}
 	v.ImagesSafe = len(unsafe) == 0 && c.HasSandbox

@@ -54,9 +54,8 @@ func (s *service) bootRequests(f *fact) (all []request) {
 		return made
 	}
 	client := made[0].Client // the chart's pods may switch a node to another route later
-	find := s.Live().Finder()
 	for _, image := range f.Cluster.BootImages {
-		if places := placesOf(find, image); len(places) > 0 {
+		if places := s.placesOf(image); len(places) > 0 {
 			all = append(all, request{Registry: places[0].Registry, Repo: places[0].Repo, Client: client})
 		}
 	}

@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/names"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
 
@@ -43,6 +47,9 @@ const StateOver = "over"
 
 // Warm fetches the images of an order. In a cluster, the members that own their tags pin them.
 func (s *service) Warm(ctx context.Context, o admin.WarmOrder, tell func(event any)) error {
+	if err := s.qualify(ctx, o.Images); err != nil {
+		return err
+	}
 	order, err := readOrder(o)
 	if err != nil {
 		return err
@@ -103,4 +110,43 @@ func readOrder(o admin.WarmOrder) (order warm.Order, err error) {
 		order.Owner = feature.ManualOwner
 	}
 	return order, err
+}
+
+// repositoryIn returns the Name function of a Warmer.
+func repositoryIn(resolver *names.Resolver) func(string) (registry, repo string, err error) {
+	return func(text string) (registry, repo string, err error) {
+		name, err := resolver.Resolve(text)
+		if name.Ref.Registry != "" {
+			err = name.Unknown() // Places reports the other errors
+		}
+		return name.Ref.Registry, name.Ref.Repo, err
+	}
+}
+
+// resolveItem resolves a text of an order. For a range or a pattern it returns the repository.
+func (s *service) resolveItem(text string) (item imagename.Item, name names.Name, err error) {
+	if item, err = imagename.Parse(text); err != nil {
+		return item, name, err
+	}
+	if item.One() {
+		name, err = s.Live().Names.Resolve(text)
+		return item, name, err
+	}
+	name, err = s.Live().Names.Resolve(item.Name)
+	return item, name.Repository(), err
+}
+
+// qualify replaces the names that have several meanings by the one that exists. The Warmer reports invalid ones.
+func (s *service) qualify(ctx context.Context, texts []string) error {
+	for i, text := range texts {
+		item, name, err := s.resolveItem(text)
+		if err != nil || name.Meanings == nil {
+			continue
+		}
+		if name, err = s.Locate(ctx, name); err != nil {
+			return fmt.Errorf("%s: %w", text, err)
+		}
+		texts[i] = name.Ref.Repository().String() + strings.TrimPrefix(imagename.Clean(text), item.Name)
+	}
+	return nil
 }

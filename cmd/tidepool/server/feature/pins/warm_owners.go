@@ -6,13 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"slices"
 	"sync"
 
 	"go.uber.org/zap"
 
-	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -64,33 +61,11 @@ func (s *service) pinAtOwners(ctx context.Context, o admin.WarmOrder, tell func(
 // ownerOf returns the member that owns the tags of an image, or of several that a text describes. If the text is not valid, it is
 // this member, which says why.
 func (s *service) ownerOf(ctx context.Context, text string) string {
-	item, err := imagename.Parse(text)
+	_, name, err := s.resolveItem(text)
 	if err != nil {
 		return s.Cluster.Name
 	}
-	if !item.One() {
-		text = item.Name
-	}
-	_, places, err := s.find(text)
-	if err != nil {
-		return s.Cluster.Name
-	}
-	place := places[0]
-	if len(places) > 1 && item.One() {
-		place, _ = s.Follow(ctx, feature.DryRun{Names: places, Mode: content.Probing}, s.Timing.MemberTimeout)
-	} else if len(places) > 1 {
-		place = s.placeOfRepository(ctx, places)
-	}
-	return s.Cluster.Owner(place)
-}
-
-// placeOfRepository returns the first of some places that lists any tags.
-func (s *service) placeOfRepository(ctx context.Context, places []content.Ref) content.Ref {
-	i := slices.IndexFunc(places, func(place content.Ref) bool {
-		list, err := s.Store.Open(ctx, place.TagList(), content.Whole)
-		return err == nil && list.Close() == nil
-	})
-	return places[max(0, i)]
+	return s.Cluster.Owner(s.PlaceOf(ctx, name))
 }
 
 // warmAt has another member carry out an order, and passes on its events. If it returns an error, no summary was passed on.

@@ -44,16 +44,17 @@ type attempt struct {
 const refreshTimeout = time.Minute
 
 // refresh revalidates a tag with its upstream now, whatever its TTL, and makes sure that all members serve the result.
-func (s *service) refresh(ctx context.Context, find feature.Find, image string) (Refreshed, error) {
-	ref, places, err := find(image)
+func (s *service) refresh(ctx context.Context, image string) (Refreshed, error) {
+	name, err := s.Target(ctx, image)
 	if err != nil {
 		return Refreshed{}, err
 	}
+	ref := name.Ref
 	if !ref.Digest.IsZero() {
 		return Refreshed{}, fmt.Errorf("%q is a digest, and a digest never changes: specify a tag, such as alpine:3", image)
 	}
 	var result attempt
-	_, err = s.Store.Route(ctx, places).First(content.WithAsking(ctx), func(tag content.Ref) error {
+	_, err = s.Store.Route(ctx, name.Places).First(content.WithAsking(ctx), func(tag content.Ref) error {
 		switch result = s.refreshAtOwner(ctx, tag); {
 		case result.Missing:
 			return content.ErrNotFound

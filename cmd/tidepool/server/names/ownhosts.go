@@ -1,4 +1,4 @@
-package feature
+package names
 
 import (
 	"cmp"
@@ -21,7 +21,11 @@ func isOwnHost(cfg *config.Config, host string) bool {
 	given := url.URL{Host: strings.ToLower(host)}
 	name := given.Hostname()
 	listener, port, _ := net.SplitHostPort(string(cfg.Listen))
-	if port != cmp.Or(given.Port(), map[string]string{"http": "80", "https": "443"}[Scheme(*cfg)]) {
+	defaultPort := "80"
+	if _, hasTLS := cfg.Files(); hasTLS {
+		defaultPort = "443"
+	}
+	if port != cmp.Or(given.Port(), defaultPort) {
 		return false
 	}
 	ip := net.ParseIP(listener)
