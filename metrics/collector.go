@@ -156,7 +156,6 @@ func (to sink) cluster(c *Cluster) {
 	to.counters("cluster_questions_total", "Requests to other members, by result.",
 		"outcome", map[string]uint64{"told": c.Told, "silent": c.Silent})
 	to.counter("cluster_held_elsewhere_total", "Objects received from members that do not own them.", c.Held)
-	to.counter("cluster_spilt_total", "Always 0, because members that receive the same blob get it from each other.", 0)
 	to.counters("cluster_peer_bytes_total", "Bytes sent to and received from other members.",
 		"direction", map[string]uint64{"sent": c.Sent, "received": c.Received})
 	to.gauge("cluster_peer_requests_in_flight", "Requests from other members that are in progress.", float64(c.Busy))

@@ -50,7 +50,7 @@ func (r *TrafficRow) add(other TrafficRow) {
 	r.Saved = r.Saved.plus(other.Saved)
 	r.Spent += other.Spent
 	r.Downloaded += other.Downloaded
-	r.Served = r.Saved.Bytes + r.Downloaded // members of earlier versions do not report it
+	r.Served = r.Saved.Bytes + r.Downloaded
 }
 
 // Traffic returns what was saved and spent in the last days, of which there are at most 30.

@@ -176,7 +176,6 @@ func TestUnknownKeys(t *testing.T) {
 		"docker_config: /x":                                "did you mean upstreams.NAME.docker_config?",
 		"tls_cert: /x":                                     "did you mean access.tls_cert or cluster.tls_cert?",
 		"acess: {tls_cert: /x}":                            "unknown key acess: did you mean access?",
-		"door: {tls_cert: /x}":                             "access",
 		"access: caller":                                   "access: expected keys and values, found \"caller\": write upstreams: {NAME: {access: caller}}",
 		"listn: :5000":                                     "did you mean listen?",
 		"upstreams: {r.corp: {endpoint: a}}":               "did you mean endpoints?",

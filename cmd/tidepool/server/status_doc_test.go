@@ -32,7 +32,7 @@ func everything() health.Status {
 		},
 		Downloads: 2,
 		Deltas:    &metrics.Deltas{Applied: 12, Failed: 1, Received: 30 << 20, Saved: 700 << 20, Made: 3, Sent: 9 << 20},
-		Cluster: &members.ClusterStatus{Self: "a", Ring: 7, Asked: 1000, Silent: 3, Held: 20, Spilt: 4, Hub: 300, Trouble: "members are reached by TCP but not by UDP", Copies: members.CopiesStatus{Replicas: 2, Given: 40, Bytes: 5 << 30, Failed: 1, Hot: 6 << 20}, Members: []members.MemberStatus{
+		Cluster: &members.ClusterStatus{Self: "a", Ring: 7, Asked: 1000, Silent: 3, Held: 20, Hub: 300, Trouble: "members are reached by TCP but not by UDP", Copies: members.CopiesStatus{Replicas: 2, Given: 40, Bytes: 5 << 30, Failed: 1, Hot: 6 << 20}, Members: []members.MemberStatus{
 			{Name: "a", Addr: "10.0.0.1:7947", State: "ready", Zone: "north", Weight: 1, Share: 0.51, Version: "1.2.0", Busy: new(int64(3)), Disk: 30 << 30, Budget: 40 << 30},
 			{Name: "b", Addr: "10.0.0.2:7947", State: "draining", Weight: 1, Share: 0.49, Version: "1.2.1", Offline: "ghcr.io"},
 		}, Lost: []members.LostStatus{{Name: "c", Since: now.Add(-5 * time.Minute)}},

@@ -62,7 +62,6 @@ type PushStatus struct {
 	Replicas  int             `json:"replicas"`           // how many members keep a pushed image
 	Least     int             `json:"least_copies"`       // the fewest replicas that an image of this member is known to have
 	Degraded  int             `json:"degraded,omitempty"` // repositories of this member with fewer replicas than they could have
-	Upgrading bool            `json:"upgrading"`          // always false; the API requires the field
 	Refused   string          `json:"refused,omitempty"`  // why pushes, deletions and pulls by a tag that may have moved are refused
 	Missing   []MissingMember `json:"missing,omitempty"`
 	Lost      []LostStatus    `json:"lost,omitempty"`      // members that may have had all replicas of an image

@@ -19,7 +19,6 @@ type ClusterStatus struct {
 	Asked    uint64          `json:"asked"`        // questions to other members since the start
 	Silent   uint64          `json:"silent"`       // of these, not answered
 	Held     uint64          `json:"held"`         // objects that came from a member that does not own them, or not yet
-	Spilt    uint64          `json:"spilt"`        // always 0: members that receive the same blob get it from each other
 	Hub      uint64          `json:"hub"`          // questions that went to registries
 	Copies   CopiesStatus    `json:"copies"`
 	Trouble  string          `json:"trouble,omitempty"` // the reason why this member gets events of others late
