@@ -1,14 +1,12 @@
 package inuse
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
-	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/bounded"
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
@@ -113,55 +111,6 @@ func (o *observer) readRange(req Request) {
 		o.ranged.Begin(req.Ref.Digest, time.Hour)
 		o.catalog.LeaveHint(rangedHint+req.Ref.Digest.Key(), "yes")
 	}
-}
-
-// recordUse records that a client has got a for a tag or a digest. guess is its platform, if that is known.
-func (o *observer) recordUse(req Request, a store.Found, guess string, isBulk bool) {
-	name := req.Ref
-	was, now := o.records.Find(name), o.now().UTC()
-	if isBulk && IgnoresBulkReads(was) {
-		return
-	}
-	newest, i := was.Newest(), was.IndexOf(a.Digest)
-	v := Version{Digest: a.Digest, MediaType: a.MediaType, Size: a.Size, Named: a.AsOf.UTC(), Used: now,
-		Chosen: isChosen(a.Reason), OnlyBuilt: req.Builder}
-	isFallback := a.Reason.Is(content.NewerUnavailable)
-	isOutdated := !v.Chosen && !newest.Chosen && v.Named.Before(newest.Named) // this member has not heard yet that the tag has moved
-	keepsOrder := i == 0 || i > 0 && (isFallback || isOutdated)
-	isRecorded := keepsOrder && (req.Builder || was.mayRun(a.Digest))
-	isRecorded = isRecorded && was.coversRead(isBulk)
-	switch {
-	case isRecorded && !was.IsDue(was.Versions[i].Used, now) && !was.isRetired(), i < 0 && isFallback:
-		return
-	case a.Reason.Is(content.TagSetHere) || !o.isCached(name, a.Digest):
-		return
-	case isFallback:
-		v = was.Versions[i]
-		v.Used = now
-		v.OnlyBuilt = v.OnlyBuilt && req.Builder
-	case v.Chosen || newest.Chosen || v.Named.IsZero(): // the registry's times do not order what a rule has chosen
-		v.Named = system.Later(now, newest.Named.Add(1))
-	case i != 0 && v.Named.Equal(newest.Named):
-		v.Named = v.Named.Add(1)
-	}
-	next := Of(name)
-	next.First, next.Used, next.Versions = now, now, []Version{v}
-	if was != nil {
-		next.Used = system.Later(now, was.Ended.Add(1))
-	}
-	if was.isRetired() {
-		next.Used = system.Later(next.Used, was.Stored.At.Add(1))
-	}
-	if isBulk {
-		next.First = BulkFirst(now)
-	} else if was.IsLive(now) {
-		next.Uses = was.Uses + 1
-	}
-	if !was.IsLive(now) || was.Guess == "" {
-		seen, _ := o.platforms.Peek(req.Client)
-		next.Guess = cmp.Or(guess, seen)
-	}
-	o.records.put(next)
 }
 
 // recordKind records that an image has a client with further needs.

@@ -18,6 +18,13 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
+// An import that runs out of room halfway leaves a site with a mix of old and new images, so it is checked before it starts. The server
+// reports each disk's free space, which includes cached and deleted images, and which images use each blob. Only the command knows what
+// the archives will replace, so it walks through them in order: each image adds its new blobs, and frees those that only its predecessor used.
+//
+// For example, a site has 3 GB free, and the archives replace two images of 2 GB by new ones of that size. They need 4 GB in all, but only
+// 2 GB at any time, because the first old image can go before the second new one arrives. So the import runs, and warns about that deletion.
+
 // checkRoom returns an error if the site cannot keep so many more bytes. Cached and deleted images give way to an import, and
 // replaced ones unless they are kept. It names the replaced images that may go, and returns them.
 func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
@@ -39,7 +46,7 @@ func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, 
 	}
 	var candidates []sizedImage
 	for _, i := range replaced.all {
-		if !i.InUse && !i.InBucket && !i.Kept {
+		if givesWay := !i.InUse && !i.InBucket && !i.Kept; givesWay {
 			candidates = append(candidates, sizedImage{i.Image, i.Size})
 		}
 	}
@@ -95,7 +102,7 @@ func (i sizedImage) String() string {
 // peakNeed returns the most room that the import needs at one time, and the images that it replaces: each of these can give way to the
 // images after it, except for the blobs that still have other users.
 func (x *importing) peakNeed(ctx context.Context, users map[content.Digest][]string) (peak int64, replaced []sizedImage) {
-	counted := x.blobsOfArchives()
+	counted := x.sizesInArchives()
 	moved := map[string]bool{images.ReplacedUser: true}
 	hasUsers := func(blob content.Digest) bool {
 		return slices.ContainsFunc(users[blob], func(name string) bool { return !moved[name] })
@@ -105,12 +112,14 @@ func (x *importing) peakNeed(ctx context.Context, users map[content.Digest][]str
 	im.Preview(ctx, func(r bundle.Result) {
 		need += r.Sent
 		peak = max(peak, need)
-		if old := x.lists.Current(r.Name); r.Err == nil && !old.IsZero() && old != r.Digest {
-			ref, _ := r.Ref()
-			moved[ref.String()] = true
-			if image := x.sized(ctx, ref.At(old), counted, hasUsers); image.bytes > 0 && !x.keepsATag(ctx, ref.At(old)) {
-				need, replaced = need-image.bytes, append(replaced, image)
-			}
+		old := x.lists.Current(r.Name)
+		if movesTag := r.Err == nil && !old.IsZero() && old != r.Digest; !movesTag {
+			return
+		}
+		ref, _ := r.Ref()
+		moved[ref.String()] = true
+		if image := x.sized(ctx, ref.At(old), counted, hasUsers); image.bytes > 0 && !x.keepsATag(ctx, ref.At(old)) {
+			need, replaced = need-image.bytes, append(replaced, image)
 		}
 	})
 	return peak, replaced
@@ -118,15 +127,9 @@ func (x *importing) peakNeed(ctx context.Context, users map[content.Digest][]str
 
 // reusedBytes returns the size of the blobs that only replaced images have now, but that the archives' images need again.
 func (x *importing) reusedBytes(users map[content.Digest][]string) (n int64) {
-	counted := map[content.Digest]bool{}
-	for _, a := range x.lists.Select(x.archives) {
-		for _, i := range a.Held() {
-			for _, b := range i.Blobs {
-				if !counted[b.Digest] && slices.Equal(users[b.Digest], []string{images.ReplacedUser}) {
-					counted[b.Digest] = true
-					n += b.Size
-				}
-			}
+	for blob, size := range x.sizesInArchives() {
+		if slices.Equal(users[blob], []string{images.ReplacedUser}) {
+			n += size
 		}
 	}
 	return n
@@ -148,24 +151,25 @@ func (x *importing) keepsATag(ctx context.Context, image content.Ref) bool {
 	return slices.Contains(slices.Collect(maps.Values(tags)), image.Digest)
 }
 
-func (x *importing) blobsOfArchives() map[content.Digest]bool {
-	blobs := map[content.Digest]bool{}
+// sizesInArchives returns the blobs that the archives' images need, with their sizes.
+func (x *importing) sizesInArchives() map[content.Digest]int64 {
+	sizes := map[content.Digest]int64{}
 	for _, a := range x.lists.Select(x.archives) {
 		for _, i := range a.Held() {
 			for _, b := range i.Blobs {
-				blobs[b.Digest] = true
+				sizes[b.Digest] = b.Size
 			}
 		}
 	}
-	return blobs
+	return sizes
 }
 
 // sized returns an image of the site with the size of its blobs that are not counted yet, and counts them. isKept may be nil.
-func (x *importing) sized(ctx context.Context, image content.Ref, counted map[content.Digest]bool, isKept func(content.Digest) bool) sizedImage {
+func (x *importing) sized(ctx context.Context, image content.Ref, counted map[content.Digest]int64, isKept func(content.Digest) bool) sizedImage {
 	sized := sizedImage{name: image.String()}
 	for _, b := range stored(ctx, x.to, bundle.Image{Name: sized.name, Digest: image.Digest}).Blobs {
-		if !counted[b.Digest] && (isKept == nil || !isKept(b.Digest)) {
-			counted[b.Digest], sized.bytes = true, sized.bytes+b.Size
+		if _, isCounted := counted[b.Digest]; !isCounted && (isKept == nil || !isKept(b.Digest)) {
+			counted[b.Digest], sized.bytes = b.Size, sized.bytes+b.Size
 		}
 	}
 	return sized
@@ -179,7 +183,7 @@ func (x *importing) adviseOnRoom(ctx context.Context) string {
 		return raise
 	}
 	var table, names []string
-	counted := x.blobsOfArchives()
+	counted := x.sizesInArchives()
 	for _, i := range slices.Concat(plan.found.Gone, plan.found.Extra) {
 		ref, _ := i.Ref()
 		if ref.Tag == "" && x.keepsATag(ctx, ref) {
