@@ -46,7 +46,7 @@ type buildInfo struct {
 //go:embed openapi.yaml
 var openapi string
 
-// OpenAPI returns the description of the API. That of the tidepool server has more: it adds the parts about recalls and new images.
+// OpenAPI returns the description of the API. The tidepool server adds its features' routes, and generates the schemas that have an x-type.
 func OpenAPI() string { return openapi }
 
 // Handler serves the admin API.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/openapi"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -70,7 +71,7 @@ type Routes struct {
 	Observers           // of clients' requests
 	Forwarded Observers // of the requests that other members forward, and which those members have shown to their own Observers
 
-	Descriptions []string                // parts of the admin API's description, see Describe
+	Descriptions []openapi.Part          // parts of the admin API's description, see Describe
 	Begins       []func()                // are called when the configuration is put in force
 	Work         []func(context.Context) // runs while it is in force
 }
@@ -78,8 +79,10 @@ type Routes struct {
 // Handle adds a route to the admin API.
 func (r *Routes) Handle(pattern string, h http.HandlerFunc) { r.Admin.Paths[pattern] = h }
 
-// Describe adds paths and schemas to the OpenAPI description of the admin API.
-func (r *Routes) Describe(yaml string) { r.Descriptions = append(r.Descriptions, yaml) }
+// Describe adds paths and schemas to the OpenAPI description of the admin API. types are values of the types that the YAML refers to.
+func (r *Routes) Describe(yaml string, types ...any) {
+	r.Descriptions = append(r.Descriptions, openapi.Part{YAML: yaml, Types: types})
+}
 
 // Begin has do called when the configuration is put in force, before its first request.
 func (r *Routes) Begin(do func()) { r.Begins = append(r.Begins, do) }

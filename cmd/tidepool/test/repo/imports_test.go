@@ -59,7 +59,7 @@ var layers = []string{
 	"cmd/tidepool/{config/convert,airgap}",
 
 	// The server.
-	"cmd/tidepool/server/{logwriter,names,shared,webhook}",
+	"cmd/tidepool/server/{logwriter,names,openapi,shared,webhook}",
 	"cmd/tidepool/server/node",
 	"cmd/tidepool/server/feature",
 	"cmd/tidepool/server/guard",

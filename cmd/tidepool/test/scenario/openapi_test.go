@@ -2,12 +2,9 @@ package scenario
 
 import (
 	"bytes"
-	"cmp"
-	"encoding"
 	"encoding/json"
 	"io"
 	"net/http"
-	"reflect"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -21,7 +18,6 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/members"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -257,48 +253,6 @@ func TestAnswersAsDescribed(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// A response omits most fields of the status while they are zero, so this test compares the Go type with the description.
-func TestEveryStatusFieldIsDescribed(t *testing.T) {
-	bubble(t, "status", func(t *testing.T) {
-		d := describedBy(t, inBubble(t, origintest.New()))
-		checkFields(t, "status", reflect.TypeFor[health.Status](), d.doc.Components.Schemas["Status"].Value)
-	})
-}
-
-// checkFields checks that a schema has a property for each JSON field in and below a type.
-func checkFields(t *testing.T, path string, typ reflect.Type, schema *openapi3.Schema) {
-	switch kind := typ.Kind(); {
-	case typ.Implements(reflect.TypeFor[encoding.TextMarshaler]()): // a string
-	case kind == reflect.Pointer:
-		checkFields(t, path, typ.Elem(), schema)
-	case kind == reflect.Slice:
-		checkProperty(t, path+"[]", typ.Elem(), schema.Items)
-	case kind == reflect.Map:
-		checkProperty(t, path+".*", typ.Elem(), schema.AdditionalProperties.Schema)
-	case kind == reflect.Struct:
-		for field := range typ.Fields() {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if field.Anonymous && name == "" {
-				checkFields(t, path, field.Type, schema)
-			} else if field.IsExported() && name != "-" {
-				name = cmp.Or(name, field.Name)
-				checkProperty(t, path+"."+name, field.Type, schema.Properties[name])
-			}
-		}
-	}
-}
-
-func checkProperty(t *testing.T, path string, typ reflect.Type, property *openapi3.SchemaRef) {
-	switch {
-	case path == "status.memory": // It has the type of status.disk, and sets only two of its fields.
-	case path == "status.outage.at_risk[].one_part": // Members tell each other, and clear it for the status.
-	case property == nil:
-		t.Errorf("%s is not described: %s", path, howToDescribe)
-	default:
-		checkFields(t, path, typ, property.Value)
-	}
 }
 
 const howToDescribe = "edit proxy/admin/openapi.yaml, or the feature's cmd/tidepool/server/feature/*/openapi*.yaml, and run bash .ci/run generate"

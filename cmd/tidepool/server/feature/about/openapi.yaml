@@ -31,40 +31,20 @@ paths:
 components:
   schemas:
     Session:
-      type: object
-      additionalProperties: false
-      required: [schema, admin, version, url]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        user: {type: string, description: Absent if the caller did not have to authenticate.}
-        admin: {type: boolean}
-        version: {type: string}
-        url: {type: string, description: Of the client listener. It has no host if that is the host of the admin listener.}
-        sample_data: {type: boolean, description: The server was started by `tidepool demo --serve`.}
-        audit_log: {type: boolean, description: "`access.audit` is set."}
-        push_untagged_s: {type: number, description: "How long deleted images keep their space (`push.untagged`)."}
+      x-type: about.session
+      x-fields:
+        user: Absent if the caller did not have to authenticate.
+        url: Of the client listener. It has no host if that is the host of the admin listener.
+        sample_data: The server was started by `tidepool demo --serve`.
+        audit_log: "`access.audit` is set."
+        push_untagged_s: How long deleted images keep their space (`push.untagged`).
     Listener:
-      type: object
-      additionalProperties: false
-      required: [schema, ids]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        ids: {type: array, items: {type: string}, description: This server's ID.}
-        listen: {type: string, description: "The address that the listener is bound to, regardless of `access.url`."}
-        tls_cert: {type: string, description: "The path of its certificate, if it has TLS."}
+      x-type: about.Listener
+      x-fields:
+        ids: This server's ID.
+        listen: The address that the listener is bound to, regardless of `access.url`.
+        tls_cert: The path of its certificate, if it has TLS.
     ClientConfigurations:
-      type: object
-      additionalProperties: false
-      required: [schema, clients]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        clients:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [client, hints, config]
-            properties:
-              client: {type: string}
-              hints: {type: string, description: "Instructions, as comment lines."}
-              config: {type: string}
+      x-type: about.clientConfigs
+      x-fields:
+        clients[].hints: Instructions, as comment lines.

@@ -41,7 +41,7 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Handle("GET /api/v1/slow", s.Merged(feature.AllMembers, s.slow.list, mergeSlow))
 	recent := func(*http.Request) (slowList, error) { return s.recent.list(&l.Config), nil }
 	r.Handle("GET /api/v1/recent", s.Merged(feature.AllMembers, recent, mergeSlow))
-	r.Describe(description)
+	r.Describe(description, traffic{}, slowList{})
 	return nil
 }
 

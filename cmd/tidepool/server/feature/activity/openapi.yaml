@@ -34,53 +34,18 @@ paths:
 components:
   schemas:
     TrafficHistory:
-      type: object
-      additionalProperties: false
-      required: [schema, step_s, latency_bounds_s, points]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        step_s: {type: integer}
-        latency_bounds_s: {type: array, items: {type: number}, description: The upper bound of each bucket. The last one also has all longer times.}
-        points:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [start, requests, hits, misses, errors, rejected, sent_bytes, cached_bytes, latency]
-            properties:
-              start: {type: string, format: date-time}
-              requests: {$ref: "#/components/schemas/Count"}
-              hits: {type: integer, format: int64, description: Served without an upstream request for the content.}
-              misses: {type: integer, format: int64}
-              errors: {type: integer, format: int64, description: Responses with status 5xx or 429.}
-              rejected: {type: integer, format: int64, description: "Responses with another 4xx status, except 401."}
-              sent_bytes: {$ref: "#/components/schemas/Count"}
-              cached_bytes: {type: integer, format: int64, description: The part of sent_bytes that hits account for.}
-              latency: {type: array, items: {type: integer, format: int64}, description: Histogram of the time to first byte of hits and misses.}
+      x-type: activity.traffic
+      x-fields:
+        latency_bounds_s: The upper bound of each bucket. The last one also has all longer times.
+        points[].hits: Served without an upstream request for the content.
+        points[].errors: Responses with status 5xx or 429.
+        points[].rejected: Responses with another 4xx status, except 401.
+        points[].cached_bytes: The part of sent_bytes that hits account for.
+        points[].latency: {type: array, items: {type: integer, format: int64}, description: Histogram of the time to first byte of hits and misses.}
     SlowRequests:
-      type: object
-      additionalProperties: false
-      required: [schema, requests]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        requests:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [time, request_id, image, kind, sent_bytes, duration_s, first_byte_s, rate_limit_wait_s, client_network]
-            properties:
-              time: {type: string, format: date-time}
-              request_id: {type: string}
-              image: {type: string}
-              kind: {type: string, description: "manifest, blob, tags or referrers."}
-              source: {type: string, description: "memory, disk, flight (a running download), peer or upstream."}
-              sent_bytes: {$ref: "#/components/schemas/Count"}
-              duration_s: {type: number}
-              first_byte_s: {type: number}
-              rate_limit_wait_s: {type: number}
-              client_network: {type: string}
-              client_network_name: {type: string, description: The network's name under networks in the configuration.}
-              member: {type: string, description: "The member that responded, if it is another one."}
+      x-type: activity.slowList
+      x-fields:
+        requests[].kind: manifest, blob, tags or referrers.
+        requests[].source: memory, disk, flight (a running download), peer or upstream.
+        requests[].client_network_name: The network's name under networks in the configuration.
+        requests[].member: The member that responded, if it is another one.

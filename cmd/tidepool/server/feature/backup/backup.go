@@ -67,7 +67,7 @@ var description string
 func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) { return &service{Host: h}, nil }
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	r.Describe(description)
+	r.Describe(description, Catalog{}, Order{}, Pushed{}, Restored{})
 	r.Handle("GET "+Path, admin.Answered(http.StatusServiceUnavailable, func(req *http.Request) (Pushed, error) {
 		return s.pushed(req.Context(), Histories{})
 	}))

@@ -51,13 +51,13 @@ paths:
         content:
           application/json:
             schema:
-              type: object
-              properties:
-                image: {type: string, description: For the audit log.}
-                decisions: {description: As in the catalog.}
-                manifest: {description: "An entry of the catalog, with its `type` and its `data` in base64. It also needs the `push` permission."}
-                pin: {description: One of the pins among the decisions.}
-                with_content: {type: boolean, description: "The pin's parts follow this document, concatenated and cut into JSON strings in base64."}
+              x-type: backup.Order
+              x-fields:
+                image: For the audit log.
+                decisions: As in the catalog.
+                manifest: An entry of the catalog, with its `type` and its `data` in base64. It also needs the `push` permission.
+                pin: One of the pins among the decisions.
+                with_content: The pin's parts follow this document, concatenated and cut into JSON strings in base64.
       responses:
         "200":
           description: It is restored, or a newer decision stands.
@@ -69,52 +69,28 @@ paths:
 components:
   schemas:
     About:
-      properties:
-        restores: {type: boolean, description: All members can restore the push order of a backup.}
+      x-fields:
+        restores: All members can restore the push order of a backup.
     Status:
-      properties:
-        bucket:
-          properties:
-            instance: {type: string, description: "The name under which the bucket keeps the pins, rollbacks and lists of this server or cluster."}
-            unread: {type: array, items: {type: string}, description: "Kinds of state, such as recalls, that the bucket has not sent since the start."}
-            only_on_disk: {type: array, items: {type: string}, description: Kinds of state that are lost with the disks.}
+      x-fields:
+        bucket.instance: The name under which the bucket keeps the pins, rollbacks and lists of this server or cluster.
+        bucket.unread: Kinds of state, such as recalls, that the bucket has not sent since the start.
+        bucket.only_on_disk: Kinds of state that are lost with the disks.
     Backup:
-      type: object
-      additionalProperties: false
-      required: [schema, manifests, decisions]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        manifests: {type: array, items: {}, description: As in `Pushed`.}
-        recalled: {type: array, items: {type: string}, description: Digests that must not be restored without the decisions.}
-        decisions: {description: "Pins, rollbacks, recalls, admissions, lists and tag history, to be sent back unchanged."}
+      x-type: backup.Catalog
+      x-fields:
+        manifests: As in `Pushed`.
+        recalled: Digests that must not be restored without the decisions.
+        decisions: Pins, rollbacks, recalls, admissions, lists and tag history, to be sent back unchanged.
     Restored:
-      type: object
-      additionalProperties: false
-      required: [schema]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        wanted: {type: array, items: {type: string}, description: "The pins that the server lacks, by their field `of`."}
-        newer: {type: boolean, description: "The manifest's tag was pushed again since, and stays."}
+      x-type: backup.Restored
+      x-fields:
+        wanted: The pins that the server lacks, by their field `of`.
+        newer: The manifest's tag was pushed again since, and stays.
     Pushed:
-      type: object
-      additionalProperties: false
-      required: [schema, manifests]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        manifests:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [registry, repository, digest, pushed]
-            properties:
-              registry: {type: string}
-              repository: {type: string}
-              tag: {type: string, description: Absent for a manifest that is kept under its digest.}
-              digest: {type: string}
-              pushed: {type: string, format: date-time, description: "When it was pushed, or when its tag was pushed again."}
-              replaced: {type: boolean, description: Its tag was pushed again.}
-              by_client: {type: boolean, description: "A client has pushed it under an upstream's name, so it wins over the upstream's tag."}
+      x-type: backup.Pushed
+      x-fields:
+        manifests[].tag: Absent for a manifest that is kept under its digest.
+        manifests[].pushed: When it was pushed, or when its tag was pushed again.
+        manifests[].replaced: Its tag was pushed again.
+        manifests[].by_client: A client has pushed it under an upstream's name, so it wins over the upstream's tag.

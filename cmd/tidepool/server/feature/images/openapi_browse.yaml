@@ -68,17 +68,13 @@ paths:
         required: true
         content:
           application/json:
-            schema: {type: object, additionalProperties: false, required: [image], properties: {image: {type: string}}}
+            schema: {x-type: images.deleteOrder}
       responses:
         "200":
           description: It was deleted.
           content:
             application/json:
-              schema:
-                type: object
-                additionalProperties: false
-                required: [schema, image]
-                properties: {schema: {$ref: "#/components/schemas/Schema"}, image: {type: string}}
+              schema: {x-type: images.deleted}
         "400": {$ref: "#/components/responses/error"}
         "403": {$ref: "#/components/responses/error"}
         "415": {$ref: "#/components/responses/error"}
@@ -113,193 +109,61 @@ components:
       items: {type: string, enum: [release, refresh, pin, unpin, purge, tag, delete]}
     TextMap: {type: object, additionalProperties: {type: string}}
     RepositoryPage:
-      type: object
-      additionalProperties: false
-      required: [schema, more, repositories]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
+      x-type: images.RepositoryList
+      x-fields:
         total: {$ref: "#/components/schemas/ListTotal"}
-        more: {type: boolean}
-        sizes:
-          type: object
-          additionalProperties: {type: integer}
-          description: The bytes of the requested repository, by retention. Requires the admin permission.
-        disk:
-          type: object
-          additionalProperties: false
-          description: What the disks of all responding members hold, whatever the query. Requires the admin permission.
-          required: [used_bytes, own_bytes, shared_bytes, other_bytes]
-          properties:
-            used_bytes: {type: integer, description: The sum of the other three.}
-            own_bytes: {type: integer}
-            shared_bytes: {type: integer, description: Counted once on each disk.}
-            other_bytes: {type: integer, description: "In no repository, such as unfinished downloads and deltas."}
-            bucket: {type: boolean, description: "There is a bucket, whose images count only with their copies on disk."}
-        repositories:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [repository, tags, pinned, pushed, size_bytes]
-            properties:
-              repository: {type: string}
-              tags: {type: integer}
-              size_bytes:
-                type: integer
-                description: All its content on the disks of all members, whatever the search. A layer counts in each repository that has it.
-              own_bytes: {type: integer, description: The part that no other repository has on the same disk. Requires the admin permission.}
-              shared_bytes: {type: integer, description: The other part. Requires the admin permission.}
-              pinned: {type: boolean}
-              pushed: {type: boolean}
-              retention: {$ref: "#/components/schemas/Retention"}
-              last_pull: {type: string, format: date-time}
+        sizes: The bytes of the requested repository, by retention. Requires the admin permission.
+        disk: What the disks of all responding members hold, whatever the query. Requires the admin permission.
+        disk.used_bytes: The sum of the other three.
+        disk.shared_bytes: Counted once on each disk.
+        disk.other_bytes: In no repository, such as unfinished downloads and deltas.
+        disk.bucket: There is a bucket, whose images count only with their copies on disk.
+        repositories[].size_bytes: All its content on the disks of all members, whatever the search. A layer counts in each repository that has it.
+        repositories[].own_bytes: The part that no other repository has on the same disk. Requires the admin permission.
+        repositories[].shared_bytes: The other part. Requires the admin permission.
+        repositories[].retention: {$ref: "#/components/schemas/Retention"}
     TagPage:
-      type: object
-      additionalProperties: false
-      required: [schema, more, tags]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
+      x-type: images.tagList
+      x-fields:
         total: {$ref: "#/components/schemas/ListTotal"}
-        more: {type: boolean}
-        tags:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [image, digest, whole, size_bytes, pinned, pushed]
-            properties:
-              image: {type: string}
-              digest: {type: string}
-              whole: {type: boolean, description: All platforms are stored completely.}
-              platforms: {type: array, items: {type: string}, description: The platforms of an index that are stored completely.}
-              size_bytes: {type: integer, format: int64, description: Of what is stored.}
-              pinned: {type: boolean}
-              pushed: {type: boolean}
-              last_pull: {type: string, format: date-time}
-              retention: {$ref: "#/components/schemas/Retention"}
-              actions: {$ref: "#/components/schemas/ImageActions"}
-              pinned_digest: {type: string, description: "If the tag has moved since it was pinned, the image that is pinned instead of this one."}
-              pinned_as: {type: string, description: The tag under which an operator has pinned this digest.}
-              former_tag: {type: string, description: A tag that has pointed to this untagged image.}
-              state: {$ref: "#/components/schemas/ImageState"}
-              fails: {type: boolean, description: "Pulls of the tag fail. Otherwise, digest is what a new node gets."}
-              rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
+        tags[].whole: All platforms are stored completely.
+        tags[].platforms: The platforms of an index that are stored completely.
+        tags[].size_bytes: Of what is stored.
+        tags[].retention: {$ref: "#/components/schemas/Retention"}
+        tags[].actions: {$ref: "#/components/schemas/ImageActions"}
+        tags[].pinned_digest: If the tag has moved since it was pinned, the image that is pinned instead of this one.
+        tags[].pinned_as: The tag under which an operator has pinned this digest.
+        tags[].former_tag: A tag that has pointed to this untagged image.
+        tags[].state: {$ref: "#/components/schemas/ImageState"}
+        tags[].fails: Pulls of the tag fail. Otherwise, digest is what a new node gets.
+        tags[].rejected: A scanner's rejection of this image, which is still served.
     ImageDetails:
-      type: object
-      additionalProperties: false
-      required: [schema, repository, digest, media_type, platforms, attached, pins, serving]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {$ref: "#/components/schemas/Silent"}
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        media_type: {type: string}
+      x-type: images.details
+      x-fields:
         annotations: {$ref: "#/components/schemas/TextMap"}
-        unreadable: {type: string, description: "Why platforms and attached are empty, if the image is malformed."}
-        pins: {type: array, items: {type: string}, description: "The owners of its pins: operator, rules, push or held tag."}
+        unreadable: Why platforms and attached are empty, if the image is malformed.
+        pins: "The owners of its pins: operator, rules, push or held tag."
         retention: {$ref: "#/components/schemas/Retention"}
         actions: {$ref: "#/components/schemas/ImageActions"}
-        kept_by:
-          type: array
-          items: {type: string}
-          description: Some of the other pinned or pushed images that contain it, and of the tags whose clients get it in place of a withheld image.
-        pinned_digest: {type: string, description: "If the tag has moved since it was pinned, the image that is pinned instead of this one."}
-        pinned_as: {type: string, description: The tag under which an operator has pinned this digest.}
-        serving:
-          type: object
-          additionalProperties: false
-          required: [reason]
-          properties:
-            state: {$ref: "#/components/schemas/ImageState"}
-            digest: {type: string, description: "What clients get. Absent if pulls fail, or the tag is unresolved."}
-            reason: {type: string}
-            checked: {type: string, format: date-time, description: When the upstream last confirmed the tag.}
-            until: {type: string, format: date-time, description: When the quarantine ends.}
-        platforms:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [platform, digest, size_bytes, layers]
-            properties:
-              platform: {type: string}
-              digest: {type: string}
-              missing: {type: boolean, description: "Its manifest is not stored, so nothing else is known."}
-              size_bytes: {type: integer, format: int64}
-              created: {type: string, format: date-time}
-              labels: {$ref: "#/components/schemas/TextMap"}
-              annotations: {$ref: "#/components/schemas/TextMap"}
-              layers:
-                type: array
-                items:
-                  type: object
-                  additionalProperties: false
-                  required: [digest, media_type, size_bytes, stored]
-                  properties:
-                    digest: {type: string}
-                    media_type: {type: string}
-                    size_bytes: {type: integer, format: int64}
-                    stored: {type: boolean}
-                    created_by: {type: string}
-        attached:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [kind, type, digest]
-            properties:
-              kind: {type: string, enum: [signature, SBOM, attestation, other]}
-              type: {type: string}
-              platform: {type: string, description: Absent if it is about all platforms.}
-              digest: {type: string}
-        history:
-          type: array
-          description: The digests that the tag has had, the newest first. Requires the admin permission.
-          items:
-            type: object
-            additionalProperties: false
-            required: [digest, since, held]
-            properties:
-              digest: {type: string}
-              since: {type: string, format: date-time}
-              held: {type: boolean, description: It is stored.}
-              served: {type: boolean}
-              from: {type: string, format: date-time}
-              admitted: {type: string}
-              state: {$ref: "#/components/schemas/ImageState"}
-              rejected: {type: string, description: "A scanner's rejection of this image, which is still served."}
-        pullers:
-          type: array
-          description: >-
-            The last 20 clients that requested the digest since the server started. Requires the admin permission. Without access rules,
-            callers on other hosts see only networks.
-          items:
-            type: object
-            additionalProperties: false
-            required: [client, requests, last_pull]
-            properties:
-              client: {type: string}
-              user: {type: string}
-              requests: {type: integer}
-              last_pull: {type: string, format: date-time}
+        kept_by: Some of the other pinned or pushed images that contain it, and of the tags whose clients get it in place of a withheld image.
+        pinned_digest: If the tag has moved since it was pinned, the image that is pinned instead of this one.
+        pinned_as: The tag under which an operator has pinned this digest.
+        serving.state: {$ref: "#/components/schemas/ImageState"}
+        serving.digest: What clients get. Absent if pulls fail, or the tag is unresolved.
+        serving.checked: When the upstream last confirmed the tag.
+        serving.until: When the quarantine ends.
+        platforms[].missing: Its manifest is not stored, so nothing else is known.
+        platforms[].labels: {$ref: "#/components/schemas/TextMap"}
+        platforms[].annotations: {$ref: "#/components/schemas/TextMap"}
+        attached[].kind: {enum: [signature, SBOM, attestation, other]}
+        attached[].platform: Absent if it is about all platforms.
+        history: The digests that the tag has had, the newest first. Requires the admin permission.
+        history[].held: It is stored.
+        history[].state: {$ref: "#/components/schemas/ImageState"}
+        history[].rejected: A scanner's rejection of this image, which is still served.
+        pullers: The last 20 clients that requested the digest since the server started. Requires the admin permission. Without access rules, callers
+          on other hosts see only networks.
     Attachment:
-      type: object
-      additionalProperties: false
-      required: [schema, files, more]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        more: {type: boolean, description: It has more files than these.}
-        files:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            required: [type, size_bytes, stored, text]
-            properties:
-              type: {type: string}
-              size_bytes: {type: integer, format: int64}
-              stored: {type: boolean}
-              text: {type: string}
+      x-type: images.attachment
+      x-fields:
+        more: It has more files than these.

@@ -73,7 +73,7 @@ func (s *service) Start() error {
 var description string
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	r.Describe(description)
+	r.Describe(description, Lists{}, ListOrder{}, ListReplaced{})
 	s.serveMembers(r.Members)
 	s.serveLists(l, r)
 	if s.Live() != l { // a reload may have changed the options, or repaired the credentials

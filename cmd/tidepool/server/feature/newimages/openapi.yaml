@@ -32,85 +32,49 @@ components:
       content:
         application/json:
           schema:
-            type: object
-            additionalProperties: false
-            required: [image, state]
-            properties:
-              image: {type: string, description: The image with its digest.}
-              state: {type: string, enum: [scanning, failed, rejected]}
-              because: {type: string, description: "The reason, truncated to 500 bytes."}
+            x-type: newimages.ScanOrder
+            x-fields:
+              image: The image with its digest.
+              state: {enum: [scanning, failed, rejected]}
+              because: The reason, truncated to 500 bytes.
     admit:
       required: true
       content:
         application/json:
           schema:
-            type: object
-            additionalProperties: false
-            required: [image]
-            properties:
-              image: {type: string, description: "The image. For a tag, the digest that its upstream currently reports is admitted."}
-              because: {type: string, description: The reason. Not needed with dry_run.}
-              dry_run: {type: boolean, default: false, description: Only report what clients get.}
-              by: {type: string, description: "Who made the request, if another member forwards it."}
-              here: {type: boolean, default: false, description: "Handle the request on this cluster member, even if another one owns the tag."}
+            x-type: newimages.Order
+            x-fields:
+              image: The image. For a tag, the digest that its upstream currently reports is admitted.
+              because: The reason. Not needed with dry_run.
+              dry_run: {default: false, description: Only report what clients get.}
+              by: Who made the request, if another member forwards it.
+              here: {default: false, description: "Handle the request on this cluster member, even if another one owns the tag."}
   schemas:
     Scan:
-      type: object
+      x-type: newimages.Scan
       description: A scanner's last report.
-      additionalProperties: false
-      required: [state]
-      properties:
-        state: {type: string, description: "scanning, failed or rejected."}
-        because: {type: string}
-        at: {type: string, format: date-time}
+      x-fields:
+        state: scanning, failed or rejected.
     Scanned:
-      type: object
-      additionalProperties: false
-      required: [schema, image, scan]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        image: {type: string}
-        scan: {$ref: "#/components/schemas/Scan"}
-        served: {type: boolean, description: Clients get the image despite the report.}
+      x-type: newimages.Scanned
+      x-fields:
+        served: Clients get the image despite the report.
     Admitted:
-      type: object
-      additionalProperties: false
-      required: [schema, image, admitted]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        image: {type: string}
-        digest: {type: string, description: The digest that the upstream reports.}
-        rule: {type: string, description: "The rule for the repository. If absent, all images are served."}
-        admitted: {type: boolean, description: Whether this request admitted the digest.}
-        served: {type: string, description: "The digest that clients get. If absent, their pulls are denied."}
-        refused: {type: string, description: Why pulls are denied.}
-        from: {type: string, format: date-time, description: When the quarantine ends automatically.}
-        silent: {type: array, items: {type: string}, description: Members that have not been notified yet.}
-        reasons: {type: array, items: {type: string}, description: Explanations for people.}
+      x-type: newimages.Admitted
+      x-fields:
+        digest: The digest that the upstream reports.
+        rule: The rule for the repository. If absent, all images are served.
+        admitted: Whether this request admitted the digest.
+        served: The digest that clients get. If absent, their pulls are denied.
+        refused: Why pulls are denied.
+        from: When the quarantine ends automatically.
+        silent: Members that have not been notified yet.
+        reasons: Explanations for people.
     Status:
-      properties:
-        waiting:
-          type: array
-          description: Up to 100 tags that do not resolve to their upstream's digest, and digests that are denied, because of admit.rules.
-          items:
-            type: object
-            additionalProperties: false
-            required: [image, newest, rule]
-            properties:
-              image: {type: string}
-              newest: {type: string, description: The digest that the upstream reports.}
-              served: {type: string, description: "The digest that clients get. If absent, their pulls are denied."}
-              from: {type: string, format: date-time, description: "When clients will get the newest digest. If absent, only after it is admitted."}
-              rule: {type: string}
-              dry_run: {type: boolean, description: Clients get the newest digest despite the rule.}
-              scan: {$ref: "#/components/schemas/Scan"}
-        rejected:
-          type: array
-          description: Up to 100 images that a scanner has rejected but that are still served.
-          items:
-            type: object
-            additionalProperties: false
-            required: [image, scan]
-            properties:
-              image: {type: string}
-              scan: {$ref: "#/components/schemas/Scan"}
+      x-fields:
+        waiting: Up to 100 tags that do not resolve to their upstream's digest, and digests that are denied, because of admit.rules.
+        waiting[].newest: The digest that the upstream reports.
+        waiting[].served: The digest that clients get. If absent, their pulls are denied.
+        waiting[].from: When clients will get the newest digest. If absent, only after it is admitted.
+        waiting[].dry_run: Clients get the newest digest despite the rule.
+        rejected: Up to 100 images that a scanner has rejected but that are still served.

@@ -53,7 +53,7 @@ func (s *service) Start() error {
 var description string
 
 func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
-	r.Describe(description)
+	r.Describe(description, workloads.Cluster{})
 	r.Observe(s.observe)
 	if s.Live() != l { // a reload may have added the registry of a boot image
 		r.Begin(s.watchBootImages)

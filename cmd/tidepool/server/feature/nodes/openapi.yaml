@@ -11,24 +11,14 @@ paths:
         content:
           application/json:
             schema:
-              type: object
-              additionalProperties: false
-              properties:
-                nodes:
-                  type: array
-                  items:
-                    type: object
-                    additionalProperties: false
-                    required: [name]
-                    properties:
-                      name: {type: string}
-                      created: {type: string, format: date-time}
-                      addresses: {type: array, items: {type: string}}
-                      first_images: {type: array, items: {type: string}, description: "The boot images that it has, if it is new and ready."}
-                addresses: {type: array, items: {type: string}, description: Where new nodes reach tidepool. A change outdates earlier boots.}
-                boot_images: {type: array, items: {type: string}, description: The listed images that a node needs to start.}
-                has_sandbox: {type: boolean, description: "The sandbox image is among them, or comes with the nodes."}
-                not_kept: {type: object, additionalProperties: {type: string}, description: Why the list did not take some of them.}
+              x-type: workloads.Cluster
+              required: []
+              x-fields:
+                nodes[].first_images: The boot images that it has, if it is new and ready.
+                addresses: Where new nodes reach tidepool. A change outdates earlier boots.
+                boot_images: The listed images that a node needs to start.
+                has_sandbox: The sandbox image is among them, or comes with the nodes.
+                not_kept: Why the list did not take some of them.
       responses:
         "200":
           description: The nodes are saved.
@@ -43,34 +33,12 @@ paths:
 components:
   schemas:
     Status:
-      properties:
-        nodes:
-          type: object
-          description: Whether a new Kubernetes node could start during an outage. It could if there are neither obstacles nor doubts.
-          additionalProperties: false
-          required: [clusters]
-          properties:
-            denied: {type: array, items: {type: string}, description: Repositories that nodes requested in the last day and that need credentials.}
-            clusters:
-              type: array
-              items:
-                type: object
-                additionalProperties: false
-                required: [nodes, unseen, images_safe]
-                properties:
-                  list: {type: string}
-                  obstacles: {type: array, items: {type: string}}
-                  doubts: {type: array, items: {type: string}, description: The evidence that is missing.}
-                  images_safe: {type: boolean, description: Every boot image is known to be safe.}
-                  last_boot:
-                    type: object
-                    description: The last node that got its first images through tidepool.
-                    additionalProperties: false
-                    required: [at, address]
-                    properties:
-                      node: {type: string}
-                      at: {type: string, format: date-time}
-                      address: {type: string, description: The URL that it used.}
-                  nodes: {type: integer}
-                  unseen: {type: integer, description: How many nodes have never pulled through tidepool.}
-                  unseen_names: {type: array, items: {type: string}, description: Up to 100 of them.}
+      x-fields:
+        nodes: Whether a new Kubernetes node could start during an outage. It could if there are neither obstacles nor doubts.
+        nodes.denied: Repositories that nodes requested in the last day and that need credentials.
+        nodes.clusters[].doubts: The evidence that is missing.
+        nodes.clusters[].images_safe: Every boot image is known to be safe.
+        nodes.clusters[].last_boot: The last node that got its first images through tidepool.
+        nodes.clusters[].last_boot.address: The URL that it used.
+        nodes.clusters[].unseen: How many nodes have never pulled through tidepool.
+        nodes.clusters[].unseen_names: Up to 100 of them.

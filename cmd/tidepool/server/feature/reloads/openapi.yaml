@@ -21,19 +21,9 @@ paths:
 components:
   schemas:
     Reloaded:
-      type: object
-      additionalProperties: false
-      required: [schema, members]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        silent: {type: array, items: {type: string}, description: Members that did not respond.}
-        members:
-          type: array
-          items:
-            type: object
-            additionalProperties: false
-            properties:
-              member: {type: string, description: Absent without a cluster.}
-              error: {type: string, description: Why this member keeps its previous configuration.}
-              needs_restart: {type: array, items: {type: string}, description: Changed keys that take effect at the next start.}
-              warnings: {type: array, items: {type: string}}
+      x-type: reloads.Reloaded
+      x-fields:
+        silent: Members that did not respond.
+        members[].member: Absent without a cluster.
+        members[].error: Why this member keeps its previous configuration.
+        members[].needs_restart: Changed keys that take effect at the next start.

@@ -52,7 +52,7 @@ func New(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
 }
 
 func (s *service) Serve(_ *feature.Live, r *feature.Routes) error {
-	r.Describe(description)
+	r.Describe(description, Reloaded{})
 	r.Handle("POST "+Path, admin.Ordered(s.reload))
 	return nil
 }

@@ -49,7 +49,7 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	})
 	r.ObserveUse(s.markPulled)
 	r.Forwarded.ObserveUse(s.markPulled) // retention still knows of the pull if the forwarding member loses its disk
-	r.Describe(description)
+	r.Describe(description, Order{}, Report{})
 	r.Handle("POST "+Path, admin.Ordered(s.expire))
 	r.Members.Handle("POST "+tagsPath, shared.Answer(s.answerTags))
 	r.Members.Handle("POST "+runPath, shared.Answer(s.answerRun))

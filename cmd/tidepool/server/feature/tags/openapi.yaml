@@ -10,11 +10,9 @@ paths:
         content:
           application/json:
             schema:
-              type: object
-              additionalProperties: false
-              required: [image]
-              properties:
-                image: {type: string, description: "An image with a tag, such as alpine:3."}
+              x-type: tags.RefreshRequest
+              x-fields:
+                image: An image with a tag, such as alpine:3.
       responses:
         "200":
           description: The upstream has confirmed or changed the tag.
@@ -39,33 +37,22 @@ paths:
 components:
   schemas:
     Refreshed:
-      type: object
-      additionalProperties: false
-      required: [schema, image, digest, changed, checked]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        image: {type: string}
-        digest: {type: string, description: The digest at the upstream.}
-        previous: {type: string, description: The digest before the refresh. Absent if the tag was not cached.}
-        endpoint: {type: string, description: The endpoint that responded. Absent if the upstream has only one.}
-        changed: {type: boolean}
-        served: {type: string, description: The digest that clients get. Absent if their pulls are denied.}
-        reason: {type: string, description: Why clients do not get the upstream's digest.}
-        checked: {type: string, format: date-time}
-        silent: {type: array, items: {type: string}, description: Members that did not respond. They may serve the previous digest until its TTL expires.}
+      x-type: tags.Refreshed
+      x-fields:
+        digest: The digest at the upstream.
+        previous: The digest before the refresh. Absent if the tag was not cached.
+        endpoint: The endpoint that responded. Absent if the upstream has only one.
+        served: The digest that clients get. Absent if their pulls are denied.
+        reason: Why clients do not get the upstream's digest.
+        silent: Members that did not respond. They may serve the previous digest until its TTL expires.
     Explanation:
-      type: object
-      additionalProperties: false
-      required: [schema, image, cause, reasons]
-      properties:
-        schema: {$ref: "#/components/schemas/Schema"}
-        image: {type: string, description: The image's name after aliases and virtual upstreams are applied.}
-        digest: {type: string, description: "The digest that a pull gets. Absent if the pull fails, or if the image has to be fetched first."}
-        newest: {type: string, description: "The digest at the upstream, if clients get a different one or the tag has just moved."}
-        cause:
-          type: string
-          description: The main reason, for scripts. Later versions may add values.
-          enum: [current, digest, hosted, immutable, moved, stale, uncached, missing, withheld, failed, waits, recalled, unsigned, unavailable, deleted, refused, set]
-        checked: {type: string, format: date-time, description: When the upstream last confirmed the tag.}
-        next_check: {type: string, format: date-time, description: When the tag's TTL expires.}
-        reasons: {type: array, items: {type: string}, description: "The explanation, as sentences."}
+      x-type: tags.Explanation
+      x-fields:
+        image: The image's name after aliases and virtual upstreams are applied.
+        digest: The digest that a pull gets. Absent if the pull fails, or if the image has to be fetched first.
+        newest: The digest at the upstream, if clients get a different one or the tag has just moved.
+        cause: {description: "The main reason, for scripts. Later versions may add values.", enum: [current, digest, hosted, immutable, moved, stale,
+          uncached, missing, withheld, failed, waits, recalled, unsigned, unavailable, deleted, refused, set]}
+        checked: When the upstream last confirmed the tag.
+        next_check: When the tag's TTL expires.
+        reasons: The explanation, as sentences.
