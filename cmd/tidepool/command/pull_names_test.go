@@ -35,6 +35,10 @@ func TestCommandsTakeNamesAsClientsPullThem(t *testing.T) {
 		} {
 			pull(t, s, "1", img)
 			checkCommands(t, s, file, nameCase{name, stored}, img, []commandCheck{
+				{"doctor NAME:1", "Where the time went"},
+				{"warm NAME:*", "0 failed"},
+				{"pin NAME:1", "0 failed"},
+				{"unpin NAME:1", "STORED:1: unpinned"},
 				{"refresh NAME:1", "unchanged"},
 				{"tag NAME@SHORT 1", "DIGEST"},
 				{"tag --release NAME:1", "follows its upstream again"},
@@ -45,14 +49,19 @@ func TestCommandsTakeNamesAsClientsPullThem(t *testing.T) {
 			}
 		}
 	})
-	ofPushed := []commandCheck{{"tag NAME@SHORT 2", "STORED:2"}, {"delete --yes NAME:2", "app:2"}, {"delete --yes NAME:*", "app:1"}}
+	ofPushed := []commandCheck{
+		{"doctor NAME:1", "pull STORED:1"},
+		{"tag NAME@SHORT 2", "STORED:2"},
+		{"delete --yes NAME:2", "the image keeps the tags 1"},
+		{"delete --yes NAME:*", "STORED  1"},
+	}
 	t.Run("pushed", func(t *testing.T) {
-		s := running(t, hub, standInConfig)
+		s := running(t, noHub, standInConfig)
 		for _, c := range []nameCase{
 			{s.Addr.String() + "/apps.test/app", "apps.test/app"}, {"app", "apps.test/library/app"}, {"quay.io/acme/app", "apps.test/acme/app"},
 		} {
 			pushed(t, s, c.stored, "1", img)
-			checkCommands(t, s, standInConfig, c, img, ofPushed)
+			checkCommands(t, s, standInConfig, c, img, append([]commandCheck{{"warm NAME:*", "0 failed"}}, ofPushed...))
 			pushed(t, s, c.stored, "1", img)
 			succeeds(t, "delete", "--yes", c.name+":1", "--from", "http://"+s.Addr.String())
 			if has(t, s, c.stored, "1") {
@@ -90,10 +99,6 @@ func checkCommands(t *testing.T, s *server.Server, file string, c nameCase, img 
 		{"show NAME:1", "DIGEST"},
 		{"history NAME:1", "DIGEST"},
 		{"ls " + s.Addr.String() + "/STORED", "STORED:1"},
-		{"doctor NAME:1", "Where the time went"},
-		{"warm NAME:*", "0 failed"},
-		{"pin NAME:1", "0 failed"},
-		{"unpin NAME:1", "app:1: unpinned"},
 		{"export -o " + bundle + " -f " + fileWith(t, c.name+":1\n"), "1 image"},
 		{"recall NAME:1 --because test --yes", "DIGEST"},
 		{"recall --undo NAME@DIGEST --yes", "no longer recalled"},
@@ -114,7 +119,7 @@ func checkCommands(t *testing.T, s *server.Server, file string, c nameCase, img 
 
 func TestChangingCommandsRejectANameWithTwoImages(t *testing.T) {
 	testenv.Slow(t)
-	s := running(t, "http://127.0.0.1:1", standInConfig)
+	s := running(t, noHub, standInConfig)
 	config := "--config=" + fileWith(t, standInConfig+"admin: "+s.AdminAddr.String())
 	direct, mirrored := origintest.Build(origintest.Spec{}), origintest.Build(origintest.Spec{Seed: 1})
 	pushed(t, s, "apps.test/app", "1", direct)

@@ -22,6 +22,9 @@ import (
 
 const repo = "library/app"
 
+// noHub in place of a registry leaves docker.io to the file.
+const noHub = "none"
+
 // running starts a tidepool on loopback for the commands to talk to. hub is docker.io, file the rest of the configuration.
 func running(t *testing.T, registry, file string) *server.Server {
 	t.Helper()
@@ -36,9 +39,11 @@ func runningAt(t *testing.T, listen, registry, file string) *server.Server {
 // runningWithClock takes the server's wall clock; nil: the real one.
 func runningWithClock(t *testing.T, listen, registry, file string, now func() time.Time) *server.Server {
 	t.Helper()
-	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(file), Flags: map[string][]string{
-		"listen": {listen}, "admin": {"127.0.0.1:0"}, "data": {t.TempDir()}, "disk": {"2GiB"}, "upstream": {"docker.io=" + registry},
-	}})
+	flags := map[string][]string{"listen": {listen}, "admin": {"127.0.0.1:0"}, "data": {t.TempDir()}, "disk": {"2GiB"}}
+	if registry != noHub {
+		flags["upstream"] = []string{"docker.io=" + registry}
+	}
+	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader(file), Flags: flags})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package feature
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -43,5 +45,10 @@ func (h *Host) PlaceOf(ctx context.Context, name names.Name) content.Ref {
 
 func (h *Host) hasTags(ctx context.Context, repo content.Ref) bool {
 	list, err := h.Store.Open(ctx, repo.TagList(), content.Whole)
-	return err == nil && list.Close() == nil
+	if err != nil {
+		return errors.Is(err, content.ErrUnsupported) // there are too many for one list
+	}
+	defer func() { _ = list.Close() }()
+	var doc content.TagList
+	return json.Unmarshal(list.Bytes(), &doc) == nil && len(doc.Tags) > 0
 }

@@ -115,6 +115,11 @@ func (r *Resolver) ResolveAt(host, name string) (Name, error) {
 	return at.Resolve(name)
 }
 
+// Configured returns the repository of a name without tag and digest. Only a registry of the configuration counts, as for prefetching.
+func (r *Resolver) Configured(name string) (registry, repo string, err error) {
+	return r.parser.Image(name)
+}
+
 // AsWritten returns the repository of a name for a command that cannot ask a server. This host's own address then means nothing special,
 // because any registry may be there.
 func (r *Resolver) AsWritten(name string) (repo content.Ref, err error) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/about"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -39,6 +40,8 @@ type Flags struct {
 	isFollowed   bool   // Address is the one that the admin listener has given
 	followedCert string // the certificate file of that server, if it runs on this host
 	isForeign    bool   // the registry is not tidepool, so it must not get the token
+
+	answers map[string]about.About // by name: see About
 }
 
 // FromUpstreams is the value of --from for contacting the registries directly.

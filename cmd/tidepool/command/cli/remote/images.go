@@ -57,8 +57,9 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 			continue
 		}
 		registries = append(registries, resolved[i].Ref.Registry)
-		for _, meaning := range resolved[i].Meanings {
+		for k, meaning := range resolved[i].Meanings {
 			registries = append(registries, meaning.Ref.Registry)
+			resolved[i].Meanings[k].Ref.Tag, resolved[i].Meanings[k].Ref.Digest = item.Tag, item.Digest
 		}
 	}
 	src, err := r.Open(cfg, registries, push)
@@ -72,7 +73,7 @@ func (r *Flags) FindEach(ctx context.Context, cfg config.Loaded, texts []string,
 			continue
 		}
 		name, err := names.Locate(resolved[i], func(meaning names.Name) (content.Digest, bool) { return c.lookUp(ctx, src, meaning.Ref) })
-		c.Repo = name.Ref
+		c.Repo = name.Ref.Repository()
 		if err != nil && push {
 			c.Err = cli.Misuse(fmt.Errorf("%q: %w", c.Text, err))
 		} else {

@@ -167,13 +167,8 @@ func (r *Flags) tokenFor(base string) (token string, takesToken bool) {
 
 // SplitCached separates the images of repositories that the server only caches from the others.
 func (r *Flags) SplitCached(ctx context.Context, cfg config.Loaded, images []content.Ref) (cached, others []content.Ref) {
-	isCacheOnly := map[content.Ref]bool{}
 	for _, image := range images {
-		repo := image.Repository()
-		if _, asked := isCacheOnly[repo]; !asked {
-			isCacheOnly[repo] = r.About(ctx, cfg, repo.String()).CacheOnly
-		}
-		if isCacheOnly[repo] {
+		if r.About(ctx, cfg, image.Repository().String()).CacheOnly {
 			cached = append(cached, image)
 		} else {
 			others = append(others, image)
@@ -183,7 +178,17 @@ func (r *Flags) SplitCached(ctx context.Context, cfg config.Loaded, images []con
 }
 
 // About asks the registry what a name stands for, or for its IDs. The result is empty if it is no tidepool, or does not say.
-func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) (doc about.About) {
+func (r *Flags) About(ctx context.Context, cfg config.Loaded, name string) about.About {
+	if r.answers == nil {
+		r.answers = map[string]about.About{}
+	}
+	if _, isAsked := r.answers[name]; !isAsked || name == "" { // a list may have many tags of one repository
+		r.answers[name] = r.askAbout(ctx, cfg, name)
+	}
+	return r.answers[name]
+}
+
+func (r *Flags) askAbout(ctx context.Context, cfg config.Loaded, name string) (doc about.About) {
 	base, err := r.base(cfg)
 	if err != nil || r.Address == FromUpstreams || !strings.HasSuffix(base, "/v2") {
 		return doc

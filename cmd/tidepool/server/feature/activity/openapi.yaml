@@ -41,7 +41,7 @@ components:
         points[].errors: Responses with status 5xx or 429.
         points[].rejected: Responses with another 4xx status, except 401.
         points[].cached_bytes: The part of sent_bytes that hits account for.
-        points[].latency: {type: array, items: {type: integer, format: int64}, description: Histogram of the time to first byte of hits and misses.}
+        points[].latency: Histogram of the time to first byte of hits and misses.
     SlowRequests:
       x-type: activity.slowList
       x-fields:

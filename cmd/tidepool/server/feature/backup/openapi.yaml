@@ -54,9 +54,10 @@ paths:
               x-type: backup.Order
               x-fields:
                 image: For the audit log.
-                decisions: As in the catalog.
-                manifest: An entry of the catalog, with its `type` and its `data` in base64. It also needs the `push` permission.
-                pin: One of the pins among the decisions.
+                decisions: {type: object, additionalProperties: {}, description: "As in the catalog."}
+                manifest: {type: object, additionalProperties: {},
+                  description: "An entry of the catalog, with its `type` and its `data` in base64. It also needs the `push` permission."}
+                pin: {type: object, additionalProperties: {}, description: "One of the pins among the decisions."}
                 with_content: The pin's parts follow this document, concatenated and cut into JSON strings in base64.
       responses:
         "200":
@@ -70,7 +71,7 @@ components:
   schemas:
     About:
       x-fields:
-        restores: All members can restore the push order of a backup.
+        restores: The server can restore the push order of a backup.
     Status:
       x-fields:
         bucket.instance: The name under which the bucket keeps the pins, rollbacks and lists of this server or cluster.
@@ -79,9 +80,11 @@ components:
     Backup:
       x-type: backup.Catalog
       x-fields:
-        manifests: As in `Pushed`.
+        manifests: {type: array, items: {}, description: As in `Pushed`.}
+        gaps: Hosted registries whose indexes may lack platforms.
         recalled: Digests that must not be restored without the decisions.
-        decisions: Pins, rollbacks, recalls, admissions, lists and tag history, to be sent back unchanged.
+        decisions: {type: object, additionalProperties: {},
+          description: "Pins, rollbacks, recalls, admissions, lists and tag history, to be sent back unchanged."}
     Restored:
       x-type: backup.Restored
       x-fields:
@@ -90,6 +93,7 @@ components:
     Pushed:
       x-type: backup.Pushed
       x-fields:
+        gaps: Hosted registries whose indexes may lack platforms.
         manifests[].tag: Absent for a manifest that is kept under its digest.
         manifests[].pushed: When it was pushed, or when its tag was pushed again.
         manifests[].replaced: Its tag was pushed again.

@@ -112,17 +112,6 @@ func readOrder(o admin.WarmOrder) (order warm.Order, err error) {
 	return order, err
 }
 
-// repositoryIn returns the Name function of a Warmer.
-func repositoryIn(resolver *names.Resolver) func(string) (registry, repo string, err error) {
-	return func(text string) (registry, repo string, err error) {
-		name, err := resolver.Resolve(text)
-		if name.Ref.Registry != "" {
-			err = name.Unknown() // Places reports the other errors
-		}
-		return name.Ref.Registry, name.Ref.Repo, err
-	}
-}
-
 // resolveItem resolves a text of an order. For a range or a pattern it returns the repository.
 func (s *service) resolveItem(text string) (item imagename.Item, name names.Name, err error) {
 	if item, err = imagename.Parse(text); err != nil {
