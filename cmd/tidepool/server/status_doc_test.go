@@ -19,7 +19,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/status.json")
 
-// everything is a sample status with the most common sections. TestEveryStatusFieldIsDescribed covers the fields that it omits.
+// everything is a sample status with the most common sections.
 func everything() health.Status {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	entries, scanned, pinned := 1234, true, int64(5<<30)

@@ -85,6 +85,7 @@ components:
       x-type: recalls.Pulls
       x-fields:
         members[].unknown: Why nothing is known.
+        members[].left: It is no longer a member.
         members[].since: When the audit log begins.
         members[].missing: What is missing from the log, or cannot be read.
         members[].pulls[].digest: The digest of the image, of one of its platforms, or of an index that contains it.
