@@ -1,4 +1,4 @@
-package feature
+package names
 
 import (
 	"testing"
