@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
 
 // An import that runs out of room halfway leaves a site with a mix of old and new images, so it is checked before it starts. The server
@@ -30,13 +32,14 @@ import (
 func (x *importing) checkRoom(cmd *cobra.Command, need int64) (atRisk []string, err error) {
 	ctx := cmd.Context()
 	replaced := x.replacedImages(ctx, "")
-	if len(replaced.disks) == 0 || need <= spaceOf(replaced).leastFree {
+	space, known := x.diskSpace(ctx, replaced)
+	if !known || need <= space.leastFree {
 		return nil, nil // the server rejects what it has no room for
 	}
 	if detailed := x.replacedImages(ctx, "?users=true"); detailed.unknown == nil { // only now is it worth its size
 		replaced = detailed
+		space, _ = x.diskSpace(ctx, replaced)
 	}
-	space := spaceOf(replaced)
 	free := space.free
 	space.withReplaced = max(free, space.withReplaced-x.reusedBytes(replaced.users))
 	peak, moving := x.peakNeed(ctx, replaced.users)
@@ -67,12 +70,25 @@ type siteSpace struct {
 	leastFree    int64 // at the fullest member: so much fits however the images are distributed
 }
 
-func spaceOf(site replacedImages) siteSpace {
-	var free, withReplaced []int64
-	for _, d := range site.disks {
-		free, withReplaced = append(free, d.Free), append(withReplaced, d.Free+d.Replaced)
+// diskSpace returns the space of all members, or else that of the one server whose status the admin listener has.
+func (x *importing) diskSpace(ctx context.Context, replaced replacedImages) (space siteSpace, known bool) {
+	if len(replaced.disks) > 0 {
+		var free, withReplaced []int64
+		for _, d := range replaced.disks {
+			free, withReplaced = append(free, d.Free), append(withReplaced, d.Free+d.Replaced)
+		}
+		return siteSpace{capacity(free, replaced.replicas), capacity(withReplaced, replaced.replicas), slices.Min(free)}, true
 	}
-	return siteSpace{capacity(free, site.replicas), capacity(withReplaced, site.replicas), slices.Min(free)}
+	var s health.Status
+	t, err := x.siteAdmin()
+	if err == nil {
+		_, err = t.Call(ctx, http.MethodGet, "/api/v1/status", nil, &s)
+	}
+	if err != nil || s.Disk.Pinned == nil || s.Cluster != nil && len(s.Cluster.Members) > 1 || x.registry.Address != "" {
+		return siteSpace{}, false // with --to, that may be the status of another server
+	}
+	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Deleted
+	return siteSpace{free, free + s.Disk.Replaced, free}, true
 }
 
 // capacity returns how many bytes fit on some disks if each byte has its replicas on different ones. A large disk takes only one of them.
