@@ -42,13 +42,17 @@ func (c *cluster) installRecipe(kind, flags string) *release {
 		for namespace in tidepool default; do
 		  kubectl -n $namespace create secret docker-registry registries --from-file=.dockerconfigjson=$HOME/.docker/config.json
 		done`)
-	c.run(fmt.Sprintf("helm install tidepool %s -n tidepool -f %s/outage-proof.yaml --set kind=%s %s", chartURL, chartDir, kind, flags))
-	c.rig("balance", "tidepool", "tidepool")
-	r.awaitRollout()
-	c.query("curl -sS --max-time 2 http://tidepool.corp:5000/v2/")
-	r.bootScript = c.query(r.tidepool("setup containerd --boot --address tidepool.corp:5000 --fallback"))
-	c.step("the chart is installed")
+	r.install(flags)
 	return r
+}
+
+func (r *release) install(flags string) {
+	r.run(fmt.Sprintf("helm install tidepool %s -n tidepool -f %s/outage-proof.yaml --set kind=%s %s", chartURL, chartDir, r.kind, flags))
+	r.rig("balance", "tidepool", "tidepool")
+	r.awaitRollout()
+	r.query("curl -sS --max-time 2 http://tidepool.corp:5000/v2/")
+	r.bootScript = r.query(r.tidepool("setup containerd --boot --address tidepool.corp:5000 --fallback"))
+	r.step("the chart is installed")
 }
 
 // tidepool returns the line that runs a command in a member.
@@ -145,23 +149,26 @@ func (r *release) sendList() {
 		kubectl -n tidepool wait --for=condition=Complete --timeout=1m job/$job`)
 }
 
+// outageReport is the part of the status that says which images survive an outage.
+type outageReport struct {
+	InUse           int `json:"in_use"`
+	Safe, Redundant int
+	Silent          []string
+	AtRisk          []any `json:"at_risk"`
+}
+
+func (r *release) isSafe(o outageReport) bool {
+	const addOns = 5 // the sandbox, the network plugin, kube-proxy, DNS and tidepool
+	return o.InUse >= len(r.workloads)+addOns && o.Safe == o.InUse && len(o.Silent) == 0
+}
+
 // awaitSafe waits until tidepool status promises that all images survive an outage, with or without one member.
 func (r *release) awaitSafe(withoutOne bool) {
 	r.Helper()
-	const addOns = 5 // the sandbox, the network plugin, kube-proxy, DNS and tidepool
 	r.await("all images to be safe", func() error {
-		var status struct {
-			Outage struct {
-				InUse           int `json:"in_use"`
-				Safe, Redundant int
-				Silent          []string
-				AtRisk          []any `json:"at_risk"`
-			}
-		}
+		var status struct{ Outage outageReport }
 		r.must(json.Unmarshal([]byte(r.query(r.tidepool("status --json"))), &status))
-		o := status.Outage
-		isSafe := o.InUse >= len(r.workloads)+addOns && o.Safe == o.InUse && len(o.Silent) == 0
-		if !isSafe || withoutOne && o.Redundant < o.InUse {
+		if o := status.Outage; !r.isSafe(o) || withoutOne && o.Redundant < o.InUse {
 			return fmt.Errorf("the report is %+v", o)
 		}
 		return nil

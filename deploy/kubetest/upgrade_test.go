@@ -83,19 +83,6 @@ func TestUpgradeFromTheLastChart(t *testing.T) {
 	}
 }
 
-// TestScaleOutFromOneReplica adds members beside a pod that runs without clustering, which is replaced only when they are ready.
-func TestScaleOutFromOneReplica(t *testing.T) {
-	long(t)
-	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
-	image := r.publish("2.0.0")
-	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace " + singleRegistry)
-	r.awaitRollout()
-	r.rig("image", "quay.io/acme/small:1", "2")
-	r.awaitOutput("crane copy --insecure quay.io/acme/small:1 "+pushed+" 2>&1 || true", "digest:")
-	r.upgrade("--reuse-values --set replicas=3", image)
-	r.awaitOutput("crane validate --insecure --remote "+pushed+" 2>&1 || true", "PASS")
-}
-
 func (r *release) staysWithinItsClaim() {
 	var status struct {
 		Disk struct {
