@@ -344,15 +344,15 @@ func TestLateReport(t *testing.T) {
 	v := &membership.View{Self: "owner", Members: map[string]Member{}}
 	key, now := blobKey{registry: "docker.io"}, time.Now()
 	var r receivers
-	if _, err := r.report(v, "a", key, receiverReport{Join: true}, now); err != nil {
+	if _, err := r.report(v, "a", key, receiverReport{Join: true}, now, 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.report(v, "b", key, receiverReport{Join: true}, now); err != nil {
+	if _, err := r.report(v, "b", key, receiverReport{Join: true}, now, 0); err != nil {
 		t.Fatal(err)
 	}
 	now = now.Add(time.Minute)
 	for _, m := range []string{"a", "b"} { // the report of a removes b
-		if _, err := r.report(v, m, key, receiverReport{}, now); err != nil {
+		if _, err := r.report(v, m, key, receiverReport{}, now, 0); err != nil {
 			t.Errorf("%s reports late: %v", m, err)
 		}
 	}

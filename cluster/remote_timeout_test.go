@@ -15,7 +15,7 @@ func TestMinTimeout(t *testing.T) {
 			refs := w.corpus(4, 2, 1<<10)
 			c := newCluster(t, w, 2)
 			asker, slow := c.nodes[0], c.nodes[1]
-			asker.router.Remotes.pool().MinTimeout = minTimeout
+			asker.router.Remotes.MinTimeout = minTimeout
 			peer := slow.server.Handler
 			slow.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				select {

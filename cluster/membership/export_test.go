@@ -16,3 +16,6 @@ func EncodeEvent(t *testing.T, from string, e Event) (message, state []byte) {
 	log.add(loggedEvent{e, message}, e.At)
 	return message, log.append(nil, e.At)
 }
+
+// RunLate records that a timer of a member has fired late, which none does in virtual time.
+func (m *Members) RunLate(by time.Duration) { m.lag.record(by) }

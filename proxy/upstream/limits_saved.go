@@ -135,21 +135,25 @@ func printableRecord(r quota.Record) quota.Record {
 
 // spendingSince returns what was spent here since a time, or everything that is known if that is zero.
 func (e *endpoint) spendingSince(since time.Time) spending {
-	if !e.isScarce() {
+	if !e.isScarce() && !e.isScarceElsewhere.Load() {
 		return spending{}
 	}
 	return spending{e.shares.Visitors(), e.quota.Ledgers(since)}
 }
 
-// mergeSpending adds what spendingSince has returned in another process.
-func (e *endpoint) mergeSpending(s spending) {
+// mergeSpending adds what spendingSince has returned in another process, and returns what was new.
+func (e *endpoint) mergeSpending(s spending) (news spending) {
 	for _, v := range s.Visitors {
-		e.shares.See(printable(fair.Client{Name: v.Name, Class: min(v.Class, fair.Background)}), system.Earlier(v.At, time.Now()))
+		if e.shares.See(printable(fair.Client{Name: v.Name, Class: min(v.Class, fair.Background)}), system.Earlier(v.At, time.Now())) {
+			news.Visitors = append(news.Visitors, v)
+		}
 	}
 	for _, ledger := range s.Ledgers {
 		for i := range ledger.Entries {
 			ledger.Entries[i].Client = printable(ledger.Entries[i].Client)
 		}
-		e.quota.MergeLedger(ledger)
+		ledger.Entries = e.quota.MergeLedger(ledger)
+		news.Ledgers = append(news.Ledgers, ledger)
 	}
+	return news
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -111,60 +110,4 @@ func (c *registryClient) accounts() []string {
 		}
 	}
 	return all
-}
-
-// Among divides the configured rates among n processes. Each sends at least one request in a window.
-func (r *Registries) Among(n int) {
-	for _, one := range r.configured {
-		for _, e := range one.endpoints {
-			e.limiter.Divide(n)
-		}
-	}
-}
-
-// spendingNews is what members tell each other about one endpoint.
-type spendingNews struct {
-	Registry string `json:"registry"`
-	URL      string `json:"url"`
-	spending
-}
-
-// Spending returns who has spent pulls here since a time, for HearSpending of other members; nil if there is nothing to tell. For the zero
-// time it includes what this process has heard. The channel is closed when there is more.
-func (r *Registries) Spending(since time.Time) (news []byte, changed <-chan struct{}) {
-	changed = *r.shared.spent.Load()
-	var all []spendingNews
-	r.eachEndpoint(func(c *registryClient, e *endpoint) {
-		if s := e.spendingSince(since); len(s.Visitors)+len(s.Ledgers) > 0 {
-			all = append(all, spendingNews{c.name, e.base.String(), s})
-		}
-	})
-	if len(all) > 0 {
-		news, _ = json.Marshal(all) // it has only texts, numbers and past times
-	}
-	return news, changed
-}
-
-// HearSpending takes the result of another member's Spending.
-func (r *Registries) HearSpending(news []byte) error {
-	var all []spendingNews
-	if err := json.Unmarshal(news, &all); err != nil {
-		return fmt.Errorf("cannot read what another member has spent: %w", err)
-	}
-	r.eachEndpoint(func(c *registryClient, e *endpoint) {
-		for _, n := range all {
-			if n.Registry == c.name && n.URL == e.base.String() {
-				e.mergeSpending(n.spending)
-			}
-		}
-	})
-	return nil
-}
-
-// signalSpending closes the channel that Spending has returned.
-func (s *shared) signalSpending() {
-	next := make(chan struct{})
-	if last := s.spent.Swap(&next); last != nil {
-		close(*last)
-	}
 }

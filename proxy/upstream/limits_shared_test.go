@@ -193,7 +193,7 @@ func TestPaceIsShared(t *testing.T) {
 		var all sync.WaitGroup
 		for range 3 {
 			h := l.registries(t, nil)
-			h.Among(3)
+			h.Among(3, nil)
 			if p := h.Stats()[0].Endpoints[0].Pace; p.Requests != 33 {
 				t.Errorf("%+v", p)
 			}
@@ -211,8 +211,8 @@ func TestPaceIsShared(t *testing.T) {
 			t.Errorf("%d bans after %d requests", l.Bans(), l.Count())
 		}
 		h := l.registries(t, nil)
-		h.Among(1000)
-		h.Among(1)
+		h.Among(1000, nil)
+		h.Among(1, nil)
 		if p := h.Stats()[0].Endpoints[0].Pace; p.Requests != 100 {
 			t.Errorf("%+v", p)
 		}

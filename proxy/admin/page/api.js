@@ -43,9 +43,19 @@ export async function request(path, options = {}, tolerated = []) {
   throw new ApiError(doc.error ?? doc.errors?.[0]?.message ?? `The server responded with status ${response.status}`, response.status);
 }
 
+let leastAge = 0;
+
+/**
+ * Refreshes documents less often in a large cluster, because most of them are a request to every member.
+ * @param {number} members
+ */
+export function setClusterSize(members) {
+  leastAge = members * 0.03;
+}
+
 /** @param {Entry} entry */
 async function load(entry) {
-  if (entry.pending || performance.now() - entry.fetched < entry.maxAge * 1000) return;
+  if (entry.pending || performance.now() - entry.fetched < Math.max(entry.maxAge, leastAge) * 1000) return;
   entry.pending = true;
   entry.fetched = performance.now();
   try {

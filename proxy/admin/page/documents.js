@@ -1,6 +1,6 @@
 // The documents of the admin API that several views use.
 
-import {request, use} from "./api.js";
+import {request, setClusterSize, use} from "./api.js";
 import {setClock} from "./format.js";
 
 /** @returns {import("./api.js").Resource<Api.Session>} */
@@ -10,6 +10,7 @@ export const useSession = () => use("/api/v1/session", 60);
 export const useStatus = () => use("/api/v1/status", 3, async () => {
   const status = await (await request("/api/v1/status")).json();
   setClock(status.now);
+  setClusterSize(status.cluster?.members.length ?? 1);
   return status;
 });
 

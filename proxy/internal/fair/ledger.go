@@ -83,14 +83,15 @@ func (g *Ledger) News(from time.Time) []Entry {
 	return slices.DeleteFunc(slices.Clone(g.entries), func(e Entry) bool { return !from.IsZero() && (e.opened.IsZero() || e.At.Before(from)) })
 }
 
-// Merge adds the entries of another copy.
-func (g *Ledger) Merge(others []Entry, now time.Time) {
+// Merge adds the entries of another copy, and returns those that were new, unchanged.
+func (g *Ledger) Merge(others []Entry, now time.Time) (news []Entry) {
 	const mostUnits = 1_000_000_000 / maxEntries // so that no sum overflows
 	known := make(map[uint64]int, len(g.entries))
 	for i, e := range g.entries {
 		known[e.ID] = i
 	}
-	for _, e := range others {
+	for _, other := range others {
+		e := other
 		e.N, e.opened = min(e.N, mostUnits), time.Time{}
 		if e.At.After(now) { // by another clock
 			e.At = now
@@ -99,10 +100,14 @@ func (g *Ledger) Merge(others []Entry, now time.Time) {
 			known[e.ID], g.entries = len(g.entries), append(g.entries, e)
 		} else if isKnown && e.N > g.entries[i].N {
 			g.entries[i] = e
+		} else {
+			continue
 		}
+		news = append(news, other)
 	}
 	slices.SortStableFunc(g.entries, func(a, b Entry) int { return a.At.Compare(b.At) })
 	g.entries = slices.Clone(g.entries[max(0, len(g.entries)-maxEntries):])
+	return news
 }
 
 // eachCurrent calls do for what counts against a limit now, the newest first, and returns how much is left of the limit.

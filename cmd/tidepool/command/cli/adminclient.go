@@ -25,6 +25,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 // AdminClient sends the commands' requests to the admin listener of a running tidepool.
@@ -41,7 +42,7 @@ type AdminClient struct {
 }
 
 const (
-	// QueryTimeout is the time limit for short requests. Docker's own limit for a health check is 30 s.
+	// QueryTimeout is how long a short request waits for a server that shows no sign of life. Docker's own limit for a health check is 30 s.
 	QueryTimeout = 5 * time.Second
 	// ChangeTimeout is the time limit for an order that is carried out at once.
 	ChangeTimeout = time.Minute
@@ -235,12 +236,25 @@ var longLists = []string{"/api/v1/images", "/api/v1/pins", "/api/v1/pulled", "/a
 // Ask sends a request and reads the whole answer.
 func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (status int, body []byte, err error) {
 	limit, most := QueryTimeout, MaxResponse
-	if route, _, _ := strings.Cut(path, "?"); method != http.MethodGet || t.AsksUpstream || slices.Contains(longLists, route) {
+	switch route, _, _ := strings.Cut(path, "?"); {
+	case method != http.MethodGet || t.AsksUpstream || slices.Contains(longLists, route):
 		limit, most = ChangeTimeout, MaxInventory
+	case strings.HasPrefix(route, "/api/") && route != buildInfoPath: // the server may have to ask a thousand members
+		var stop func()
+		ctx, stop = shared.WhileResponsive(ctx, QueryTimeout/2, t.responds)
+		defer stop()
+		limit = ChangeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return t.AskFor(ctx, method, path, said, most)
+}
+
+const buildInfoPath = "/api/v1/status/buildinfo"
+
+func (t *AdminClient) responds(ctx context.Context) bool {
+	_, _, err := t.AskFor(ctx, http.MethodGet, buildInfoPath, nil, MaxResponse)
+	return err == nil
 }
 
 // CallLong is Call for an answer of up to MaxInventory bytes, without a time limit of its own.
@@ -330,11 +344,11 @@ func (t *AdminClient) answerError(ctx context.Context, began time.Time, err erro
 	switch {
 	case errors.As(err, new(otherServerError)):
 		return err
-	case errors.Is(ctx.Err(), context.Canceled):
-		return fmt.Errorf("interrupted before %s responded", t.URL)
-	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+	case errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 		return fmt.Errorf("no response from tidepool at %s within %v: it may be hung, or another process is listening there",
 			t.URL, time.Since(began).Round(time.Second))
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted before %s responded", t.URL)
 	case err != nil:
 		return fmt.Errorf("cannot reach tidepool at %s: %w; check that it is running and that this is its admin listener, or specify another with "+
 			"--server URL", t.URL, plain(err))

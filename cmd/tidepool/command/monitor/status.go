@@ -18,8 +18,8 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
 )
 
-// watchEvery is how often the status is repeated.
-const watchEvery = 2 * time.Second
+// The status is repeated every two seconds. Each one is a request to all members, so a large cluster is asked less often.
+const watchEvery, watchEveryPerMember = 2 * time.Second, 30 * time.Millisecond
 
 func statusCmd() *cobra.Command {
 	cmd := &cobra.Command{
@@ -108,6 +108,9 @@ func (v view) watch(ctx context.Context) error {
 		default:
 			if err := v.show(s, raw); err != nil {
 				return err
+			}
+			if s.Cluster != nil {
+				tick.Reset(max(watchEvery, watchEveryPerMember*time.Duration(len(s.Cluster.Members))))
 			}
 		}
 		select {

@@ -120,6 +120,21 @@ func TestStatusHangs(t *testing.T) {
 	}
 }
 
+func TestStatusWaitsForAServerThatAsksManyMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, close := viewIn(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/api/v1/status" {
+				time.Sleep(4 * cli.QueryTimeout)
+			}
+			_, _ = io.WriteString(w, `{"schema":1}`)
+		})
+		defer close()
+		if _, _, err := v.read(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // viewIn is a view, in a bubble, of what serve answers.
 func viewIn(t *testing.T, serve http.HandlerFunc) (view, func()) {
 	t.Helper()

@@ -30,11 +30,10 @@ type Reply struct {
 	Records []json.RawMessage `json:"records"`
 	Unsaved string            `json:"unsaved,omitempty"` // why the list is not on its disk
 
-	HasSteps bool      `json:"steps,omitempty"`   // always true; 1.6.0 reads it
-	Agreed   agreed    `json:"agreed,omitzero"`   // compare
-	Offer    checksums `json:"offer,omitempty"`   // offer; for a transfer, the wanted records that did not fit
-	Offered  uint64    `json:"offered,omitempty"` // offer: the last change that it covers
-	Want     checksums `json:"want,omitempty"`    // offer
+	Agreed  agreed    `json:"agreed,omitzero"`   // compare
+	Offer   checksums `json:"offer,omitempty"`   // offer; for a transfer, the wanted records that did not fit
+	Offered uint64    `json:"offered,omitempty"` // offer: the last change that it covers
+	Want    checksums `json:"want,omitempty"`    // offer
 }
 
 type step string

@@ -169,17 +169,19 @@ func (q *Quota) Ledgers(since time.Time) (ledgers []Ledger) {
 	return ledgers
 }
 
-// MergeLedger adds the entries of another process.
-func (q *Quota) MergeLedger(other Ledger) {
+// MergeLedger adds the entries of another process. It returns those that it did not have, including those of another source.
+func (q *Quota) MergeLedger(other Ledger) (news []fair.Entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if areDifferent(q.sourceOf(other.Account), other.Source) {
-		return
+		return other.Entries
 	}
-	q.ledger(other.Account).Merge(other.Entries, time.Now())
-	for _, a := range q.accounts {
-		a.bill.debtor = nil // The counter's next drop is that member's.
+	if news = q.ledger(other.Account).Merge(other.Entries, time.Now()); len(news) > 0 {
+		for _, a := range q.accounts {
+			a.bill.debtor = nil // The counter's next drop is that member's.
+		}
 	}
+	return news
 }
 
 // sourceOf returns what the registry counts for an account, if it has told this process. q.mu must be held.

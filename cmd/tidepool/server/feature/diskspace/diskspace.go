@@ -156,12 +156,13 @@ func (s *service) withRemedy() Shortage {
 	return x
 }
 
-// Status asks all members, because a push is rejected by the one that holds its repository.
+var _ feature.ClusterStatus = (*service)(nil)
+
+// StatusQuestions asks all members, because a push is rejected by the one that holds its repository.
+func (s *service) StatusQuestions() shared.Questions { return shared.Questions{memberPath: struct{}{}} }
+
 func (s *service) Status(ctx context.Context) any {
-	if s.Cluster == nil {
-		return Shortages{"": s.withRemedy()}
-	}
-	all, _ := shared.AskAll[Shortage](ctx, s.Cluster, s.Timing.MemberTimeout, memberPath, struct{}{}) // silent members are a problem of their own
+	all, _ := feature.StatusAnswers[Shortage](ctx, memberPath) // silent members are a problem of their own
 	all[s.Cluster.Self()] = s.withRemedy()
 	return Shortages(all)
 }

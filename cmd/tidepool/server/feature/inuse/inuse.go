@@ -82,15 +82,20 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	return nil
 }
 
+var _ feature.ClusterStatus = (*service)(nil)
+
+func (s *service) StatusQuestions() shared.Questions {
+	return shared.Questions{reportPath: reportRequest{s.RingID()}}
+}
+
 // Status returns the report for the whole cluster.
 func (s *service) Status(ctx context.Context) any {
-	ring := s.RingID()
 	report, ok := s.Store.InUse().Report(ctx, 0)
 	if !ok {
 		return nil
 	}
-	if s.Cluster != nil && !feature.IsFromMember(ctx) {
-		others, silent := shared.AskAll[*cache.InUseReport](ctx, s.Cluster, s.Timing.MemberTimeout, reportPath, reportRequest{ring})
+	if s.Cluster != nil {
+		others, silent := feature.StatusAnswers[*cache.InUseReport](ctx, reportPath)
 		for member, other := range others {
 			if other == nil {
 				silent = append(silent, member)

@@ -11,6 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
@@ -94,11 +95,18 @@ func isRecentError(f Failure) bool {
 	return (f.Status >= http.StatusInternalServerError || f.Status == http.StatusTooManyRequests) && time.Since(f.Time) < 15*time.Minute
 }
 
+var _ feature.ClusterStatus = (*service)(nil)
+
+func (s *service) StatusQuestions() shared.Questions {
+	return shared.Questions{recentErrorsPath: struct{}{}}
+}
+
 // recentErrors returns those of all members. The status reveals what clients have requested only to readers who may see clients.
 func (s *service) recentErrors(ctx context.Context) []Failure {
 	doc := s.failures.matching(isRecentError)
 	if s.IsAboutAll(ctx, feature.AllMembers) {
-		s.AddOthers(ctx, http.MethodGet, recentErrorsPath, nil, &doc, mergeFailures)
+		others, silent := feature.StatusAnswers[Failures](ctx, recentErrorsPath)
+		mergeFailures(&doc, others, silent)
 	}
 	for i, f := range doc.Failures {
 		if registry, _, _ := strings.Cut(f.Image, "/"); !feature.MayShowClients(ctx) {

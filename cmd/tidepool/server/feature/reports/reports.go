@@ -70,7 +70,7 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.Handle("GET /api/v1/report", s.Merged(feature.AllMembers, s.report, s.mergeReport))
 	r.Handle("GET /api/v1/clients", admin.Answered(http.StatusForbidden, s.missingClients))
 	r.Members.Handle("GET "+memberClientsPath, admin.Answered(0, func(*http.Request) (memberClients, error) { return s.clients.report(), nil }))
-	r.Members.Handle("GET "+recentErrorsPath, admin.Answered(0, func(*http.Request) (Failures, error) {
+	r.Members.Handle(recentErrorsPath, admin.Answered(0, func(*http.Request) (Failures, error) {
 		return s.failures.matching(isRecentError), nil
 	}))
 	return nil

@@ -25,13 +25,19 @@ type Pulls struct {
 // maxHeldBack is how many tags the status lists.
 const maxHeldBack = 100
 
+var _ feature.ClusterStatus = (*service)(nil)
+
+func (s *service) StatusQuestions() shared.Questions {
+	return shared.Questions{heldBackPath: struct{}{}}
+}
+
 func (s *service) Status(ctx context.Context) any {
 	doc := &Pulls{Spenders: s.Live().Registries.Spenders(), HeldBack: s.Store.HeldBack()}
 	if !feature.MayShowClients(ctx) {
 		doc.Spenders = anonymized(doc.Spenders)
 	}
-	if s.Cluster != nil && !feature.IsFromMember(ctx) && s.hasPullLimit() {
-		others, _ := shared.AskAll[[]cache.HeldBackTag](ctx, s.Cluster, s.Timing.MemberTimeout, heldBackPath, struct{}{})
+	if s.Cluster != nil {
+		others, _ := feature.StatusAnswers[[]cache.HeldBackTag](ctx, heldBackPath)
 		for _, tags := range others {
 			doc.HeldBack = append(doc.HeldBack, tags...)
 		}
@@ -45,11 +51,6 @@ func (s *service) Status(ctx context.Context) any {
 	}
 	doc.HeldBackCount, doc.HeldBack = len(doc.HeldBack), doc.HeldBack[:min(len(doc.HeldBack), maxHeldBack)]
 	return doc
-}
-
-func (s *service) hasPullLimit() bool {
-	registries := s.Live().Registries
-	return slices.ContainsFunc(registries.Stats(), func(u upstream.Stats) bool { return registries.LimitsPulls(u.Registry) })
 }
 
 // anonymized returns the spenders for a reader who may not see clients: with networks in place of addresses, and without identities.

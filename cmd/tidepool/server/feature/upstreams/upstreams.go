@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 )
 
 type service struct {
@@ -57,7 +58,8 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	if s.Cluster == nil {
 		return nil
 	}
-	among := func(v *membership.View) { l.Registries.Among(len(v.Members)) }
+	r.Members.Handle("POST "+permitPath, shared.Answer(l.Registries.Grant))
+	among := func(v *membership.View) { l.Registries.Among(len(v.Members), s.askPermit) }
 	among(s.Cluster.Gossip.View())
 	r.Go(func(ctx context.Context) { s.Cluster.OnChange(ctx, among) })
 	r.Go(func(ctx context.Context) {
