@@ -5,10 +5,11 @@
 //	go run ./bench/cluster -short       # fewer members and pulls
 //	go run ./bench/cluster -write FILE  # also write the table to a file
 //
-// Two subcommands have flags of their own, which -h lists:
+// Three subcommands have flags of their own, which -h lists:
 //
-//	go run ./bench/cluster rollout  # all members pull one new blob over slow links
-//	go run ./bench/cluster ring     # the hash ring and gossip, with up to thousands of members
+//	go run ./bench/cluster rollout   # all members pull one new blob over slow links
+//	go run ./bench/cluster overload  # sixty members start and pull on half a CPU
+//	go run ./bench/cluster ring      # the hash ring and gossip, with up to thousands of members
 package main
 
 import (
@@ -20,6 +21,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/bench/cluster/internal/overload"
 	"github.com/tidepool-oci/tidepool/bench/cluster/internal/ring"
 	"github.com/tidepool-oci/tidepool/bench/cluster/internal/rollout"
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
@@ -38,7 +40,9 @@ type options struct {
 	profile string // a directory for perf's records of the two members of a hop; empty: none
 }
 
-func main() { rig.Subcommands{"": compareSizes, "rollout": rollout.Main, "ring": ring.Main}.Main() }
+func main() {
+	rig.Subcommands{"": compareSizes, "rollout": rollout.Main, "overload": overload.Main, "ring": ring.Main}.Main()
+}
 
 // compareSizes is the benchmark that runs without a subcommand.
 func compareSizes(args []string) {

@@ -6,7 +6,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -47,19 +53,60 @@ func (c Cluster) Start(ctx context.Context) error {
 		case s.Gossip == "":
 			err = s.Start(ctx)
 		default: // a member may not be ready until others have joined
-			err = s.startUntil(ctx, &s.API, "/api/v1/ring")
+			err = s.startUntil(ctx, &s.API, "/api/v1/status/buildinfo")
 		}
 		if err != nil {
 			return err
 		}
 	}
+	return c.AwaitRing(ctx)
+}
+
+// ReadyMembersMetric is the number of members on a member's ring.
+const ReadyMembersMetric = `tidepool_cluster_members{state="ready"}`
+
+// AwaitRing waits until every member sees all members as ready. It reads their metrics, because each request for the ring would connect one
+// member to all others.
+func (c Cluster) AwaitRing(ctx context.Context) error {
 	for i, s := range c {
-		seesAll := func() bool { return s.Gossip == "" || len(s.ReadyMembers(ctx)) == len(c) }
-		if err := s.Await(ctx, MemberName(i)+" sees all members", seesAll); err != nil {
-			return err
+		seesAll := func() bool {
+			ready, _ := Cluster{s}.Sum(ctx, ReadyMembersMetric) // it may not listen yet
+			return int(ready) == len(c)
+		}
+		for began := time.Now(); s.Gossip != "" && !seesAll(); {
+			if time.Since(began) > longestStart || system.Sleep(ctx, 10*time.Millisecond+time.Since(began)/10) != nil {
+				return fmt.Errorf("%s does not see all members:\n%s", MemberName(i), programtest.Tail(s.Log))
+			}
 		}
 	}
 	return nil
+}
+
+const longestStart = 3 * time.Minute
+
+// Sum adds up a metric of all servers. The name includes its labels.
+func (c Cluster) Sum(ctx context.Context, metric string) (sum float64, err error) {
+	values := make([]float64, len(c))
+	var reading errgroup.Group
+	for i, s := range c {
+		reading.Go(func() error {
+			metrics, err := s.API.Read(ctx, "/metrics")
+			if err != nil {
+				return err
+			}
+			_, rest, _ := strings.Cut(string(metrics), "\n"+metric+" ")
+			value, _, _ := strings.Cut(rest, "\n")
+			if values[i], err = strconv.ParseFloat(value, 64); err != nil {
+				return fmt.Errorf("no metric %s: %w", metric, err)
+			}
+			return nil
+		})
+	}
+	err = reading.Wait()
+	for _, value := range values {
+		sum += value
+	}
+	return sum, err
 }
 
 // Kill ends all servers immediately.

@@ -217,22 +217,12 @@ func (f *fleet) readCounters(ctx context.Context) (map[*rig.Server]counters, err
 		if m.Process == nil {
 			continue
 		}
-		metrics, err := m.API.Read(ctx, "/metrics")
-		if err != nil {
+		sent, sentErr := rig.Cluster{m}.Sum(ctx, `tidepool_cluster_peer_bytes_total{direction="sent"}`)
+		unanswered, err := rig.Cluster{m}.Sum(ctx, `tidepool_cluster_questions_total{outcome="silent"}`)
+		if err := errors.Join(sentErr, err); err != nil {
 			return nil, err
 		}
-		var c counters
-		for metric, into := range map[string]*float64{
-			`tidepool_cluster_peer_bytes_total{direction="sent"}`: &c.sent,
-			`tidepool_cluster_questions_total{outcome="silent"}`:  &c.unanswered,
-		} {
-			_, rest, _ := strings.Cut(string(metrics), "\n"+metric+" ")
-			value, _, _ := strings.Cut(rest, "\n")
-			if *into, err = strconv.ParseFloat(value, 64); err != nil {
-				return nil, fmt.Errorf("no metric %s: %w", metric, err)
-			}
-		}
-		all[m] = c
+		all[m] = counters{sent, unanswered}
 	}
 	return all, nil
 }
