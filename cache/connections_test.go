@@ -63,7 +63,7 @@ type farRanges struct {
 
 func (r farRanges) Connections() int { return r.h.limit }
 
-func (r farRanges) Link() content.Link { return content.Link{RoundTrip: farAway} }
+func (r farRanges) Link() content.Link { return content.Link{} }
 
 func (r farRanges) Open(ctx context.Context, want Want, optional bool) (Answer, error) {
 	if optional && r.h.refuse != nil {

@@ -26,6 +26,10 @@ type plan struct {
 	together bool // one request may ask for several ranges
 	oneByOne bool // the source has failed on such a request
 	speed    speed
+	waste    waste
+
+	measureLink func() content.Link // nil: the source offers no further ranges
+	link        content.Link        // its last result
 }
 
 // segment is one byte range of a blob, which is fetched in order. It covers pos to end. end moves back if another
@@ -247,11 +251,16 @@ func (p *plan) accept(seg *segment, size, off int64) error {
 }
 
 // offer records that the source sends several ranges in one response, and on how many connections.
-func (p *plan) offer(connections func() int) {
+func (p *plan) offer(connections int, link func() content.Link) {
 	p.together = true
 	if p.speed.limit == 0 {
-		p.speed.width, p.speed.limit = 1, connections()
+		p.speed.width, p.speed.limit, p.measureLink = 1, connections, link
 	}
+}
+
+// shorten records that the response for seg ends before the requested range does.
+func (p *plan) shorten(seg *segment, end int64) {
+	seg.end, seg.reach, seg.whole = min(seg.end, end), end, false
 }
 
 // claim decides who writes the next n bytes of seg. It returns how many bytes the decision is valid for, and whether
@@ -319,9 +328,10 @@ func (p *plan) nextPiece() (at, end int64) {
 			longest, rest = seg, n
 		}
 	}
-	if longest == nil {
+	if longest == nil || !p.mayCut() {
 		return 0, 0
 	}
+	p.waste.discarded += p.inFlight()
 	at, end = longest.pos+min(piece, rest/2), longest.pos+rest
 	longest.end = at
 	return at, min(end, at+piece)

@@ -131,7 +131,7 @@ func TestEachByteOnce(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		size := random.Int64N(200*mib) + 1
 		p := newPlan(content.Ref{}, FillAuto, nil, size)
-		p.offer(func() int { return 4 })
+		p.offer(4, nil)
 		var written int64
 		for step := 0; p.received.Total() < size; step++ {
 			if step > 100_000 {
