@@ -106,6 +106,9 @@ type Options struct {
 	// never a limit.
 	Uplink func(now time.Time) int64
 
+	// IsPriced says that traffic to upstreams costs money. Nothing is then spent only to save time.
+	IsPriced bool
+
 	// Proxy returns the proxy for a request. nil: ProxyFromEnvironment, which uses HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
 	Proxy func(*http.Request) (*url.URL, error)
 

@@ -12,11 +12,12 @@ type flight struct {
 	isOnNewConnection bool
 	isForEndpoint     bool // and not for its token server or CDN
 
-	response *response
-	watchdog *watchdog
-	step     atomic.Value // the requestStep that the request has reached
-	conn     atomic.Pointer[conn]
-	isReused atomic.Bool // its connection has carried an earlier request
+	response  *response
+	watchdog  *watchdog
+	step      atomic.Value // the requestStep that the request has reached
+	conn      atomic.Pointer[conn]
+	connected atomic.Pointer[time.Time] // when it got conn
+	isReused  atomic.Bool               // its connection has carried an earlier request
 }
 
 type flightKey struct{}
@@ -49,6 +50,7 @@ func (f *flight) trace() *httptrace.ClientTrace {
 		GotConn: func(info httptrace.GotConnInfo) {
 			f.step.Store(stepResponse)
 			f.conn.Store(connOf(info.Conn))
+			f.connected.Store(new(time.Now()))
 			f.isReused.Store(info.Reused)
 			if !info.Reused {
 				f.watchdog.noteProgress()

@@ -1,7 +1,10 @@
 package upstream_test
 
 import (
+	"context"
+	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,5 +126,28 @@ func TestRedirectToAnotherRegistry(t *testing.T) {
 		if r.Authorized() {
 			t.Errorf("%+v", r)
 		}
+	}
+}
+
+// An early connection there would be made with the endpoint's client certificate and its exemption from verification.
+func TestAnotherRegistryGetsNoEarlyConnection(t *testing.T) {
+	there, front := origintest.New(), origintest.New()
+	there.PutImage("app", "latest", origintest.Spec{})
+	s := origintest.ServeTLS(t, there, origintest.TLS{Names: []string{"ghcr.test", "auth.ghcr.test"}})
+	there.RequireToken(origintest.TokenServer{Realm: "https://auth.ghcr.test/token"})
+	front.When(origintest.Manifest).Redirect("https://ghcr.test/v2/app/manifests/latest")
+	f := origintest.ServeTLS(t, front, origintest.TLS{CA: s.CA, Names: []string{"lscr.test"}})
+	w := &fakeNetwork{routes: map[string]string{"lscr.test:443": f.Addr()}, rest: s.Addr()}
+	var dials atomic.Int32
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == "ghcr.test:443" {
+			dials.Add(1)
+		}
+		return w.Dial(ctx, network, addr)
+	}
+	c := upstream.Config{Endpoints: []string{"https://lscr.test"}, CAFile: file(t, "ca.pem", s.CA.PEM())}
+	mustSlurp(t, registries(t, upstream.Options{Dial: dial}, c), tagRef("latest"))
+	if n := dials.Load(); n != 1 {
+		t.Errorf("the other registry got %d connections, want 1", n)
 	}
 }

@@ -27,7 +27,10 @@ func (c *registryClient) doFollowingRedirects(ctx context.Context, e *endpoint, 
 		}
 	}
 	for redirects := range maxRedirects + 1 {
-		r, err := c.roundTrip(ctx, e, q, u, pass, secrets)
+		r, err := c.askForFirstPart(ctx, e, q, u, secrets)
+		if r == nil && err == nil {
+			r, err = c.roundTrip(ctx, e, q, u, pass, secrets)
+		}
 		if err != nil {
 			return nil, err
 		}

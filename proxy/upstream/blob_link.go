@@ -1,0 +1,67 @@
+package upstream
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// A download that adds connections has to end its first request early, and so discards the bytes in flight. It estimates those from the
+// round trip. On a priced link, the first request asks for only a part of the blob instead, which takes one more round trip.
+
+const (
+	// longestRoundTrip caps an estimate that includes the server's own delay.
+	longestRoundTrip = 300 * time.Millisecond
+	// minFirstPart is the smallest first part. A blob with a smaller one is over too soon for more connections.
+	minFirstPart = 4 << 20
+)
+
+// Link is a method of content.Ranges.
+func (b *blobRanges) Link() content.Link {
+	return content.Link{RoundTrip: b.distance.roundTrip(), IsPriced: b.client.shared.IsPriced}
+}
+
+// distance is what the first response for a blob shows about its server.
+type distance struct {
+	conn *conn         // nil with HTTP/2
+	wait time.Duration // from the request to the response's header
+}
+
+// roundTrip asks the kernel if the connection leads straight to the server. Otherwise the wait for the response is an upper bound.
+func (d distance) roundTrip() time.Duration {
+	var measured time.Duration
+	if d.conn != nil && !d.conn.isToProxy {
+		measured = system.RoundTrip(d.conn.Conn)
+	}
+	return cmp.Or(measured, min(d.wait, longestRoundTrip))
+}
+
+// firstPart returns how many bytes of a whole blob to request at first; 0: all.
+func (b *blobRanges) firstPart(ctx context.Context, want content.Want) int64 {
+	conf, req := b.client.conf, content.RequestOf(ctx, b.ref)
+	maySplit := want == content.Whole && req.Missing != nil && req.Doubts == 0 && conf.Connections > 1
+	if part := req.Size / int64(conf.Connections); maySplit && b.client.shared.IsPriced && part >= minFirstPart {
+		return part
+	}
+	return 0
+}
+
+// askForFirstPart requests q.firstPart from u, and returns nil if the whole blob should be requested instead. Only storage servers get such a
+// range: some registries mishandle it, and a cache would take it for a lazy pull.
+func (c *registryClient) askForFirstPart(ctx context.Context, e *endpoint, q query, u *url.URL, secrets []Secret) (*response, error) {
+	if q.firstPart == 0 || originOf(u) == e.origin || e.knows().tidepool {
+		return nil, nil
+	}
+	q.ask(content.Want{N: q.firstPart})
+	r, err := c.roundTrip(ctx, e, q, u, "", secrets)
+	if err == nil && r.StatusCode >= http.StatusBadRequest {
+		r.drop()
+		return nil, nil
+	}
+	return r, err
+}

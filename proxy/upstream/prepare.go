@@ -1,0 +1,84 @@
+package upstream
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/content"
+)
+
+// A first pull needs three servers, one after another: the token server, the registry and its storage. A connection to each takes two round
+// trips, so the next one is opened while the current request is under way.
+
+// storageConnections is enough for the three layers that runtimes request at a time.
+const storageConnections = 3
+
+// IsMetered reports whether a registry's bytes have a price or its requests are limited, so that nothing should be spent only to save time.
+func (r *Registries) IsMetered(registry string) bool {
+	c := r.known(registry)
+	return r.shared.IsPriced || c != nil && slices.ContainsFunc(c.endpoints, c.isMetered)
+}
+
+func (c *registryClient) isMetered(e *endpoint) bool {
+	return c.shared.IsPriced || e.limiter.IsConfigured() || e.limiter.IsScarce()
+}
+
+// Prepare gets the token and the connections for blobs of these sizes, which are about to be requested from the repository of ref. It sends
+// no other request, and leaves errors for the real ones to find.
+func (r *Registries) Prepare(ctx context.Context, ref content.Ref, sizes []int64) {
+	c, err := r.clientFor(ref, content.Whole)
+	if err != nil || c.conf.CallerTTL > 0 {
+		return
+	}
+	endpoints, _ := order(c.endpoints)
+	if len(endpoints) == 0 || c.isMetered(endpoints[0]) {
+		return
+	}
+	e := endpoints[0]
+	for _, size := range sizes {
+		c.connectForBlob(e, size)
+	}
+	if challenge := e.knows().login; challenge.scheme == bearer {
+		ctx, cancel := c.withDocumentTimeout(waitingSince(ctx, time.Now()), e)
+		defer cancel()
+		q := (&blobRanges{ref: ref}).query()
+		if granted, err := c.identify(ctx, e, q); err == nil {
+			defer granted.release()
+			_, _ = c.authorizationFor(ctx, e, granted.login, challenge, q, "")
+		}
+	}
+	c.connectToRegistry(e)
+}
+
+func isSmall(size int64) bool { return size > 0 && size <= content.SmallBlob }
+
+// connectToRegistry prepares for the request that follows a token. Another registry that an endpoint has redirected to is left out, because it
+// must not get the endpoints' TLS settings.
+func (c *registryClient) connectToRegistry(e *endpoint) {
+	if slices.Contains(c.endpoints, e) && !c.isMetered(e) {
+		c.guard.preconnect(context.Background(), c.transports[transportKind{own: true}], e.origin, 1)
+	}
+}
+
+// expectBlobs is connectForBlob if a client that needs an image's layers is waiting for the request in ctx.
+func (c *registryClient) expectBlobs(ctx context.Context, e *endpoint, sizes ...int64) {
+	if content.RequesterOf(ctx).Runs && !isBackground(ctx) && !c.isMetered(e) {
+		for _, size := range sizes {
+			c.connectForBlob(e, size)
+		}
+	}
+}
+
+// connectForBlob prepares for blobs of about one size, at the server that has sent the earlier ones. An unknown size counts as large.
+func (c *registryClient) connectForBlob(e *endpoint, size int64) {
+	byDigest := context.WithValue(context.Background(), byDigestKey{}, true)
+	switch known := e.knows(); {
+	case known.redirectsBlobs() && isSmall(size):
+		c.guard.preconnect(byDigest, c.transports[transportKind{small: true}], known.storage, 1)
+	case known.redirectsBlobs():
+		c.guard.preconnect(byDigest, c.transports[transportKind{blob: true}], known.storage, storageConnections)
+	case known.sendsLargeBlobs && !known.http2 && !isSmall(size):
+		c.guard.preconnect(context.Background(), c.transports[transportKind{own: true, blob: true}], e.origin, storageConnections)
+	}
+}
