@@ -58,7 +58,7 @@ func (r *Server) prepare(cfg config.Config, limits []byte) (l *live, err error) 
 	}
 	o := upstream.Options{
 		Offline: cfg.Offline, AnyUpstream: cfg.AnyUpstream, Hosted: append(cfg.HostedNames(), content.ListsRegistry),
-		Uplink: cfg.Uplink.At, ID: h.ID, Version: h.Build.Version,
+		Uplink: cfg.Uplink.At, IsPriced: cfg.Uplink.Price != 0, ID: h.ID, Version: h.Build.Version,
 		Dial: h.Dial, Log: h.Log.Named("upstream"), Ledger: limits, Counters: r.asked, Pulled: h.Pulled, Waited: h.Stopwatch.Waited,
 		Resolver: h.Resolver,
 		Hold:     cmp.Or(time.Duration(cfg.Hold), -1), // requests do not wait

@@ -42,11 +42,10 @@ func (s *service) fetch(ctx context.Context, ref content.Ref, want content.Want,
 	began := time.Now()
 	// Unlike the revalidation that may have found the content, its check cannot be deferred, nor count against a client's share.
 	req.Optional = false
-	checking := content.WithRequester(req.Context(ctx), &content.Requester{Agent: "visibility"})
+	checking := asChecker(req.Context(ctx))
 	_, isSignature := content.AttachedTo(ref.Tag) // most of these are missing
-	isNew := want.Known.IsZero() && !isSignature
-	if isPublic, _ := s.IsPublic(ref); isPublic && isNew && !s.wasJustChecked(ref) {
-		s.checks.Start(checking, ref.String(), s.checker(ref))
+	if isNew := want.Known.IsZero() && !isSignature; isNew {
+		s.Prepare(checking, ref)
 	}
 	a, err := call(ctx, ref, want)
 	isUnchanged := errors.Is(err, content.ErrUnchanged) || err == nil && ref.Mutable() && a.Digest == want.Known && !a.Digest.IsZero()
@@ -66,6 +65,17 @@ func (s *service) fetch(ctx context.Context, ref content.Ref, want content.Want,
 		}
 	}
 	return a, err
+}
+
+func asChecker(ctx context.Context) context.Context {
+	return content.WithRequester(ctx, &content.Requester{Agent: "visibility"})
+}
+
+// Prepare implements feature.Visibility.
+func (s *service) Prepare(ctx context.Context, ref content.Ref) {
+	if isPublic, _ := s.IsPublic(ref); isPublic && !s.needsNoCheck(ref) && !s.wasJustChecked(ref) {
+		s.checks.Start(asChecker(ctx), ref.String(), s.checker(ref))
+	}
 }
 
 // wasJustChecked reports whether a check beside the fetch of ref would probably be redundant.
