@@ -129,6 +129,8 @@ func (p *plan) fillGaps() {
 	if at, end := p.firstGap(); at < end && (needed || at == p.received.Reach(0) && !p.noRanges) {
 		if p.speed.width > 1 {
 			end = min(end, at+p.pieceSize())
+		} else if p.link.IsPriced && !p.noRanges {
+			end = min(end, at+p.pricedPart())
 		}
 		p.add(&segment{pos: at, end: end, main: true})
 	}

@@ -42,3 +42,9 @@ func (p *plan) mayCut() bool {
 	}
 	return p.waste.discarded+p.inFlight() <= share*float64(p.size)
 }
+
+// pricedPart returns how much a single connection requests at a time on a priced link, so that others can still join without a cut. Each
+// part lasts long enough for the round trip between two of them not to matter.
+func (p *plan) pricedPart() int64 {
+	return max(p.size/int64(p.speed.limit), int64(worthwhileRounds*p.inFlight()), minPiece)
+}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 )
 
 // firstSplit receives a blob on a connection that doubles its rate with each round trip, up to a limit in bytes per second. It returns after how
@@ -58,5 +59,21 @@ func TestSplittingDiscardsLittle(t *testing.T) {
 				t.Errorf("%s: it is split after %d round trips, want %d (0: never)", c.name, got, c.splitsWith)
 			}
 		})
+	}
+}
+
+func TestOneConnectionOnAPricedLinkLeavesRoomForOthers(t *testing.T) {
+	for _, c := range []struct {
+		isPriced bool
+		rate     float64
+		want     string
+	}{{false, 2e6, "16-64!"}, {true, 2e6, "16-32!"}, {true, 50e6, "16-64!"}} {
+		p := newPlan(content.Ref{}, FillWhole, disk.Spans{{From: 0, To: 16 * mib}}, 64*mib)
+		p.offer(4, nil)
+		p.link = content.Link{RoundTrip: 100 * time.Millisecond, IsPriced: c.isPriced}
+		p.waste.observe(c.rate)
+		if p.need(newRange(0, -1, -1), nil); p.String() != c.want {
+			t.Errorf("%+v: the next request is for %s", c, p.String())
+		}
 	}
 }
