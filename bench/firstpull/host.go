@@ -41,7 +41,8 @@ func newHost(ctx context.Context, dir string, ca []byte) (*host, error) {
 		_, err := os.Stat(h.path("isolated"))
 		return err == nil
 	}
-	if err := h.start(ctx, "unshare", exec.Command("unshare", "--mount", "sh", "-c", isolate, h.path("hosts"), h.path("isolated")), isReady); err != nil {
+	holder := exec.Command("unshare", "--mount", "sh", "-c", isolate, h.path("hosts"), h.path("isolated"))
+	if err := h.start(ctx, "unshare", holder, isReady); err != nil {
 		h.close()
 		return nil, err
 	}

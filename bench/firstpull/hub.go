@@ -87,9 +87,10 @@ func startHub(o options) (_ *hub, err error) {
 	h.Account(accountName, accountPassword)
 	h.RedirectBlobs("https://"+cdnHost, time.Hour)
 	h.Pace(o.connectionMBs * 1e6)
-	for kind, thinking := range map[origintest.Kind]time.Duration{origintest.Token: 30, origintest.Manifest: 20, origintest.Blob: 20, origintest.CDN: 10} {
-		h.When(kind).Delay(thinking * time.Millisecond)
-	}
+	h.When(origintest.Token).Delay(30 * time.Millisecond)
+	h.When(origintest.Manifest).Delay(20 * time.Millisecond)
+	h.When(origintest.Blob).Delay(20 * time.Millisecond)
+	h.When(origintest.CDN).Delay(10 * time.Millisecond)
 	if h.ca, err = origintest.NewCA(); err != nil {
 		return nil, err
 	}
