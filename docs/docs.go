@@ -5,7 +5,7 @@ import "embed"
 
 // Pages are the files of the manual.
 //
-//go:embed *.md
+//go:embed *.md */*.md
 var Pages embed.FS
 
 // Images are its diagrams, under images/. Screenshots are left out, to keep the binary small.

@@ -2,34 +2,30 @@ package docs
 
 import (
 	"io/fs"
+	"os"
+	"path"
 	"strings"
 	"testing"
 )
 
-// pages returns the text of the manual by file name.
-func pages(t *testing.T) map[string]string {
-	t.Helper()
-	entries, err := fs.ReadDir(Pages, ".")
+func TestEveryPageIsEmbeddedAndInTheIndex(t *testing.T) {
+	index, err := Pages.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := map[string]string{}
-	for _, entry := range entries {
-		text, err := Pages.ReadFile(entry.Name())
-		if err != nil {
-			t.Fatal(err)
+	err = fs.WalkDir(os.DirFS("."), ".", func(name string, _ fs.DirEntry, err error) error {
+		if path.Ext(name) != ".md" || name == "README.md" {
+			return err
 		}
-		all[entry.Name()] = string(text)
-	}
-	return all
-}
-
-// TestIndex checks that every page can be reached from the index.
-func TestIndex(t *testing.T) {
-	all := pages(t)
-	for name := range all {
-		if name != "README.md" && !strings.Contains(all["README.md"], "]("+name+")") {
+		if _, err := fs.Stat(Pages, name); err != nil {
+			t.Errorf("docs.go does not embed %s", name)
+		}
+		if !strings.Contains(string(index), "]("+name+")") {
 			t.Errorf("docs/README.md does not link to %s", name)
 		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -23,7 +23,7 @@ of the Go runtime and the process. Some appear only when their feature is in use
 
 // TestReference keeps the generated page of the manual current.
 func TestReference(t *testing.T) {
-	const path = "../docs/reference-metrics.md"
+	const path = "../docs/reference/metrics.md"
 	m := example()
 	m.Observe(metrics.Answer{Kind: "blob", Tier: "disk", Status: 200, Bytes: 10, Seconds: 1, First: .1})
 	m.Observe(metrics.Answer{Limited: &metrics.Refused{Client: "docker", Fallback: "yes"}})
@@ -49,6 +49,6 @@ func TestReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Errorf("docs/reference-metrics.md is out of date: run bash .ci/run generate (%v)", err)
+		t.Errorf("docs/reference/metrics.md is out of date: run bash .ci/run generate (%v)", err)
 	}
 }

@@ -23,6 +23,8 @@ contents:
   - {src: README.md, dst: /usr/share/doc/tidepool/README.md, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/tidepool/CHANGELOG.md, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/tidepool/docs/, file_info: {mode: 0644}}
+  - {src: "docs/reference/*", dst: /usr/share/doc/tidepool/docs/reference/, file_info: {mode: 0644}}
+  - {src: "docs/internals/*", dst: /usr/share/doc/tidepool/docs/internals/, file_info: {mode: 0644}}
   - {src: "docs/images/*", dst: /usr/share/doc/tidepool/docs/images/, file_info: {mode: 0644}}
   - {src: deploy/config.yaml, dst: /usr/share/doc/tidepool/deploy/config.yaml, file_info: {mode: 0644}}
   - {src: "deploy/monitoring/*", dst: /usr/share/doc/tidepool/deploy/monitoring/, file_info: {mode: 0644}}

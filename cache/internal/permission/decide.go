@@ -6,7 +6,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/policy"
 )
 
-// This file has the rules for access to stored content by digest. It does no I/O and reads no clock. The table in docs/reference-behavior.md
+// This file has the rules for access to stored content by digest. It does no I/O and reads no clock. The table in docs/reference/behavior.md
 // describes the same rules for operators, and is run as a test.
 
 // Facts is what is known about one request for a digest.

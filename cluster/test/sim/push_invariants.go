@@ -13,7 +13,7 @@ import (
 const (
 	// repairTime is long enough to notice a failure and to copy the few images of a run.
 	repairTime = 45 * time.Second
-	// longestWait is the limit for the lock of a claim in docs/architecture.md, and the time to find a member silent before that.
+	// longestWait is the limit for the lock of a claim in docs/internals/architecture.md, and the time to find a member silent before that.
 	longestWait = 25 * time.Second
 )
 

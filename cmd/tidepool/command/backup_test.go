@@ -274,8 +274,8 @@ func TestManualPrintsTheKindsOfState(t *testing.T) {
 	for _, reach := range reaches {
 		table += fmt.Sprintf("| %s | %s |\n", strings.Join(kinds[reach], "; "), reach)
 	}
-	if page, err := os.ReadFile(repoRoot + "docs/reference-behavior.md"); err != nil || !strings.Contains(string(page), table+"\n") {
-		t.Errorf("docs/reference-behavior.md (%v) should have this table:\n%s", err, table)
+	if page, err := os.ReadFile(repoRoot + "docs/reference/behavior.md"); err != nil || !strings.Contains(string(page), table+"\n") {
+		t.Errorf("docs/reference/behavior.md (%v) should have this table:\n%s", err, table)
 	}
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"maps"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,24 +15,32 @@ import (
 
 // manual returns the text of every page of the manual, by its path.
 func manual(t *testing.T) map[string]string {
-	pages := map[string]string{}
-	for _, pattern := range []string{"*.md", "docs/*.md", "bench/*.md", "deploy/*/*.md", "deploy/chart/*/*.md"} {
-		names, err := filepath.Glob(repoRoot + pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			text, err := os.ReadFile(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			pages[name] = string(text)
-		}
-	}
+	pages := repositoryFiles(t, ".md")
 	if len(pages) < 15 {
 		t.Fatalf("%d pages found", len(pages))
 	}
 	return pages
+}
+
+// repositoryFiles returns the text of the files with some extensions, by their paths.
+func repositoryFiles(t *testing.T, extensions ...string) map[string]string {
+	files := map[string]string{}
+	err := filepath.WalkDir(repoRoot, func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+		case slices.Contains([]string{".git", "dist", "node_modules", "testdata"}, entry.Name()) && entry.IsDir():
+			return fs.SkipDir
+		case slices.Contains(extensions, filepath.Ext(name)):
+			var text []byte
+			text, err = os.ReadFile(name)
+			files[name] = string(text)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
 }
 
 // layout is what may differ: comments and spaces.
@@ -97,7 +106,18 @@ func TestManualLinks(t *testing.T) {
 			}
 		}
 	}
+	for name, text := range repositoryFiles(t, ".go", ".js", ".json", ".yaml", ".tpl", ".txt", ".sh", ".service") {
+		for _, m := range pageInSource.FindAllStringSubmatch(text, -1) {
+			headings, isPage := anchors[filepath.Join(repoRoot, m[1])]
+			if !isPage || m[2] != "" && !slices.Contains(headings, m[2]) {
+				t.Errorf("%s mentions %s, which the manual lacks", name, m[0])
+			}
+		}
+	}
 }
+
+// pageInSource matches how messages, alerts, comments and the web UI mention a page. That of another project is written as a URL.
+var pageInSource = regexp.MustCompile(`(?:[\s("']|tidepool/(?:blob/main/)?)(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
 
 var testCommand = regexp.MustCompile(`(TIDEPOOL_LONG=1 )?go test (?:-v )?-run '?(\w+)\$?'? \./([\w/]+)`)
 

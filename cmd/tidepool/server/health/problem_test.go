@@ -51,7 +51,7 @@ func TestKindsAreOrderedAndDocumented(t *testing.T) {
 	if !slices.IsSortedFunc(Definitions, func(a, b Definition) int { return urgency(b.Level) - urgency(a.Level) }) {
 		t.Error("want the kinds in the order of their levels")
 	}
-	manual := read(t, repoRoot+"docs/reference-behavior.md")
+	manual := read(t, repoRoot+"docs/reference/behavior.md")
 	for _, k := range Definitions {
 		_, row, _ := strings.Cut(manual, "\n| `"+k.Level+"` | ")
 		row, _, _ = strings.Cut(row, "\n")

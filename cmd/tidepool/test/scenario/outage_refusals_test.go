@@ -90,7 +90,7 @@ func TestOutageSelectsNoOtherRegistry(t *testing.T) {
 	}
 }
 
-// TestLimitsForPrivateContent checks the table in docs/reference-behavior.md, for what the simulation's checker does not vary.
+// TestLimitsForPrivateContent checks the table in docs/reference/behavior.md, for what the simulation's checker does not vary.
 func TestLimitsForPrivateContent(t *testing.T) {
 	testenv.Slow(t)
 	changePassword := func(o *origintest.Origin, _ *pool) { o.Account("site", "another") }

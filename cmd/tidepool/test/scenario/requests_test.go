@@ -225,7 +225,7 @@ func (w *pool) accepts(t *testing.T, img *origintest.Image, accept string) {
 }
 
 // TestWhatReachesARegistry sends a mark in each part of a pull. The registry gets it only in Via and in the ID of the trace, and gets no
-// header field that docs/architecture.md does not name.
+// header field that docs/internals/architecture.md does not name.
 func TestWhatReachesARegistry(t *testing.T) {
 	const mark = "0af7651916cd43dd8448eb211c80319c"
 	own := []string{"Accept", "Accept-Encoding", "If-None-Match", "Range", "User-Agent"}

@@ -23,7 +23,8 @@ const lookupTimeout = time.Second
 
 // containerdFollows reports whether containerd's destination policy lets the sender of a request follow a redirect. The policy forbids going
 // from HTTPS to HTTP, and to any address that is neither public nor in the class of the registry's own, such as private or loopback
-// (containerd, docs/destination-policy.md). It is applied to all clients, because hosts.toml can set any User-Agent.
+// (https://github.com/containerd/containerd/blob/main/docs/destination-policy.md).
+// It is applied to all clients, because hosts.toml can set any User-Agent.
 func containerdFollows(ctx context.Context, lookup lookupFunc, req *http.Request, location string) bool {
 	u, err := url.Parse(location)
 	if err != nil || u.Scheme != "https" && mayUseTLS(req) {

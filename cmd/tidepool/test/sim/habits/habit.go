@@ -1,5 +1,5 @@
 // Package habits is a catalog of the things that real registries and networks do, with what real clients make of them. Whatever dockerd or
-// containerd can pull directly must work through tidepool with default settings, or be an exception in docs/reference-behavior.md.
+// containerd can pull directly must work through tidepool with default settings, or be an exception in docs/reference/behavior.md.
 //
 // The long test of this package pulls with the real clients, and records their verdicts in verdicts.txt. Package pullsim checks tidepool
 // against those verdicts in virtual time. They are from containerd 1.6, so package test/containerd also tries each habit with the current one.
@@ -31,7 +31,7 @@ type Habit struct {
 	// MovesAuthentication is set if another host authenticates, which never gets the credentials. A habit with an Exception shows that.
 	MovesAuthentication bool
 
-	// Exception is the row of the table in docs/reference-behavior.md that says why tidepool does not pull with default settings.
+	// Exception is the row of the table in docs/reference/behavior.md that says why tidepool does not pull with default settings.
 	Exception string
 }
 

@@ -21,7 +21,7 @@ import (
 
 // A single server meets every habit. Clusters and chains add only their own timeouts, so they meet the slow ones unless the run is long.
 func TestHabitsThatRealClientsCopeWith(t *testing.T) {
-	manual, err := os.ReadFile("../../../../../docs/reference-behavior.md")
+	manual, err := os.ReadFile("../../../../../docs/reference/behavior.md")
 	must(t, err)
 	_, exceptions, _ := strings.Cut(string(manual), "\n### Pulls that fail on purpose\n")
 	exceptions, _, _ = strings.Cut(exceptions, "\n#")
@@ -31,7 +31,7 @@ func TestHabitsThatRealClientsCopeWith(t *testing.T) {
 			t.Errorf("%s has no verdicts: record them with TestRealClients in package habits", h.Name)
 		}
 		if h.Exception != "" && !strings.Contains(exceptions, "| "+h.Exception+" |") {
-			t.Errorf("%s: docs/reference-behavior.md should list the exception %q", h.Name, h.Exception)
+			t.Errorf("%s: docs/reference/behavior.md should list the exception %q", h.Name, h.Exception)
 		}
 		for _, topology := range topologies {
 			if topology != "single" && !testenv.Long && (!h.IsSlow || testing.Short()) {

@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the only ways in which a hang may be worse than an outage. Each is a deliberate trade-off (see "Slow registries and unreliable
-// networks" in docs/reference-behavior.md). A seed that fails for any other reason has found a bug.
+// networks" in docs/reference/behavior.md). A seed that fails for any other reason has found a bug.
 //
 // The other trade-offs concern slow registries and overload, which package pullsim tests.
 

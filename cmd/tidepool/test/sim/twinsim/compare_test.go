@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The limits of docs/reference-behavior.md.
+// The limits of docs/reference/behavior.md.
 const (
 	overdueAfter   = 15 * time.Second // A request treats work that has taken this long as failed, if it can then be served.
 	verdictAfter   = 40 * time.Second // An overdue request and an unanswered probe show that a registry is down.
