@@ -23,6 +23,7 @@ type Stats struct {
 	Bytes            uint64 // of bodies received
 	Fetches          int    // blob downloads under way
 	Offline          bool   // nobody is asked, by the operator's word
+	Untested         bool   // all requests were sent before its settings changed
 	Endpoints        []EndpointStats
 	Refused          []string // the usernames, in quotes, of logins that the registry refuses at present
 	CredentialsError string   // why a password file, a credential helper or a cloud's API has lately supplied no credentials
@@ -61,6 +62,7 @@ func (c *registryClient) stats() Stats {
 		CredentialsError: c.unusable.String(),
 	}
 	c.count.addTo(&s)
+	s.Untested = s.Requests > 0 && s.Requests == c.untestedAt
 	for _, e := range c.endpoints {
 		one := e.stats()
 		one.URL = c.displayURL(e)

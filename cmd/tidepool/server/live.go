@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -123,6 +124,7 @@ func (r *Server) prepareNext(old *live, cfg config.Config) (l *live, waiting []s
 		return nil, nil, err
 	}
 	stayOffline(old, l)
+	l.Registries.Inherit(old.Registries, func(name string) bool { return reflect.DeepEqual(old.Config.Upstreams[name], cfg.Upstreams[name]) })
 	if err := r.route(l); err != nil {
 		return nil, nil, errors.Join(err, l.Registries.Close())
 	}

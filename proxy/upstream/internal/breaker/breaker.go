@@ -45,6 +45,14 @@ func New(ctx context.Context, config Config) *Breaker {
 	return &Breaker{config: config, lifetime: ctx}
 }
 
+// Inherit takes over the failures that another breaker has counted, but not its pause: the next call is a trial.
+func (b *Breaker) Inherit(old *Breaker) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	b.circuit = old.circuit
+	b.circuit.failedObjects, b.circuit.halfOpenAt, b.circuit.avoidUntil = nil, time.Time{}, time.Time{}
+}
+
 // Request says how much depends on a call.
 type Request struct {
 	IsBackground bool // no client is waiting for it

@@ -28,10 +28,10 @@ func (s *service) Health() (checks []admin.Check) {
 func trouble(u UpstreamStatus, s upstream.Stats) error {
 	var all []string
 	for _, e := range u.Endpoints {
-		switch e.State {
-		case StateDown, StateUntested, StateSlow:
+		switch {
+		case e.State == StateDown, e.State == StateSlow, e.State == StateUntested && !e.Up:
 			all = append(all, e.URL+" is "+e.Describe())
-		case StateOffline, StateLogin: // of the whole upstream
+		case e.State == StateOffline, e.State == StateLogin: // of the whole upstream
 			all = append(all, e.Describe())
 		}
 	}

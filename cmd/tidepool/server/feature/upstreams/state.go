@@ -11,7 +11,7 @@ const (
 	StateUnasked  = "not asked yet"
 	StateSlow     = "slow"       // it answers probes, but has kept a request waiting for long
 	StateDown     = "down"       // its last request failed, or it is not asked for a time after several failures
-	StateUntested = "not tested" // it was down, but nothing has been requested from the upstream for a while
+	StateUntested = "not tested" // nothing has been requested since its settings changed, or for a while since it was down
 	StateLogin    = "login refused"
 	StateOffline  = "offline"
 )
@@ -34,6 +34,8 @@ func (u UpstreamStatus) stateOf(e EndpointStatus) (state, reason string) {
 		return StateLogin, NoCredentials + u.CredentialsError
 	case e.isSlow:
 		return StateSlow, e.Error
+	case u.isUntested:
+		return StateUntested, "its settings have changed since the last request"
 	case u.Requests == 0:
 		return StateUnasked, ""
 	}
