@@ -57,6 +57,18 @@ func (w *pool) explains(image, cause string, img *origintest.Image) tags.Explana
 	return x
 }
 
+func TestRefreshNamesTheRateLimit(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		img := o.PutImage(repo, "1", origintest.Spec{})
+		w := inBubble(t, o)
+		w.pulls("1", img)
+		o.When().Status(http.StatusTooManyRequests)
+		w.cannotRefresh("app:1", "rate limit")
+		w.cannotRefresh("app:1", "clients still get "+img.Top.Digest.String())
+	})
+}
+
 func TestRefreshRevalidatesWithinTheTTL(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
