@@ -42,15 +42,17 @@ type TrafficRow struct {
 	Saved Sum    `json:"saved"`
 	Spent uint64 `json:"spent_pulls"` // manifests that were requested from the upstream
 
-	Served     uint64 `json:"served_bytes"`     // sent to clients: Saved.Bytes plus Downloaded
+	Served     uint64 `json:"served_bytes"`     // sent to clients: Saved.Bytes, Downloaded and Pushed
 	Downloaded uint64 `json:"downloaded_bytes"` // came from the upstream while a client waited; prefetching is not included
+	Pushed     uint64 `json:"pushed_bytes"`     // pushed and imported content, which has no upstream
 }
 
 func (r *TrafficRow) add(other TrafficRow) {
-	r.Saved = r.Saved.plus(other.Saved)
+	r.Saved = r.Saved.Plus(other.Saved)
 	r.Spent += other.Spent
 	r.Downloaded += other.Downloaded
-	r.Served = r.Saved.Bytes + r.Downloaded
+	r.Pushed += other.Pushed
+	r.Served = r.Saved.Bytes + r.Downloaded + r.Pushed
 }
 
 // Traffic returns what was saved and spent in the last days, of which there are at most 30.
@@ -66,7 +68,7 @@ func (s *Saved) Traffic(days int) Traffic {
 		for name, of := range *s.sums.tables()[i] {
 			sums := of.report(name, first)
 			row := TrafficRow{Name: name}
-			row.add(TrafficRow{Saved: sums.Last, Spent: sums.Spent, Downloaded: sumSince(of.Downloaded, first)})
+			row.add(TrafficRow{Saved: sums.Last, Spent: sums.Spent, Downloaded: sumSince(of.Downloaded, first), Pushed: sumSince(of.Pushed, first)})
 			if row != (TrafficRow{Name: name}) {
 				*to = append(*to, row)
 			}

@@ -22,7 +22,8 @@ type Sum struct {
 	Bytes uint64 `json:"bytes"`
 }
 
-func (s Sum) plus(o Sum) Sum { return Sum{s.Pulls + o.Pulls, s.Bytes + o.Bytes} }
+// Plus returns the sum of both.
+func (s Sum) Plus(o Sum) Sum { return Sum{s.Pulls + o.Pulls, s.Bytes + o.Bytes} }
 
 const (
 	// savedDays is the number of days with their own sums, including today.
@@ -39,7 +40,8 @@ type Saved struct {
 
 	mu         sync.Mutex // guards the fields below
 	sums       savings
-	sinceStart Sum // not saved
+	sinceStart Sum                  // not saved
+	byTier     map[string]responses // since the start
 	changed    bool
 	recent     map[served]*Count // of today, not in sums yet: a request needs only one entry here, and no text for it
 	day        int64             // days since 1970
@@ -51,10 +53,12 @@ type served struct{ upstream, repo, client, user string }
 
 // Count is what responses count for.
 type Count struct {
-	Sent  uint64 // bytes sent to the client, whether they were saved or not
-	Saved Sum
-	Spent uint64 // manifests that were requested from the upstream
+	Sent   uint64 // bytes sent to the client, whether they were saved or not
+	Saved  Sum
+	Pushed uint64 // the part of Sent that was pushed or imported
+	Spent  uint64 // manifests that were requested from the upstream
 
+	Tier    string        // where the content came from, or PushedTier; empty: this is no response
 	User    string        // who the client is; empty: it has not logged in
 	Fetched time.Duration // how long the client waited for bytes that came from the upstream; 0: none did
 }
@@ -80,11 +84,13 @@ type savedOf struct {
 	Spent map[string]uint64 `json:"spent,omitempty"`
 	// Downloaded are the bytes that clients got from the upstream, by day. Versions before 1.3 did not count them.
 	Downloaded map[string]uint64 `json:"downloaded,omitempty"`
+	// Pushed are the bytes of pushed and imported content that clients got, by day.
+	Pushed map[string]uint64 `json:"pushed,omitempty"`
 }
 
 // NewSaved continues from the output of Written. If that cannot be read, it returns an error and an empty Saved.
 func NewSaved(written []byte, now func() time.Time) (*Saved, error) {
-	s := &Saved{now: now, recent: map[served]*Count{}}
+	s := &Saved{now: now, recent: map[served]*Count{}, byTier: noResponses()}
 	var err error
 	if len(written) > 0 {
 		if err = json.Unmarshal(written, &s.sums); err == nil && s.sums.Schema != 1 {
@@ -131,9 +137,13 @@ func (s *Saved) Count(upstream, repo, client string, c Count) {
 		s.recent[key] = sum
 	}
 	sum.Sent += c.Sent
-	sum.Saved = sum.Saved.plus(c.Saved)
+	sum.Saved = sum.Saved.Plus(c.Saved)
+	sum.Pushed += c.Pushed
 	sum.Spent += c.Spent
-	s.sinceStart = s.sinceStart.plus(c.Saved)
+	if r, isResponse := s.byTier[c.Tier]; isResponse {
+		s.byTier[c.Tier] = responses{r.count + 1, r.bytes + c.Sent}
+	}
+	s.sinceStart = s.sinceStart.Plus(c.Saved)
 	s.changed = true
 }
 
@@ -143,10 +153,11 @@ func (s *Saved) addRecent() {
 		s.sums.Sent = addDay(s.sums.Sent, s.today, c.Sent, add)
 		for i, name := range []string{by.upstream, by.upstream + "/" + by.repo, Network(by.client), cmp.Or(by.user, noLogin)} {
 			r := row(*s.sums.tables()[i], name)
-			r.Sum = r.plus(c.Saved)
-			r.Days = addDay(r.Days, s.today, c.Saved, Sum.plus)
+			r.Sum = r.Plus(c.Saved)
+			r.Days = addDay(r.Days, s.today, c.Saved, Sum.Plus)
 			r.Spent = addDay(r.Spent, s.today, c.Spent, add)
-			r.Downloaded = addDay(r.Downloaded, s.today, c.Sent-min(c.Sent, c.Saved.Bytes), add)
+			r.Downloaded = addDay(r.Downloaded, s.today, c.Sent-min(c.Sent, c.Saved.Bytes+c.Pushed), add)
+			r.Pushed = addDay(r.Pushed, s.today, c.Pushed, add)
 		}
 	}
 	clear(s.recent)
@@ -209,9 +220,10 @@ func NetworkBits(ip netip.Addr) int {
 
 // Day is what was sent to clients on a day, and what was saved at upstreams.
 type Day struct {
-	Day   string `json:"day"` // 2006-01-02, UTC
-	Sent  uint64 `json:"sent_bytes"`
-	Saved Sum    `json:"saved"`
+	Day    string `json:"day"` // 2006-01-02, UTC
+	Sent   uint64 `json:"sent_bytes"`
+	Saved  Sum    `json:"saved"`
+	Pushed uint64 `json:"pushed_bytes"` // of Sent
 }
 
 // Days returns the last savedDays days, the oldest first.
@@ -224,7 +236,8 @@ func (s *Saved) Days() []Day {
 		d := &days[i]
 		d.Day = s.now().UTC().AddDate(0, 0, i+1-savedDays).Format(time.DateOnly)
 		for _, row := range s.sums.Upstreams {
-			d.Saved = d.Saved.plus(row.Days[d.Day])
+			d.Saved = d.Saved.Plus(row.Days[d.Day])
+			d.Pushed += row.Pushed[d.Day]
 		}
 		d.Sent = max(s.sums.Sent[d.Day], d.Saved.Bytes) // earlier versions did not count what was sent
 	}
@@ -309,7 +322,7 @@ func addRows(rows, others []SavedRow) []SavedRow {
 			continue
 		}
 		row := &rows[i]
-		row.Total, row.Last, row.Spent = row.Total.plus(o.Total), row.Last.plus(o.Last), row.Spent+o.Spent
+		row.Total, row.Last, row.Spent = row.Total.Plus(o.Total), row.Last.Plus(o.Last), row.Spent+o.Spent
 	}
 	slices.SortStableFunc(rows, largestFirst)
 	return rows
@@ -319,7 +332,8 @@ func addRows(rows, others []SavedRow) []SavedRow {
 func AddDays(days, others []Day) {
 	for _, o := range others {
 		if i := slices.IndexFunc(days, func(d Day) bool { return d.Day == o.Day }); i >= 0 {
-			days[i].Sent, days[i].Saved = days[i].Sent+o.Sent, days[i].Saved.plus(o.Saved)
+			days[i].Sent, days[i].Saved = days[i].Sent+o.Sent, days[i].Saved.Plus(o.Saved)
+			days[i].Pushed += o.Pushed
 		}
 	}
 }
@@ -329,7 +343,7 @@ func (r *savedOf) report(name, first string) SavedRow {
 	row := SavedRow{Name: name, Total: r.Sum, Spent: sumSince(r.Spent, first)}
 	for day, sum := range r.Days {
 		if day >= first {
-			row.Last = row.Last.plus(sum)
+			row.Last = row.Last.Plus(sum)
 		}
 	}
 	return row
@@ -346,17 +360,18 @@ func (s *Saved) Describe(chan<- *prometheus.Desc) {}
 // takes that for a reset to zero, and so counts all that is left as new.
 func (s *Saved) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
-	sinceStart := s.sinceStart
+	sinceStart, byTier := s.sinceStart, maps.Clone(s.byTier)
 	s.mu.Unlock()
 	all := sink{out: out}
-	all.counter("saved_pulls_since_start_total", "Pulls served without the upstream since the start, one for each platform of an image.",
+	all.served(byTier)
+	all.counter("saved_pulls_since_start_total", "Upstream pulls saved since the start, one for each platform of an image.",
 		sinceStart.Pulls)
-	all.counter("saved_bytes_since_start_total", "Bytes served without being fetched from the upstream since the start.", sinceStart.Bytes)
+	all.counter("saved_bytes_since_start_total", "Bytes of upstreams' content served from the cache since the start.", sinceStart.Bytes)
 	const notForRates = " A crash lowers it, so use the counter since the start in rate() and increase()."
 	for _, r := range s.Report().Upstreams {
 		to := all.with("upstream", r.Name)
-		to.counter("saved_pulls_total", "Pulls served without the upstream, one for each platform of an image, kept over restarts."+notForRates,
+		to.counter("saved_pulls_total", "Upstream pulls saved, one for each platform of an image, kept over restarts."+notForRates,
 			r.Total.Pulls)
-		to.counter("saved_bytes_total", "Bytes served without being fetched from the upstream, kept over restarts."+notForRates, r.Total.Bytes)
+		to.counter("saved_bytes_total", "Bytes of upstreams' content served from the cache, kept over restarts."+notForRates, r.Total.Bytes)
 	}
 }

@@ -59,8 +59,6 @@ type Handler struct {
 	Setup func() any
 	// Images returns the stored images whose names contain a text, sorted by name and most of them at most, as JSON.
 	Images func(ctx context.Context, search string, most int) any
-	// Chart draws a chart of the web page, by its name.
-	Chart func(name string) string
 	// OwnName reports whether a web page of another site cannot have made a request to this host name. Browsers may send
 	// orders only then, or by address. Optional.
 	OwnName func(r *http.Request) bool
@@ -87,7 +85,7 @@ func (h Handler) Routes() http.Handler {
 	for pattern, serve := range paths {
 		mux.HandleFunc(pattern, h.guarded(serve))
 	}
-	page.Routes(mux, h.Chart)
+	page.Routes(mux)
 	return uncached(mux)
 }
 

@@ -25,7 +25,7 @@ func everything() health.Status {
 	entries, scanned, pinned := 1234, true, int64(5<<30)
 	s := health.Status{
 		Schema: 1, Version: "1.2.3", Revision: "abc", Go: "go1", Now: now, Started: now.Add(-50 * time.Hour),
-		Hits: health.Hits{Memory: 6000, Disk: 3000, Flight: 500, Peer: 200, Upstream: 300},
+		Hits: metrics.Hits{Memory: 6000, Disk: 3000, Flight: 500, Peer: 200, Upstream: 300},
 		Saved: reports.SavedStatus{
 			Start: metrics.Sum{Pulls: 10, Bytes: 20 << 20}, Last: metrics.Sum{Pulls: 300, Bytes: 7 << 30}, Ever: metrics.Sum{Pulls: 40_000, Bytes: 1 << 40},
 			Since: now.AddDate(0, -2, 0),

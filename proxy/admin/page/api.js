@@ -24,6 +24,7 @@ const entries = new Map();
 /** @type {Set<Entry>} The entries that the current view has used. */
 const wanted = new Set();
 const maxEntries = 60;
+const retryAfter = 3; // seconds, for a request without a response
 let onChange = () => {};
 
 /**
@@ -55,7 +56,8 @@ export function setClusterSize(members) {
 
 /** @param {Entry} entry */
 async function load(entry) {
-  if (entry.pending || performance.now() - entry.fetched < Math.max(entry.maxAge, leastAge) * 1000) return;
+  const maxAge = entry.error?.status === 0 ? Math.min(entry.maxAge, retryAfter) : entry.maxAge;
+  if (entry.pending || performance.now() - entry.fetched < Math.max(maxAge, leastAge) * 1000) return;
   entry.pending = true;
   entry.fetched = performance.now();
   try {

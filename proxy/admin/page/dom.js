@@ -91,10 +91,10 @@ const keyOf = node => node instanceof Element ? node.getAttribute("data-key") : 
  */
 function patch(current, wanted) {
   for (const name of current.getAttributeNames()) {
-    if (!wanted.hasAttribute(name) && name !== "open") current.removeAttribute(name); // the user opens <details>
+    if (!wanted.hasAttribute(name) && name !== "open") current.removeAttribute(name); // the user opens and closes <details>
   }
   for (const {name, value} of wanted.attributes) {
-    if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+    if (current.getAttribute(name) !== value && name !== "open") current.setAttribute(name, value);
   }
   for (const name of handlers) Reflect.set(current, name, Reflect.get(wanted, name));
   const value = wanted instanceof HTMLSelectElement ? wanted.value : wanted.getAttribute("value");

@@ -71,6 +71,9 @@ export const repositoryOf = image => image.replace(/(@.*|:[^:/]*)$/, "");
 /** @param {string} text */
 export const sentence = text => /[.!?]$/.test(text) ? text : text + ".";
 
+/** @param {string} text */
+export const capitalized = text => text.replace(/^./, first => first.toUpperCase());
+
 /** @param {string[]} names Returns "a, b, c and 4 more". */
 export function list(names) {
   const shown = names.length > 4 ? [...names.slice(0, 3), `${count(names.length - 3)} more`] : names;

@@ -64,7 +64,7 @@ function keptBy(i) {
 function summary(i, shown) {
   const {digest: served, state} = i.serving, types = shown.platforms.flatMap(p => p.layers.map(l => l.media_type));
   return h("section.card", {}, facts([
-    ["Pull", copyable(pullCommand(clientsUrl(), i.repository, i.tag ?? i.digest, types), "the pull command")],
+    ["Pull", copyable(pullCommand(clientsUrl(), i.repository, i.tag, shown.digest, types), "the pull command")],
     ["Clients get", served ? copyable(served, "the digest") : state === "unresolved" ? "What its upstream reports at the next pull"
       : badge("An error: pulls fail", "warning")],
     ["Kept by", keptBy(i)],

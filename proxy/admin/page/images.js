@@ -22,7 +22,7 @@ const tagOrders = {"": "Name, A to Z", "-name": "Name, Z to A", last_pull: "Rece
 /** @param {Api.ImageState | undefined} state */
 export function stateBadge(state) {
   const titles = {recalled: "Recalled", quarantined: "Quarantined", deleted_upstream: "Deleted upstream", unavailable: "Unavailable",
-    unsigned: "Unsigned", denied: "Denied upstream", unresolved: "Unresolved"};
+    deleted: "Deleted", unsigned: "Unsigned", denied: "Denied upstream", unresolved: "Unresolved"};
   return state && badge(titles[state], "warning");
 }
 

@@ -15,7 +15,7 @@ const periods = {hour: "Last hour", day: "Last day", month: "30 days"};
 const dayFormat = new Intl.DateTimeFormat([], {month: "short", day: "numeric", timeZone: "UTC"});
 const timeFormat = new Intl.DateTimeFormat([], {weekday: "short", hour: "numeric", minute: "2-digit"});
 
-/** @returns {import("./api.js").Resource<{days: Api.Day[]}>} */
+/** @returns {import("./api.js").Resource<{days: Api.Day[], silent?: string[]}>} */
 const useDays = () => use("/api/v1/days?here=false", 30);
 
 /**
@@ -33,7 +33,8 @@ export function readiness({outage, cluster}, showsRisks = false) {
       " images in use would survive an outage of their upstreams", cluster && `, and ${count(outage.redundant ?? 0)} with one member down`),
     bar(outage.safe, outage.in_use, "Images that would survive an outage", unsafe > outage.in_use / 10 ? "warning" : ""),
     incomplete(outage.silent),
-    risks.length > 0 && h("details", {open: showsRisks}, h("summary", {}, `${plural(unsafe, "image")} at risk`),
+    risks.length > 0 && h("details", {open: showsRisks, "data-key": String(showsRisks)},
+      h("summary", {}, `${plural(unsafe, "image")} at risk`),
       table(["Image|name", "Reason|text", "What to do|text", "Last use"],
         risks.map(r => [imageLink(r.image), [r.reason, r.detail].filter(Boolean).join(": "), r.advice, time(r.last_use)])),
       unsafe > risks.length && h("p.muted", {}, `These are the ${risks.length} most important ones.`)),
@@ -49,16 +50,17 @@ export function readiness({outage, cluster}, showsRisks = false) {
 const metric = (title, figure, detail, chart) => h("section.card.metric", {}, h("h3", {}, title), h("p.figure", {}, figure),
   h("p.muted", {}, detail), chart);
 
-/** @param {{label: string, sent: number, cached: number}[]} steps */
+/** @param {{label: string, sent: number, cached: number, pushed: number}[]} steps */
 function trafficMetric(steps) {
   const sent = sum(steps, s => s.sent);
   return metric("Traffic", size(sent), `${size(sum(steps, s => s.cached))} from the cache`,
-    barChart("Bytes sent to clients", [{name: "Cache", color: "accent"}, {name: "Upstream", color: "neutral"}],
-      steps.map(s => ({label: s.label, values: [s.cached, Math.max(0, s.sent - s.cached)]})), scales.bytes));
+    barChart("Bytes sent to clients", [{name: "Cache", color: "accent"}, {name: "Pushed", color: "pale"}, {name: "Upstream", color: "neutral"}],
+      steps.map(s => ({label: s.label, values: [s.cached, s.pushed, Math.max(0, s.sent - s.cached - s.pushed)]})), scales.bytes));
 }
 
 /** @param {Api.Day[]} days */
-const dailyTraffic = days => trafficMetric(days.map(d => ({label: dayFormat.format(new Date(d.day)), sent: d.sent_bytes, cached: d.saved.bytes})));
+const dailyTraffic = days => trafficMetric(days.map(d =>
+  ({label: dayFormat.format(new Date(d.day)), sent: d.sent_bytes, cached: d.saved.bytes, pushed: d.pushed_bytes})));
 
 /** @param {Api.Day[]} days */
 function dailyPulls(days) {
@@ -66,11 +68,8 @@ function dailyPulls(days) {
     days.map(d => ({label: dayFormat.format(new Date(d.day)), values: [d.saved.pulls]})), scales.count);
 }
 
-/**
- * @param {Api.Traffic} traffic
- * @param {Api.Day[] | undefined} days replace the points in the chart of bytes: earlier versions have recorded them too
- */
-function metrics({points, step_s: step, latency_bounds_s: bounds, silent}, days) {
+/** @param {Api.Traffic} traffic */
+function metrics({points, step_s: step, latency_bounds_s: bounds, silent}) {
   /** @param {Api.Point} p */
   const label = p => (step >= 86400 ? dayFormat : timeFormat).format(new Date(p.start));
   /** @param {(p: Api.Point) => number[]} values */
@@ -78,15 +77,16 @@ function metrics({points, step_s: step, latency_bounds_s: bounds, silent}, days)
   /** @param {"hits" | "misses" | "errors" | "requests"} key */
   const total = key => sum(points, p => p[key]);
   const served = total("hits") + total("misses"), latency = bounds.map((_, i) => sum(points, p => p.latency[i]));
+  const isTimed = latency.some(n => n > 0);
   return [incomplete(silent), h("div.grid.four", {},
-    metric("Hit rate", percent(total("hits"), served), `of ${plural(served, "request")}`,
-      barChart("Requests", [{name: "Hits", color: "accent"}, {name: "Misses", color: "neutral"}], bars(p => [p.hits, p.misses]), scales.count)),
-    days ? dailyTraffic(days) : trafficMetric(points.map(p => ({label: label(p), sent: p.sent_bytes, cached: p.cached_bytes}))),
+    metric("Hit rate", percent(total("hits"), served), `of ${plural(served, "response")}`,
+      barChart("Responses", [{name: "Hits", color: "accent"}, {name: "Misses", color: "neutral"}], bars(p => [p.hits, p.misses]), scales.count)),
+    trafficMetric(points.map(p => ({label: label(p), sent: p.sent_bytes, cached: p.cached_bytes, pushed: p.pushed_bytes}))),
     metric("Errors", count(total("errors")), `${percent(total("errors"), total("requests"))} of requests`,
       barChart("Failed requests", [{name: "Errors", color: "warning"}, {name: "Rejected", color: "neutral"}], bars(p => [p.errors, p.rejected]),
         scales.count)),
-    metric("Time to first byte", served ? duration(quantile(latency, bounds, 0.5)) : "–",
-      served ? `median; 95% within ${duration(quantile(latency, bounds, 0.95))}` : "median",
+    metric("Time to first byte", isTimed ? duration(quantile(latency, bounds, 0.5)) : "–",
+      isTimed ? `median; 95% within ${duration(quantile(latency, bounds, 0.95))}` : "median",
       barChart("Time to first byte", [{name: "95th percentile", color: "pale"}], bars(p => [quantile(p.latency, bounds, 0.95)]),
         scales.seconds)))];
 }
@@ -141,8 +141,8 @@ function largest(page) {
 }
 
 function readerOverview() {
-  return [heading("Overview", "What this cache has saved in the last 30 days."), loaded(useDays(), ({days}) => [
-    h("h2.hidden", {}, "The last 30 days"),
+  return [heading("Overview", "What this cache has saved in the last 30 days."), loaded(useDays(), ({days, silent}) => [
+    h("h2.hidden", {}, "The last 30 days"), incomplete(silent),
     h("div.grid.two", {}, dailyTraffic(days),
       metric("Pulls saved", count(sum(days, d => d.saved.pulls)), "These did not count against an upstream's rate limit", dailyPulls(days)))])];
 }
@@ -163,9 +163,9 @@ export function overview({params}, isAdmin) {
     h("div", {id: "readiness"}, card("Outage readiness", "", loaded(status, data => readiness(data, params.get("at") === "readiness")))),
     h("div.heading", {}, h("h2", {}, "Pulls"),
       segments("Period", Object.entries(periods).map(([name, title]) => [title, hrefWith({period: name}), name === period]))),
-    loaded(traffic, data => metrics(data, period === "month" ? days.data?.days : undefined)),
+    loaded(traffic, metrics),
     h("div.grid.two", {},
-      h("div.stack", {}, card("Savings", "30 days", loaded(days, data => savings(data.days, report))),
+      h("div.stack", {}, card("Savings", "30 days", loaded(days, data => [incomplete(data.silent), savings(data.days, report)])),
         card("Rate limits", "", loaded(status, data => rateLimits(data.upstreams)))),
       card("Storage", "", loaded(status, storage), loaded(use("/api/v1/repositories?sort=size&limit=7", 60), largest))),
   ];

@@ -6,31 +6,15 @@ import (
 	"embed"
 	"net/http"
 	"path"
-	"strings"
 )
 
 //go:embed *.html page.css icon.svg *.js
 var files embed.FS
 
-// Routes serves the page at / and what it needs below /page/. charts returns a chart as SVG, by its name; "": there is none.
-func Routes(mux *http.ServeMux, charts func(name string) string) {
+// Routes serves the page at / and what it needs below /page/.
+func Routes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { send(w, r, "index.html") })
-	mux.HandleFunc("GET /page/{file}", func(w http.ResponseWriter, r *http.Request) {
-		name, isChart := strings.CutSuffix(r.PathValue("file"), ".svg")
-		if !isChart || name == "icon" {
-			send(w, r, r.PathValue("file"))
-			return
-		}
-		svg := charts(name)
-		if svg == "" {
-			http.NotFound(w, r)
-			return
-		}
-		secure(w, "image/svg+xml")
-		// A chart has styles in itself, and no scripts.
-		w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
-		_, _ = w.Write([]byte(svg)) // an error means that the client left
-	})
+	mux.HandleFunc("GET /page/{file}", func(w http.ResponseWriter, r *http.Request) { send(w, r, r.PathValue("file")) })
 }
 
 var types = map[string]string{

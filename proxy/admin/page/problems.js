@@ -1,11 +1,11 @@
 // Renders the server's list of problems. What is a problem, and how serious, is decided there.
 
 import {h} from "./dom.js";
-import {dateTime, relative, sentence, short} from "./format.js";
+import {capitalized, dateTime, relative, sentence, short} from "./format.js";
 import {href} from "./route.js";
 import {copyable} from "./widgets.js";
 
-/** @param {Api.Problem} problem Returns a link to the view that has more about it. */
+/** @param {Api.Problem} problem Returns a link to the view that has more about it, if there is one. */
 function link({parts: [part], subjects = []}) {
   /** @param {string} list for several images */
   const images = list => subjects.length === 1 ? href("image", subjects[0]) : list;
@@ -13,8 +13,7 @@ function link({parts: [part], subjects = []}) {
   /** @type {[parts: RegExp, title: string, url: string][]} */
   const places = [
     [/^(upstream|rate limit of|moved tags)/, "Upstreams", href("upstreams")],
-    [/^(configuration|users and tokens)$/, "Reload", href("upstreams")],
-    [/^(cluster|pushed images|settings)$/, "Cluster", href("cluster")],
+    [/^(cluster|pushed images)$/, "Cluster", href("cluster")],
     [/^disk$/, "Largest repositories", href("images", "", {sort: "size"})],
     [/^(pushes|retention|bucket)$/, "Pushed images", pushed],
     [/^deleted images$/, "Review", href("deleted")],
@@ -23,12 +22,11 @@ function link({parts: [part], subjects = []}) {
     [/^blocked images$/, "Review", images(readiness)],
     [/^recalls$/, "Review", href("recalled")],
     [/^(outage readiness|new nodes)/, "Outage readiness", readiness],
-    [/^(nodes|pull secrets)/, "Set up a client", href("setup", "", {client: "containerd"})],
-    [/^certificate$/, "Set up a client", href("setup")],
-    [/^(credentials|private images)$/, "Rejected requests", href("activity", "", {show: "rejected"})],
+    [/^(requests|public images)$/, "Failed requests", href("activity", "", {show: "errors"})],
+    [/^private images$/, "Rejected requests", href("activity", "", {show: "rejected"})],
   ];
-  const [, title, url] = places.find(([parts]) => parts.test(part)) ?? [null, "Failed requests", href("activity", "", {show: "errors"})];
-  return h("a", {href: url}, title);
+  const [, title, url] = places.find(([parts]) => parts.test(part)) ?? [];
+  return url && h("a", {href: url}, title);
 }
 
 /** @param {string} text Shortens its digests, and converts its times to the reader's time zone. */
@@ -41,5 +39,5 @@ export function problem(p) {
     h("div.problem-head", {}, h("h2", {}, h("span.hidden", {}, level + ": "), short(p.title)),
       p.since && h("span.muted", {title: dateTime(p.since)}, p.level !== "info" && "began ", relative(p.since)), link(p)),
     p.details?.map(text => h("p", {}, readable(text))),
-    h("div", {}, sentence(p.remedy.replace(/^./, first => first.toUpperCase()))), p.command && copyable(p.command));
+    h("div", {}, sentence(capitalized(p.remedy))), p.command && copyable(p.command));
 }

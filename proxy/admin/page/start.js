@@ -11,6 +11,7 @@ const pageSize = 20, namesPerRequest = 1000, maxNames = 20000;
 
 /** @type {Record<string, string>} The credentials that the user has entered. They are never stored. */
 let headers = {};
+let username = "";
 
 /**
  * Reads a list of the registry API, up to maxNames.
@@ -55,13 +56,14 @@ function commandFor(repository, tag) {
   const path = `/v2/${repository}/manifests/${tag}`;
   // Only the manifest tells a chart from an image. With these headers, reading it does not count as a pull for retention.
   const options = {headers: {...headers, "Tidepool-Inspect": "free", "Range": "bytes=0-"}};
-  /** @type {import("./api.js").Resource<string[]>} */
-  const {data: types, error} = use(path, Infinity, async () => {
+  /** @type {import("./api.js").Resource<string>} */
+  const {data: command, error} = use(path, Infinity, async () => {
+    const response = await request(path, options);
     /** @type {{layers?: {mediaType: string}[]}} */
-    const {layers = []} = await (await request(path, options)).json();
-    return layers.map(layer => layer.mediaType);
+    const {layers = []} = await response.json();
+    return pullCommand(location.origin, repository, tag, response.headers.get("Docker-Content-Digest") ?? "", layers.map(layer => layer.mediaType));
   });
-  return types ? copyable(pullCommand(location.origin, repository, tag, types), `the pull command for ${tag}`)
+  return command ? copyable(command, `the pull command for ${tag}`)
     : h("span.muted", {}, error ? sentence(error.message) : "Loading…");
 }
 
@@ -75,6 +77,7 @@ function fieldsOf(event) {
 function logIn(event) {
   const fields = fieldsOf(event), bytes = new TextEncoder().encode(`${fields.get("username")}:${fields.get("password")}`);
   headers = {Authorization: "Basic " + btoa(String.fromCharCode(...bytes))};
+  username = String(fields.get("username"));
   emptied.clear();
   invalidate();
 }
@@ -149,9 +152,15 @@ function why(image) {
       answer && loaded(answer, text => text.split("\n").map(line => h("p", {}, line)))));
 }
 
-render(byId("header"), h("div.bar", {}, brand()));
+/** Returns who is logged in. A reload forgets the credentials, and all that was read with them. */
+function identity() {
+  const {data, error} = useNames("/v2/_catalog", "repositories");
+  return headers.Authorization && data && !error && h("div.identity", {}, h("span.muted.user", {}, username || "Logged in with a token"),
+    h("button.small", {type: "button", onclick: () => location.reload()}, "Log out"));
+}
 
 start(() => {
+  render(byId("header"), h("div.bar", {}, brand(), identity()));
   const route = currentRoute(), image = route.params.get("why") ?? "";
   /** @type {import("./api.js").Resource<Api.ClientConfigs>} */
   const configs = use(withQuery("/page/clients.json", {url: location.origin}), Infinity);
@@ -161,7 +170,9 @@ start(() => {
       card("Pull an image", "", pullExample(location.origin)),
       why(image)),
     images(route),
-    card("Configure a mirror", "so that image names stay as they are", loaded(configs, doc => clientGuide(doc, route.params.get("client"))))));
+    card("Configure a mirror", "so that image names stay as they are", loaded(configs, doc => clientGuide(doc, route.params.get("client"))),
+      h("p.muted", {}, "Only well-known public registries are listed. For this server's private registries, ask its operator for the output of ",
+        h("code", {}, "tidepool setup CLIENT"), ", or run it with ", h("code", {}, "--registry NAME"), " for each registry."))));
   byId("main").setAttribute("aria-busy", String(isLoading()));
   scrollOnce(image && "why-" + encodeURIComponent(image));
   document.title = [route.name, location.host, "tidepool"].filter(Boolean).join(" · ");

@@ -1,12 +1,12 @@
 // The Upstreams view: the state and the rate limits of each registry, and who uses them.
 
-import {reload, setOffline} from "./actions.js";
+import {differingMembers, reload, setOffline} from "./actions.js";
 import {use} from "./api.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
 import {age, count, relative, size} from "./format.js";
 import {hrefWith} from "./route.js";
-import {badge, bar, card, empty, heading, imageLink, loaded, segments, table, time} from "./widgets.js";
+import {badge, bar, card, empty, heading, imageLink, incomplete, loaded, segments, table, time} from "./widgets.js";
 
 /** @type {Record<string, [string, import("./widgets.js").Tone]>} */
 const states = {"ok": ["Reachable", "good"], "down": ["Down", "critical"], "login refused": ["Credentials failing", "critical"],
@@ -43,16 +43,13 @@ export function rateLimits(all) {
  * @param {boolean} isAllOffline then a single upstream cannot go online
  */
 function registries(all, isAllOffline) {
-  const unused = all.filter(u => u.endpoints.every(e => e.state === "not asked yet")), used = all.filter(u => !unused.includes(u));
   /** @param {Api.Upstream} u */
   const state = u => u.endpoints.map(e => h("div", {}, badge(...states[e.state] ?? [e.state]),
     h("span.muted", {}, u.endpoints.length > 1 && ` ${e.url}`, e.reason && ` ${e.reason}`)));
-  return [
-    used.length === 0 ? empty("No upstream was contacted yet", "An upstream appears here with the first pull from it.")
-      : table(["Upstream|name", "State|text", "Requests|number", "Failed|number", "Received|number", "Actions|actions"], used.map(u =>
-        [u.name, state(u), count(u.requests), count(u.failures), size(u.received_bytes), !isAllOffline && setOffline(u.name, !u.offline)])),
-    unused.length > 0 && h("p.muted", {}, "Not used yet: " + unused.map(u => u.name).join(", ")),
-  ];
+  const usedFirst = all.toSorted((a, b) => Number(b.requests > 0) - Number(a.requests > 0));
+  return all.length === 0 ? empty("No upstream is configured")
+    : table(["Upstream|name", "State|text", "Requests|number", "Failed|number", "Received|number", "Actions|actions"], usedFirst.map(u =>
+      [u.name, state(u), count(u.requests), count(u.failures), size(u.received_bytes), !isAllOffline && setOffline(u.name, !u.offline)]));
 }
 
 /** @param {Api.Status} status */
@@ -82,12 +79,13 @@ function usage(report, by) {
 
 /** @param {import("./route.js").Route} route */
 export function upstreams({params}) {
-  /** @type {import("./api.js").Resource<{offline: boolean}>} */
+  /** @type {import("./api.js").Resource<Api.OfflineMode>} */
   const mode = use("/api/v1/offline", 10);
   const status = useStatus(), isAllOffline = mode.data?.offline ?? false, heldBack = status.data?.pulls?.held_back;
   return [
     heading("Upstreams", "The registries that this cache pulls from.", [setOffline("", !isAllOffline), reload()]),
     card("Registries", status.data?.cluster ? `as seen by ${status.data.cluster.self}` : "since the server started",
+      mode.data?.differ && h("p.note.warning", {}, differingMembers(mode.data)), incomplete(mode.data?.silent),
       loaded(status, data => registries(data.upstreams, isAllOffline))),
     card("Rate limits", "", loaded(status, data => [rateLimits(data.upstreams), spenders(data)])),
     heldBack && card("Tags that are not updated, to save pulls", "",

@@ -26,8 +26,9 @@ func reportCmd() *cobra.Command {
 		Long: `Show how many upstream pulls and bytes the cache has saved in recent days, and how much longer clients would have waited without it,
 broken down by registry, repository, group, user and network. Pulls are counted as Docker Hub counts them: one for each platform of an image. A
 pull is saved if its manifest came from the cache. What tidepool has spent on its own behalf, for example for prefetching, is listed under the
-name tidepool. Each row also has the bytes served to clients, and how many of those were downloaded from upstreams for them. Background
-downloads, such as prefetching and completion, are in no row: the summary subtracts them to give the net saving.
+name tidepool. Each row also has the bytes served to clients, and how many of those were downloaded from upstreams for them. Pushed and imported
+images are served, but not saved. Background downloads, such as prefetching and completion, are in no row: the summary subtracts them to give
+the net saving.
 
 You can name networks under networks in the server's configuration. With a price, each row shows what its saved bytes are worth. The waiting
 time is estimated from the speed of downloads from upstreams.
@@ -133,7 +134,7 @@ func showReport(out io.Writer, r reports.Report, price float64, most int) error 
 			}
 			worth := fmt.Sprintf("%.2f", price*float64(row.Saved.Bytes)/1e9)
 			addRow(row.Name, humanize.IBytes(row.Saved.Bytes), comma(row.Saved.Pulls), comma(row.Spent), worth,
-				humanize.IBytes(row.Saved.Bytes+row.Downloaded), humanize.IBytes(row.Downloaded))
+				humanize.IBytes(row.Saved.Bytes+row.Downloaded+row.Pushed), humanize.IBytes(row.Downloaded))
 		}
 	}
 	return table.Flush()

@@ -89,11 +89,11 @@ type tierHits struct {
 	n    uint64
 }
 
-func hitsByTier(h health.Hits) []tierHits {
+func hitsByTier(h metrics.Hits) []tierHits {
 	return []tierHits{{"memory", h.Memory}, {"disk", h.Disk}, {"a download in progress", h.Flight}, {anotherMember, h.Peer}, {"upstream", h.Upstream}}
 }
 
-func (p page) hits(h health.Hits, members bool) {
+func (p page) hits(h metrics.Hits, members bool) {
 	p.head("RESPONSES FROM", "COUNT", "SHARE")
 	for _, tier := range hitsByTier(h) {
 		if tier.name != anotherMember || members {

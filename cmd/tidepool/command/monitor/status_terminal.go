@@ -12,6 +12,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/upstreams"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/setup"
+	"github.com/tidepool-oci/tidepool/metrics"
 )
 
 // overview is the status for a person: three lines that answer the usual questions, what needs attention, and then the details.
@@ -69,13 +70,13 @@ func fitting(names []string, width int) string {
 func (o overview) hitRate(p page) {
 	all := responses(o.Hits)
 	if all == 0 {
-		p.row(plainly, "Hit rate", "no pulls since startup")
+		p.row(plainly, "Hit rate", "no upstream content served since startup")
 		return
 	}
 	p.row(plainly, "Hit rate", fmt.Sprintf("%s of %s responses since startup", percent(float64(all-o.Hits.Upstream), float64(all)), comma(all)))
 }
 
-func responses(h health.Hits) uint64 { return h.Memory + h.Disk + h.Flight + h.Peer + h.Upstream }
+func responses(h metrics.Hits) uint64 { return h.Memory + h.Disk + h.Flight + h.Peer + h.Upstream }
 
 func (o overview) readiness(p page) {
 	r := o.Outage

@@ -80,7 +80,7 @@ func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cf
 			to.Hosted = append(to.Hosted, name)
 		}
 	}
-	return append(warnings, t.limits(*to)...), nil
+	return append(warnings, to.Warnings(t.client)...), nil
 }
 
 // keepHostTables leaves out the registries for which the host has Podman or CRI-O settings of its own, unless they were requested by name
@@ -199,25 +199,4 @@ func (t setupTarget) nameForClient(said string) (name, why string, err error) {
 	}
 	return "", fmt.Sprintf("%s is skipped, so %s does not use the server for it: %[2]s can only be redirected for all of %s, and the server would "+
 		"reject the other images. With --fallback it pulls those from %[3]s", said, t.client, host), nil
-}
-
-// limits says what the client does with some of these registries that no file of its own can change.
-func (t setupTarget) limits(to deploy.Server) (warnings []string) {
-	for _, name := range to.Registries {
-		if inside := deploy.PathName(name); inside != name && slices.Contains([]string{"buildkit", "buildx", "crio", "docker", "podman"}, t.client) {
-			warnings = append(warnings, fmt.Sprintf("an image name cannot have a port after the first slash, so tidepool's configuration needs an alias "+
-				"for %s:\n  aliases: [{from: %q, to: %q}]", name, inside+"/**", name+"/**"))
-		}
-	}
-	onlyTidepool := t.noFallback || !t.fallback && slices.Contains([]string{"containerd", "nerdctl", "podman", "crio"}, t.client)
-	if onlyTidepool && len(to.Hosted) < len(to.Registries) {
-		warnings = append(warnings, fmt.Sprintf("private images that %s pulls with its own credentials will get 403, unless their upstream has "+
-			"credentials or access: caller. To keep pulling a registry directly, leave it out of --registry", t.client))
-	}
-	if t.client == "k3s" && len(to.Hosted) > 0 {
-		warnings = append(warnings, fmt.Sprintf("only tidepool has the images of %s. If it does not return an image, k3s contacts the host of that "+
-			"name and sends it the pod's credentials. To prevent that, add disable-default-registry-endpoint: true to /etc/rancher/k3s/config.yaml",
-			strings.Join(to.Hosted, ", ")))
-	}
-	return warnings
 }

@@ -1,8 +1,6 @@
 package feature
 
 import (
-	"time"
-
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/proxy"
 	"github.com/tidepool-oci/tidepool/proxy/access"
@@ -21,7 +19,7 @@ func (o *Observers) Observe(do func(proxy.Exchange)) { o.all = append(o.all, do)
 func (o *Observers) ObserveUse(do func(*Use)) { o.uses = append(o.uses, do) }
 
 // Notify calls the observers of a request that has just ended.
-func (o *Observers) Notify(x *proxy.Exchange, guard *access.Guard, now time.Time) {
+func (o *Observers) Notify(x *proxy.Exchange, guard *access.Guard, h *Host) {
 	for _, observe := range o.all {
 		observe(*x)
 	}
@@ -29,7 +27,7 @@ func (o *Observers) Notify(x *proxy.Exchange, guard *access.Guard, now time.Time
 		return
 	}
 	use := uses.Get().(*Use)
-	*use = Use{Exchange: *x, At: now, Pull: pullOf(x)}
+	*use = Use{Exchange: *x, At: h.Now(), Pull: pullOf(x), Delivery: h.deliveryOf(x)}
 	for _, observe := range o.uses {
 		observe(use)
 	}

@@ -13,8 +13,9 @@ import (
 // Use is a client's finished request. Many observers run for every cache hit, so they share one copy and one reading of the clock.
 type Use struct {
 	proxy.Exchange
-	At   time.Time // by Host.Now
-	Pull Pull
+	At       time.Time // by Host.Now
+	Pull     Pull
+	Delivery Delivery
 }
 
 var uses = sync.Pool{New: func() any { return new(Use) }}

@@ -23,7 +23,7 @@ type Status struct {
 	admin.Build
 	Now       time.Time                  `json:"now"`
 	Started   time.Time                  `json:"started"`
-	Hits      Hits                       `json:"hits"`
+	Hits      metrics.Hits               `json:"hits"`
 	Saved     reports.SavedStatus        `json:"saved"`
 	Downloads int                        `json:"downloads"` // running downloads
 	Disk      TierStatus                 `json:"disk"`
@@ -44,15 +44,6 @@ type Status struct {
 	Decisions string           `json:"decisions,omitempty"` // why it may lack some, now or after a restart
 
 	Problems []Problem `json:"problems"` // never nil in a response
-}
-
-// Hits are the answers since the start, by where their content came from.
-type Hits struct {
-	Memory   uint64 `json:"memory"`
-	Disk     uint64 `json:"disk"`
-	Flight   uint64 `json:"flight"` // a download that was under way already
-	Peer     uint64 `json:"peer"`   // another member of the cluster
-	Upstream uint64 `json:"upstream"`
 }
 
 // TierStatus is the size of the disk or memory cache.

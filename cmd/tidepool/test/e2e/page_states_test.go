@@ -196,6 +196,14 @@ func (x specimen) viewsAgreeWithPull(b tab, image string) {
 func carriesOut(b tab, action, image string) {
 	b.t.Helper()
 	want := outcomes[action]
+	if action == "Refresh" {
+		switch b.eval(textsOf("h1 .badge")) {
+		case "Quarantined":
+			want.message = "gets an error"
+		case "Newer image recalled":
+			want.message = "Clients get an earlier image"
+		}
+	}
 	switch action {
 	case "Refresh", "Pin", "Unpin":
 		b.press(action + " ")

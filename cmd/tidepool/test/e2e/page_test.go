@@ -37,6 +37,9 @@ func TestWebUI(t *testing.T) {
 		{"dialogs and space", operatorIsToldWhatHappens},
 		{"purges", purgesDoWhatTheDialogSays},
 		{"copying", copiedTextWorks},
+		{"results", resultsAreWhatClientsGet},
+		{"offline members", differingMembersAreNamed},
+		{"figures", figuresAgree},
 		{"problems", problemsAreGroupedByCause},
 		{"views agree", viewsAgree},
 		{"demo", demoServes},
@@ -383,6 +386,9 @@ func readersSeeTheirImages(t *testing.T, ctx context.Context) {
 	b.until(`document.querySelector("[name=image]").value === "apps.test/team/api:Stable"`)
 	// Together with TestStartPageRevealsNothing: the page has no source of information but the registry API and /why.
 	b.until(`performance.getEntriesByType("resource").every(r => ["/page/", "/v2/", "/why?"].some(dir => r.name.startsWith(location.origin + dir)))`)
+	b.sees("header", "bob")
+	b.press("Log out")
+	shown("apps.test/public/tool")
 }
 
 // demoServes opens the address that tidepool demo --serve prints.

@@ -85,11 +85,13 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 				run(t, []string{"BINARY=" + binary}, "sh", "-c", `tidepool() { "$BINARY" "$@" --help; }; `+b.copies("the command"))
 			}
 			place := b.eval(`document.querySelector(".problem-head a")?.hash ?? ""`)
-			isAboutRequests := slices.Contains([]health.Kind{health.RequestsFailed, health.VisibilityUnknown, health.CheckFailed, health.CheckWarning}, k.Kind)
-			if place == "" || strings.Contains(place, "show=errors") != isAboutRequests {
-				t.Errorf("it links to %q, want a place of its own", place)
+			isAboutRequests := k.Kind == health.RequestsFailed || k.Kind == health.VisibilityUnknown
+			hasNoView := slices.Contains([]string{"certificate", "credentials", "users and tokens", "configuration", "settings", "nodes %s",
+				"pull secrets", "%s"}, k.Part)
+			if (place == "") != hasNoView || strings.Contains(place, "show=errors") != isAboutRequests {
+				t.Errorf("it links to %q, want the view that shows it, or no link if none does", place)
 			}
-			if !tried[place] {
+			if place != "" && !tried[place] {
 				b.goTo(place)
 				b.lacks("Page not found")
 			}

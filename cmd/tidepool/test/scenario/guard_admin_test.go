@@ -40,7 +40,7 @@ func TestReadersOfThePage(t *testing.T) {
 			t.Errorf("eve, who may pull nothing, sees %q", own)
 		}
 		for path, want := range map[string]int{
-			"/": 200, "/page/page.js": 200, "/page/traffic.svg": 200, "/api/v1/days": 200, "/api/v1/status": 403, "/api/v1/saved": 403,
+			"/": 200, "/page/page.js": 200, "/page/icon.svg": 200, "/api/v1/days": 200, "/api/v1/status": 403, "/api/v1/saved": 403,
 			"/api/v1/failures": 403, "/api/v1/images/": 403, "/page/../api/v1/status": 403, "/api/v1/downloads": 403,
 		} {
 			w.admin(path, as("ann")...).is(t, want)

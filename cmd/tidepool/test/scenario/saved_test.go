@@ -2,12 +2,15 @@ package scenario
 
 import (
 	"encoding/json"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/metrics"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -47,6 +50,38 @@ func TestSavings(t *testing.T) {
 		if err := json.Unmarshal(a.body, &report); err != nil || report.Schema != 1 || len(report.Repositories) != 1 ||
 			report.Repositories[0].Name != "docker.io/"+repo || len(report.Clients) != 1 {
 			t.Errorf("%s, %v", a.body, err)
+		}
+	})
+}
+
+// TestPushedContentIsServedButNotSaved also checks the opposite: a cached image beside an imported one is still saved.
+func TestPushedContentIsServedButNotSaved(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		o := origintest.New()
+		cached := o.PutImage(repo, "cached", origintest.Spec{})
+		w := inBubble(t, o, plan{file: "access: {open: true}\nupstreams: {apps.corp: {type: hosted}}"})
+		w.get(manifestPath("cached")).brings(t, cached.Top.Content)
+		w.registries().SetOffline("", true) // so that it takes an import
+		pushed := 0
+		for _, name := range []string{"apps.corp/app", "docker.io/" + repo} {
+			manifest := w.image(name, "own", "layer")
+			w.has(name+"/manifests/own", manifest)
+			w.has(name+"/blobs/"+content.Sum([]byte("layer")).String(), []byte("layer"))
+			w.get("/v2/"+name+"/tags/list").is(t, http.StatusOK)
+			pushed += len(manifest) + len("layer")
+		}
+		w.head(manifestPath("cached")).is(t, http.StatusOK)
+		w.get(manifestPath("cached")).brings(t, cached.Top.Content)
+		synctest.Wait()
+		size := uint64(cached.Top.Size)
+		want := metrics.TrafficRow{Saved: metrics.Sum{Pulls: 1, Bytes: size}, Spent: 1, Downloaded: size, Pushed: uint64(pushed)}
+		want.Served = 2*size + want.Pushed
+		if got := w.host.Metrics.Saved.Traffic(1).Sum; got != want {
+			t.Errorf("the report has %+v, want %+v", got, want)
+		}
+		hits, sums := docOf[struct{ Hits metrics.Hits }](t, w, "/api/v1/status").Hits, trafficOf(t, w, "hour")
+		if hits != (metrics.Hits{Memory: 1, Upstream: 1}) || sums.Hits != 1 || sums.Misses != 1 {
+			t.Errorf("the status has %+v and the history %+v, want one hit and one miss", hits, sums)
 		}
 	})
 }

@@ -21,7 +21,7 @@ func TestStartPageRevealsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := []string{"/", "/?search=team", "/page/start.js", "/page/clients.json?url=https://registry.test"}
-	others := []string{"/page/traffic.svg", "/page/pulls.svg", "/page/", "/page/clients.json?url=http://a'b"}
+	others := []string{"/page/", "/page/clients.json?url=http://a'b"}
 	for _, f := range files {
 		others = append(others, "/page/"+f.Name())
 	}
@@ -49,6 +49,23 @@ func TestStartPageRevealsNothing(t *testing.T) {
 		for _, accept := range []string{"*/*", "application/json"} {
 			if a := empty.get("/", "Accept", accept); a.status != http.StatusOK || a.header.Get("Content-Type") != "text/plain" {
 				t.Errorf("a client that accepts %s gets %s, want the plain response to a health check", accept, a)
+			}
+		}
+	})
+}
+
+func TestClientConfigurationsListOnlyWhatIsServed(t *testing.T) {
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		w := inBubble(t, origintest.New(), plan{file: "well_known: false\nupstreams: {quay.io: {}, 'nexus.corp:8443': {}}"})
+		const query = "?url=http://cache.test:5000"
+		forAnyone, forOperators := w.get("/page/clients.json"+query).body, w.admin("/api/v1/setup/clients"+query).body
+		for text, want := range map[string][2]bool{
+			"/v2/quay.io": {true, true}, "/v2/mcr.microsoft.com": {false, false}, "nexus.corp": {false, true},
+			"needs an alias for nexus.corp:8443": {false, true},
+		} {
+			if got := [2]bool{bytes.Contains(forAnyone, []byte(text)), bytes.Contains(forOperators, []byte(text))}; got != want {
+				t.Errorf("%q on the start page and in the console: %v, want %v", text, got, want)
 			}
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"net/http"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
@@ -58,13 +57,16 @@ func (s *service) observe(x *feature.Use) {
 		c.Errors = 1
 	case x.Status >= http.StatusBadRequest:
 		c.Rejected = 1
-	case x.Tier == cache.FromUpstream.String() && !s.InBucket(x.Ref.Registry):
-		c.Misses, c.Sent = 1, sent
 	default:
-		c.Hits, c.Sent, c.Cached = 1, sent, sent
-	}
-	if c.Hits+c.Misses > 0 {
 		c.AddLatency(x.First, 1)
+	}
+	switch x.Delivery {
+	case feature.Hit:
+		c.Hits, c.Sent, c.Cached = 1, sent, sent
+	case feature.Miss:
+		c.Misses, c.Sent = 1, sent
+	case feature.Pushed:
+		c.Sent, c.Pushed = sent, sent
 	}
 	s.history.Add(x.At, &c)
 	s.slow.add(&x.Exchange, s.Live().Config.Networks)

@@ -24,6 +24,7 @@ type Counts struct {
 	Rejected uint64 `json:"rejected"` // other 4xx
 	Sent     uint64 `json:"sent_bytes"`
 	Cached   uint64 `json:"cached_bytes"` // of Sent
+	Pushed   uint64 `json:"pushed_bytes"` // of Sent
 
 	Latency [len(latencyBounds)]uint64 `json:"latency"` // histogram of the times to the first byte
 }
@@ -37,6 +38,7 @@ func (c *Counts) AddLatency(took time.Duration, n uint64) {
 func (c *Counts) add(o *Counts) {
 	c.Requests, c.Hits, c.Misses = c.Requests+o.Requests, c.Hits+o.Hits, c.Misses+o.Misses
 	c.Errors, c.Rejected, c.Sent, c.Cached = c.Errors+o.Errors, c.Rejected+o.Rejected, c.Sent+o.Sent, c.Cached+o.Cached
+	c.Pushed += o.Pushed
 	for i := range c.Latency {
 		c.Latency[i] += o.Latency[i]
 	}

@@ -37,11 +37,12 @@ components:
       x-type: activity.traffic
       x-fields:
         latency_bounds_s: The upper bound of each bucket. The last one also has all longer times.
-        points[].hits: Served without an upstream request for the content.
+        points[].hits: GET requests for an upstream's content that needed no new download.
         points[].errors: Responses with status 5xx or 429.
         points[].rejected: Responses with another 4xx status, except 401.
         points[].cached_bytes: The part of sent_bytes that hits account for.
-        points[].latency: Histogram of the time to first byte of hits and misses.
+        points[].pushed_bytes: The part of sent_bytes that is pushed or imported content.
+        points[].latency: Histogram of the time to first byte of successful requests.
     SlowRequests:
       x-type: activity.slowList
       x-fields:

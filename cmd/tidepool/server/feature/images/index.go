@@ -165,6 +165,7 @@ func (x *tagIndex) maintain(ctx context.Context) {
 // localTags reads the tags and untagged images of this server. Signatures and the like belong to their images and are left out.
 func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	names := map[[2]string]string{} // so that the tags of a repository share its name
+	pulled := s.pulls.byDigest()
 	s.Store.EachImage(func(i cache.Image) {
 		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(i.Ref.Tagged(cmp.Or(i.Ref.Tag, i.FormerTag)), i.Digest) {
 			return
@@ -182,7 +183,7 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 			r.ByHand, r.PinnedAs = false, i.PinnedAs.String()
 		}
 		if r.isUntagged() {
-			r.Pulled = s.pulls.at(pullKey{i.Ref.Registry, i.Ref.Repo, "", i.Digest.String()})
+			r.Pulled = pulled[pullKey{i.Ref.Registry, i.Ref.Repo, "", i.Digest.String()}]
 		}
 		if i.Pushed || s.Store.Holds(i.Digest) && !s.InBucket(i.Ref.Registry) {
 			r.Stored = 1

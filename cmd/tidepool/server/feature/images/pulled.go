@@ -115,10 +115,16 @@ func (p *recentPulls) add(key pullKey, at time.Time) {
 	}
 }
 
-func (p *recentPulls) at(key pullKey) time.Time {
+// byDigest returns the last pull of each manifest by any name, under a key without a tag.
+func (p *recentPulls) byDigest() map[pullKey]time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.last[key].UTC()
+	last := map[pullKey]time.Time{}
+	for key, at := range p.last {
+		key.tag = ""
+		last[key] = system.Later(last[key], at.UTC())
+	}
+	return last
 }
 
 func (p *recentPulls) since(start time.Time) (images []PulledImage, forgotten time.Time) {

@@ -17,7 +17,6 @@ type service struct {
 	feature.Base
 	*feature.Host
 	saved    *metrics.Saved
-	before   metrics.Sum // saved by earlier processes
 	clients  *seenClients
 	members  *memberTraffic
 	failures failures
@@ -49,7 +48,7 @@ func (s *service) Start() (err error) {
 	if s.clients, err = newSeenClients(s.ReadState(clientsFile)); err != nil {
 		s.Log.Warn("cannot read which clients have pulled; starting over", zap.String("file", filepath.Join(s.Config.Data, clientsFile)), zap.Error(err))
 	}
-	s.before, s.Metrics.Saved = s.sums().Ever, s.saved
+	s.Metrics.Saved = s.saved
 	if s.members, err = newMemberTraffic(s.ReadState(membersFile), s.received, s.Now); err != nil {
 		s.Log.Warn("cannot read the traffic between members; counting from 0", zap.String("file", membersFile), zap.Error(err))
 	}
@@ -63,7 +62,6 @@ func (s *service) Serve(l *feature.Live, r *feature.Routes) error {
 	r.ObserveUse(func(x *feature.Use) { s.count(l.Config.Networks, x) })
 	r.ObserveUse(s.clients.add)
 	r.ObserveUse(func(x *feature.Use) { s.failures.add(l.Config.Networks, x) })
-	r.Admin.Chart = s.chart
 	r.Handle("GET /api/v1/saved", s.Merged(feature.ThisMember, s.savedTraffic, mergeSaved))
 	r.Handle("GET "+daysPath, s.Merged(feature.ThisMember, s.days, mergeDays))
 	r.Handle("GET /api/v1/failures", s.Merged(feature.ThisMember, s.failures.report, mergeFailures))

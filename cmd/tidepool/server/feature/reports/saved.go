@@ -5,29 +5,30 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
-// count counts what a request saved: all of it, unless its content was fetched from the upstream. The bucket of a hosted
-// registry is no upstream.
+// count counts the content that a request has got.
 func (s *service) count(named config.Networks, x *feature.Use) {
-	if x.Ref.Registry == "" || x.Tier == "" || x.Method != http.MethodGet || x.Status != http.StatusOK && x.Status != http.StatusPartialContent {
+	c := metrics.Count{Sent: uint64(max(x.Sent, 0)), Tier: x.Tier}
+	switch x.Delivery {
+	case feature.NoContent:
 		return
-	}
-	c := metrics.Count{Sent: uint64(max(x.Sent, 0)), User: userOf(x)}
-	if x.Tier == cache.FromUpstream.String() && !s.InBucket(x.Ref.Registry) {
+	case feature.Pushed:
+		c.Tier, c.Pushed = metrics.PushedTier, c.Sent
+	case feature.Miss:
 		c.Fetched = x.Took
 		s.forClients.Add(int64(c.Sent))
-	} else {
+	case feature.Hit:
 		c.Saved.Bytes = c.Sent
 		if x.Ref.Kind == content.KindManifest && !content.IsIndex(x.MediaType) { // Docker counts one pull for each platform
 			c.Saved.Pulls = 1
 		}
 	}
+	c.User = userOf(x)
 	s.saved.Count(x.Ref.Registry, x.Ref.Repo, countedAs(named, x.Client), c)
 }
 
@@ -60,22 +61,19 @@ type SavedStatus struct {
 
 // Status is the feature's part of the status.
 type Status struct {
+	Hits     metrics.Hits
 	Saved    SavedStatus
 	Failures []Failure
 }
 
-func (s *service) Status(ctx context.Context) any { return Status{s.sums(), s.recentErrors(ctx)} }
-
-// sums adds up what was saved at all upstreams.
-func (s *service) sums() SavedStatus {
+func (s *service) Status(ctx context.Context) any {
 	r := s.saved.Report()
-	sum := SavedStatus{Since: r.Since}
+	status := Status{Saved: SavedStatus{Since: r.Since}, Failures: s.recentErrors(ctx)}
+	status.Hits, status.Saved.Start = s.saved.SinceStart()
 	for _, row := range r.Upstreams {
-		sum.Ever.Pulls, sum.Ever.Bytes = sum.Ever.Pulls+row.Total.Pulls, sum.Ever.Bytes+row.Total.Bytes
-		sum.Last.Pulls, sum.Last.Bytes = sum.Last.Pulls+row.Last.Pulls, sum.Last.Bytes+row.Last.Bytes
+		status.Saved.Ever, status.Saved.Last = status.Saved.Ever.Plus(row.Total), status.Saved.Last.Plus(row.Last)
 	}
-	sum.Start = metrics.Sum{Pulls: sum.Ever.Pulls - s.before.Pulls, Bytes: sum.Ever.Bytes - s.before.Bytes}
-	return sum
+	return status
 }
 
 // SavedTraffic is the document GET /api/v1/saved.
