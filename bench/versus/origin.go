@@ -66,11 +66,8 @@ type newConnection struct{}
 
 func (b *blob) path() string { return repo + "/blobs/" + b.digest }
 
-// newOrigin starts an origin that keeps its files in memory, or in dir where the machine has no /dev/shm.
+// newOrigin starts an origin that keeps its files in dir.
 func newOrigin(dir string) (*origin, error) {
-	if _, err := os.Stat("/dev/shm"); err == nil {
-		dir = "/dev/shm"
-	}
 	dir, err := os.MkdirTemp(dir, "versus-origin-")
 	if err != nil {
 		return nil, err

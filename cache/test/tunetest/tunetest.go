@@ -2,8 +2,6 @@
 //
 //   - The store works on a nearly full disk, as long as a few gigabytes are available.
 //   - The cache hashes credentials at minimal cost.
-//   - Temporary directories are in memory if the host has room for them. The cache syncs what it stores, and on a disk that
-//     takes longer than the rest of most tests. Set TMPDIR to test on a particular file system.
 //   - The garbage collector runs less often, unless GOGC is set. Tests start thousands of short-lived servers.
 //   - More parallel tests run at once than a small host has CPUs, because many of them wait for timers or other processes.
 //     The flag -parallel overrides that.
@@ -30,9 +28,6 @@ func init() {
 		return
 	}
 	testmode.SmallDisk, testmode.CheapHashes = "yes", true
-	if dir := memoryDir(); dir != "" && os.Getenv("TMPDIR") == "" {
-		_ = os.Setenv("TMPDIR", dir) // fails only for invalid names
-	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}

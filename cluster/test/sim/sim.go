@@ -120,17 +120,8 @@ func newSim(ctx context.Context, o Options) (s *Sim, err error) {
 	s.air.Delay(time.Millisecond, 3*time.Millisecond)
 	s.air.Lose(0.01)
 	s.hub = newHub(o.Seed, s.corpus, s.net)
-	s.dir, err = directory()
+	s.dir, err = os.MkdirTemp("", "tidepool-sim-")
 	return s, err
-}
-
-// directory is in memory where the machine has such a place: databases sync their files, and a bubble's time is virtual
-// but the disk's is not.
-func directory() (string, error) {
-	if d, err := os.MkdirTemp("/dev/shm", "tidepool-sim-"); err == nil {
-		return d, nil
-	}
-	return os.MkdirTemp("", "tidepool-sim-")
 }
 
 // run is all that happens.

@@ -1,8 +1,8 @@
 package command
 
 import (
-	"maps"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"

@@ -2,7 +2,7 @@
 //
 //	go run ./bench/scale aged [-images 20000,200000] [-age] BINARY…
 //
-// At each number of images, it lets the server rest, restarts it, and watches it idle. Set TMPDIR=/dev/shm to save time.
+// At each number of images, it lets the server rest, restarts it, and watches it idle. Put TMPDIR on a tmpfs to save time.
 package aged
 
 import (

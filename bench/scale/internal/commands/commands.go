@@ -1,5 +1,5 @@
 // Package commands measures what the commands and the admin API's lists cost in a small and a large store. It needs Linux, and versitygw
-// for the bucket. With TMPDIR=/dev/shm it is quicker, but does not count the bytes written.
+// for the bucket. With TMPDIR on a tmpfs it is quicker, but does not count the bytes written.
 //
 //	go run ./bench/scale commands
 //	go run ./bench/scale commands -sites server -jobs 'purge|pin' -images 200,2000 -stores /var/tmp/stores

@@ -13,8 +13,6 @@ import (
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/crane"
-
-	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // hosts are the registries that images of these tests are named after: the registry, which is open, and one that wants a
@@ -38,16 +36,12 @@ func mustWrite(t *testing.T, name, content string) string {
 	return name
 }
 
-// clientDir returns a directory for a client's state. It is in memory if there is room, because clients sync every layer. Its path is
-// short, unlike that of t.TempDir: Podman rejects a runroot of more than 50 characters, and the paths of sockets are limited too.
+// clientDir returns a directory for a client's state. Its path is short, unlike that of t.TempDir: Podman rejects a runroot of more than
+// 50 characters, and the paths of sockets are limited too.
 func clientDir(t *testing.T) string {
 	t.Helper()
-	const enough = 4 << 30 // a few times the largest image, as some keep a copy of each layer with all below it
 	const longestParent = 50 - len("/tidepool-client-4294967295/run")
-	parent := "/dev/shm"
-	if free, _, err := system.Space(parent); err != nil || free < enough {
-		parent = os.TempDir()
-	}
+	parent := os.TempDir()
 	if len(parent) > longestParent {
 		parent = "/tmp"
 	}

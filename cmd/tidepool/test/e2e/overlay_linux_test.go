@@ -61,9 +61,11 @@ func TestStoreOnOverlay(t *testing.T) {
 func overlay(t *testing.T, dir string) {
 	t.Helper()
 	needsRoot(t)
-	below, err := os.MkdirTemp("/dev/shm", "tidepool-overlay-") // an overlay cannot lie on another
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(below) })
+	below := t.TempDir()
+	if err := unix.Mount("tmpfs", below, "tmpfs", 0, ""); err != nil { // an overlay cannot lie on another
+		testenv.Lacks(t, "no tmpfs can be mounted here: %v", err)
+	}
+	t.Cleanup(func() { must(t, unix.Unmount(below, unix.MNT_DETACH)) })
 	must(t, os.MkdirAll(dir, 0o700))
 	layers := map[string]string{}
 	for _, name := range []string{"lower", "upper", "work"} {

@@ -1,5 +1,0 @@
-//go:build !linux
-
-package tunetest
-
-func memoryDir() string { return "" }
