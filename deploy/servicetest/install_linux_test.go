@@ -111,7 +111,7 @@ func TestPurgeKeepsPushedImages(t *testing.T) {
 			fromOldInstallation(t, []installer{deb}, func(m *machine) {
 				m.installNew()
 				if dir != privateDir {
-					m.follow("Use another path")
+					m.follow("service.md", "Use another path")
 					m.run("find " + stateDir + "/ -mindepth 1 -delete")
 				}
 				m.prints("apt-get purge -y tidepool", dir+" has pushed or pinned images, so it stays")

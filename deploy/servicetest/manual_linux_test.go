@@ -16,7 +16,7 @@ import (
 
 // followedSections are the sections of service.md whose blocks the tests below run.
 var followedSections = []string{
-	"Change the configuration", "A certificate", "Users", "A registry's password", "Files that only root can read", "An HTTP proxy",
+	"Change the configuration", "Files that only root can read", "An HTTP proxy",
 	"Move the data to another disk", "Use another path", "Restore a copy of the data directory",
 }
 
@@ -66,21 +66,6 @@ func (m *machine) servedCertificate() string {
 	return "openssl s_client -connect " + m.registry + " </dev/null 2>/dev/null | openssl x509 -noout -serial"
 }
 
-func TestManualCertificate(t *testing.T) {
-	onNewInstallation(t, func(m *machine) {
-		m.follow("A certificate")
-		m.run("echo '127.0.0.1 tidepool.corp' >>/etc/hosts")
-		m.trustCA("/etc/tidepool/tls/ca.crt")
-		m.registry = "tidepool.corp:443"
-		m.servesFrom(stateDir)
-		m.fails("runuser -u tidepool -- cat /etc/tidepool/tls/ca.key", "Permission denied")
-
-		before := m.run(m.servedCertificate())
-		m.run(manualSection(m.T, "service.md", "A certificate").command("tidepool cert --renew"))
-		m.await(m.servedCertificate() + " | grep -vx " + before)
-	})
-}
-
 func TestManualCheckFindsWhatOnlyRootCanRead(t *testing.T) {
 	onNewInstallation(t, func(m *machine) {
 		m.run("tidepool cert tidepool.corp && install -m 600 <(echo secret) /etc/tidepool/password && cp " + configFile + " valid.yaml")
@@ -103,7 +88,7 @@ func TestManualCredentialsChangeAtARestart(t *testing.T) {
 	const issued = "openssl x509 -noout -serial -in /etc/ssl/private/tidepool.crt"
 	onNewInstallation(t, func(m *machine) {
 		m.run(issue)
-		m.follow("Files that only root can read")
+		m.follow("service.md", "Files that only root can read")
 		first := m.run(issued)
 		m.prints(m.servedCertificate(), first)
 
@@ -126,7 +111,7 @@ func (m *machine) canLogIn() {
 
 func TestManualUsers(t *testing.T) {
 	onNewInstallation(t, func(m *machine) {
-		m.follow("Users")
+		m.follow("access.md", "Add users")
 		m.canLogIn()
 		m.run("tidepool token create ci --tokens /etc/tidepool/tokens && runuser -u tidepool -- test -r /etc/tidepool/tokens")
 	})
@@ -153,20 +138,31 @@ func (m *machine) dockerHub(listener net.Listener) *origintest.Origin {
 	return hub
 }
 
-const pullFromHub = "crane pull 127.0.0.1:5000/acme/app:1 app.tar"
-
-func TestManualRegistryPassword(t *testing.T) {
+// e2e follows the whole page, but without systemd's restrictions.
+func TestManualTeamServer(t *testing.T) {
 	const hubAddress = "203.0.113.1" // on the machine's own interface; a public registry must not have a private address
 	onNewInstallation(t, func(m *machine) {
 		m.addAddress(hubAddress + "/32")
-		m.run("echo '" + hubAddress + " registry-1.docker.io auth.docker.io' >>/etc/hosts")
+		m.run("printf '" + hubAddress + " registry-1.docker.io auth.docker.io\\n127.0.0.1 tidepool.corp\\n' >>/etc/hosts")
 		hub := m.dockerHub(m.listen(hubAddress + ":443"))
 		hub.Account("acme", "dckr_pat_YOUR_TOKEN")
 		hub.Private()
 
-		m.follow("A registry's password")
-		m.run(pullFromHub)
+		m.follow("team-server.md", "2. Configure")
+		m.fails("runuser -u tidepool -- cat /etc/tidepool/tls/ca.key", "Permission denied")
 		m.fails("runuser -u nobody -- cat /etc/tidepool/docker.token", "Permission denied")
+
+		m.run("cat hub.crt /etc/tidepool/tls/ca.crt >both.crt")
+		m.trustCA("both.crt")
+		m.configure("{listen: '127.0.0.1:443', access: {pull_private: anyone}, upstreams: {apps.corp: {type: hosted}}}")
+		m.run(m.applyCommands())
+		m.registry = "tidepool.corp:443"
+		m.servesFrom(stateDir)
+		m.run("crane pull " + m.registry + "/acme/app:1 app.tar")
+
+		before := m.run(m.servedCertificate())
+		m.run(section{m.T, "docs/tls.md", manualPage(m.T, "tls.md")}.command("tidepool cert --renew"))
+		m.await(m.servedCertificate() + " | grep -vx " + before)
 	})
 }
 
@@ -179,8 +175,8 @@ func TestManualHTTPProxy(t *testing.T) {
 		m.run("echo '127.0.0.1 proxy.corp' >>/etc/hosts")
 		go http.Serve(m.listen("127.0.0.1:3128"), tunnelTo(hub.Addr().String(), "acme:p@ss/word")) // until the listener is closed
 
-		m.follow("An HTTP proxy")
-		m.run(pullFromHub)
+		m.follow("service.md", "An HTTP proxy")
+		m.run("crane pull 127.0.0.1:5000/acme/app:1 app.tar")
 		m.fails("systemctl show tidepool | grep p%40ss", "")
 	})
 }
@@ -293,10 +289,10 @@ func TestManualSiteFromThePackage(t *testing.T) {
 	withEach(t, []installer{deb}, func(m *machine) {
 		steps := manualSection(m.T, "air-gap.md", "A site without the installer")
 		blocks := steps.exactly(2, "sh")
-		signed := manualSection(m.T, "air-gap.md", "Export a signed bundle").exactly(2, "sh")
+		_, export, _ := strings.Cut(manualSection(m.T, "air-gapped-site.md", "1. Export a bundle").onlyBlock("sh"), ".deb\n")
 		m.installNew()
 		m.push()
-		m.run("mkdir -p /media/usb && echo apps.corp/team/app:1 >images.txt\n" + signed[0] + "\n" + signed[1])
+		m.run("mkdir -p /media/usb\n" + strings.Replace(export, "alpine:3", "apps.corp/team/app:1", 1))
 		m.run("dpkg --purge tidepool && rm -r " + stateDir)
 
 		m.installNew()

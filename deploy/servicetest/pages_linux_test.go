@@ -74,10 +74,10 @@ func (s section) command(beginning string) string {
 	return beginning + rest
 }
 
-// follow does what a section of service.md says: it runs the commands, and adds and applies the keys.
-func (m *machine) follow(heading string) {
+// follow does what a section says: it runs the commands, and adds and applies the keys.
+func (m *machine) follow(page, heading string) {
 	m.Helper()
-	for _, block := range codeBlock.FindAllStringSubmatch(manualSection(m.T, "service.md", heading).text, -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(manualSection(m.T, page, heading).text, -1) {
 		switch language, text := block[1], block[2]; language {
 		case "sh":
 			m.run(text)
@@ -85,7 +85,7 @@ func (m *machine) follow(heading string) {
 			m.configure(text)
 			m.run(m.applyCommands())
 		default:
-			m.Fatalf("docs/service.md, %s: this test cannot follow a block of %q", heading, language)
+			m.Fatalf("docs/%s, %s: this test cannot follow a block of %q", page, heading, language)
 		}
 	}
 }

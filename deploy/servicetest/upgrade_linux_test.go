@@ -260,14 +260,14 @@ func TestOldSiteGetsAGroupForSecrets(t *testing.T) {
 				notes := section{m.T, "CHANGELOG.md", string(changelog)}
 				m.installNew()
 				if dir != privateDir {
-					m.follow("Use another path")
+					m.follow("service.md", "Use another path")
 				}
 				m.run(notes.command("systemctl stop tidepool && useradd"))
 				if dir != privateDir {
 					m.run(notes.command("chown"))
 				}
 				m.run("systemctl start tidepool")
-				m.follow("Users")
+				m.follow("access.md", "Add users")
 				m.canLogIn()
 				m.replaceWith(site.installNew, dir)
 				m.canLogIn()

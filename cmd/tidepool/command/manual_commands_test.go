@@ -31,20 +31,21 @@ var notRun = map[string]string{
 
 // runElsewhere are the pages, and the sections of pages, whose commands another test runs.
 var runElsewhere = map[string]string{
-	"docs/container.md": "e2e.TestContainerPage",
-	"docs/ci.md":        "e2e.TestDockerInCI",
-	"docs/install.md":   "deploy/servicetest and deploy/package/try-release, in .ci/run",
-	"docs/service.md":   "deploy/servicetest, on a disposable machine",
+	"docs/team-server.md":     "e2e.TestGuideTeamServer",
+	"docs/ci-registry.md":     "e2e.TestGuideCIRegistry",
+	"docs/air-gapped-site.md": "e2e.TestGuideAirGappedSite",
+	"docs/three-members.md":   "e2e.TestGuideThreeMembers",
+	"docs/air-gap.md":         "e2e.TestAirGapManual and e2e.TestAirGapRecovery",
+	"docs/cluster.md":         "e2e.TestGuideGrowAndChange",
+	"docs/container.md":       "e2e.TestContainerPage",
+	"docs/ci.md":              "e2e.TestDockerInCI",
+	"docs/install.md":         "deploy/servicetest and deploy/package/try-release, in .ci/run",
+	"docs/service.md":         "deploy/servicetest, on a disposable machine",
 
-	"docs/rate-limits.md: Tutorial: Avoid Docker Hub rate limits": "e2e.TestGuideCompany",
-	"docs/air-gap.md: Tutorial: A site with signed updates":       "e2e.TestGuideSite",
-	"docs/cluster.md: Tutorial: Three members":                    "e2e.TestGuideDataCentre",
-	"docs/cluster.md: Grow one server to three":                   "e2e.TestGuideGrowAndChange",
-	"docs/cluster.md: Change users, passwords and upstreams":      "e2e.TestGuideGrowAndChange",
-	"docs/moving.md: A registry with your own images":             "interop.TestClientsNoticeNoSwitch",
-	"docs/monitoring.md: Alerts":                                  "the tests of the three tutorials",
-	"docs/clients.md: Other clients":                              "scenario.TestOtherClients",
-	"docs/CONTRIBUTING.md: Build time":                            "none: it compiles for minutes",
+	"docs/moving.md: A registry with your own images": "interop.TestClientsNoticeNoSwitch",
+	"docs/monitoring.md: Alerts":                      "e2e.TestGuideAirGappedSite and e2e.TestGuideThreeMembers",
+	"docs/clients.md: Other clients":                  "scenario.TestOtherClients",
+	"docs/CONTRIBUTING.md: Build time":                "none: it compiles for minutes",
 }
 
 // administersHost matches the commands for the systemd service, which delete data and rewrite files of the system.
@@ -59,7 +60,6 @@ var replacements = map[string]string{
 	"tidepool": `case "$*" in
 serve*) shift; set -- config check --strict "$@" ;;
 setup*--write*) shift; set -- setup --root "$HOME" "$@" ;;
-export*--self*) exit ;; # e2e tests it with a program that has no libraries
 esac
 exec "$TIDEPOOL" "$@"`,
 	"go":   `case "$*" in "run ./cmd/tidepool "*) shift 2; exec tidepool "$@" ;; esac`,
@@ -156,10 +156,6 @@ func newManualShell(t *testing.T, files fileTexts) *manualShell {
 		if err := os.MkdirAll(filepath.Join(w.root, dir), 0o755); err != nil {
 			t.Fatal(err)
 		}
-	}
-	write(t, filepath.Join(w.root, "media/usb/want.txt"), "docker.io/library/alpine:3@"+alpine.Top.Digest.String()+"\n")
-	if err := os.Symlink("media/usb/site.tar", filepath.Join(w.root, "site.tar")); err != nil {
-		t.Fatal(err)
 	}
 	for name, text := range map[string]string{"config.yaml": conf, "images.txt": "alpine:3\n", "corp.pem": files[".pem"]} {
 		write(t, filepath.Join(w.root, name), text)

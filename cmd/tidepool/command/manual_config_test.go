@@ -58,7 +58,6 @@ var otherYAML = map[string]string{
 	"docs/kubernetes-providers.md":    "values of the chart and settings of nodes, which deploy/charttest parses",
 	"docs/kubernetes.md":              "values of the chart, which deploy/charttest renders",
 	"deploy/chart/tidepool/README.md": "values of the chart, which deploy/charttest renders",
-	"docs/ci.md":                      "files of CI systems",
 	"services:":                       "Docker Compose",
 	"mirrors:":                        "k3s",
 	"provision:":                      "Lima",

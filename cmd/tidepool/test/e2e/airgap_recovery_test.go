@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -26,21 +27,38 @@ func airGapCommands(t *testing.T, heading string, count int) (blocks []string) {
 	return blocks
 }
 
+// siteCommands returns the tidepool and openssl commands of the first block in docs/air-gapped-site.md that contains a text. It leaves out
+// --self, which needs a static binary, and which TestGuideAirGappedSite runs.
+func siteCommands(t *testing.T, text string) (commands string) {
+	t.Helper()
+	page, err := os.ReadFile("../../../../docs/air-gapped-site.md")
+	must(t, err)
+	for _, block := range strings.Split(string(page), "```sh\n")[1:] {
+		if block, _, _ = strings.Cut(block, "```"); strings.Contains(block, text) {
+			return strings.ReplaceAll(strings.Join(tidepoolOrOpenSSL.FindAllString(block, -1), ""), " --self", "")
+		}
+	}
+	t.Fatalf("docs/air-gapped-site.md should have a command with %q", text)
+	return ""
+}
+
+var tidepoolOrOpenSSL = regexp.MustCompile(`(?m)^(tidepool|openssl) .*\n`)
+
 // TestAirGapRecovery runs the manual's commands for a rehearsal and for lost disks as they are written, but for the directories.
 func TestAirGapRecovery(t *testing.T) {
 	testenv.Extended(t)
-	signed, monthly := airGapCommands(t, "Export a signed bundle", 3), airGapCommands(t, "The monthly visit", 3)
-	everything, rehearse := signed[1], signed[2]
-	visit, next := monthly[1], monthly[2]
+	rehearse := airGapCommands(t, "Find the images with a trial installation", 1)[0]
+	first, keys := siteCommands(t, "--self"), siteCommands(t, "-out site.key")
+	visit, next := siteCommands(t, "--dry-run"), siteCommands(t, "--have")
+	_, everything, _ := strings.Cut(first, "sign.pub\n")
 	lost := airGapCommands(t, "When a disk or a receipt is lost", 3)
 	wanted, together, asNewest := lost[0], lost[1], lost[2]
 	if !testenv.InNetwork(t, "docker-registry", "openssl", "bash", "crane") {
 		return
 	}
 	v := newVisits(t, 3)
-	v.run(v.site, monthly[0])
-	v.online("", "crane pull --insecure $TIDEPOOL_LISTEN/docker.io/library/app:1 pulled.tar\n"+rehearse+everything)
-	v.atSite(visit, "1")
+	v.online("", "crane pull --insecure $TIDEPOOL_LISTEN/docker.io/library/app:1 pulled.tar\n"+rehearse+first)
+	v.atSite(keys, "1")
 
 	v.online("app:1\n", everything+"cp /media/usb/site.tar first.tar")
 	v.atSite(visit, "1")

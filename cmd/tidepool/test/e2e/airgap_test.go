@@ -143,8 +143,7 @@ func TestAirGapManual(t *testing.T) {
 	steps := []string{"set -e", "trap 'kill $(jobs -p) || true' EXIT",
 		online, first[0], "unset TIDEPOOL_CONFIG", first[1], ready, first[2], fmt.Sprintf(pull, "docker.io/library/alpine:3"), "kill $!; wait",
 		online, "tidepool serve &", ready}
-	signed := airGapCommands(t, "Export a signed bundle", 3)
-	steps = append(steps, signed[0], signed[1], "kill $!; wait; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
+	steps = append(steps, siteCommands(t, "--self"), "kill $!; wait; export TIDEPOOL_CONFIG=/etc/tidepool/config.yaml")
 	for _, block := range airGapCommands(t, "A site without the installer", 2) {
 		steps = append(steps, block)
 		if strings.Contains(block, "tidepool serve") {
@@ -152,6 +151,9 @@ func TestAirGapManual(t *testing.T) {
 		}
 	}
 	steps = append(steps, fmt.Sprintf(pull, "docker.io/library/alpine:3"), fmt.Sprintf(pull, "ghcr.io/org/app:1.4.2"))
+	_, verifySignature, _ := strings.Cut(string(text), "\n$ tar ")
+	verifySignature, _, _ = strings.Cut(verifySignature, "\n```")
+	steps = append(steps, "ln -s /media/usb/site.tar", "tar "+strings.ReplaceAll(verifySignature, "\n$ ", "\n"))
 	script := strings.Join(steps, "\n")
 	for _, place := range []string{"/media/usb", "/etc/tidepool", "/var/lib/tidepool"} {
 		must(t, os.MkdirAll(dir+place, 0o700))

@@ -20,21 +20,18 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
-// TestAirGapVisits runs the commands of "The monthly visit" in docs/air-gap.md as they are written, but for the directories, for two
-// months. Only one side runs at a time, so nothing but the medium connects them. Then two disks come in the wrong order.
+// TestAirGapVisits runs the commands of docs/air-gapped-site.md as they are written, but for the directories, for two months. Only one side
+// runs at a time, so nothing but the medium connects them. Then two disks come in the wrong order.
 func TestAirGapVisits(t *testing.T) {
 	testenv.Extended(t)
-	export := airGapCommands(t, "Export a signed bundle", 3)[1]
-	blocks := airGapCommands(t, "The monthly visit", 3)
+	export, keys := siteCommands(t, "--self"), siteCommands(t, "-out site.key")
+	visit, next := siteCommands(t, "--dry-run"), siteCommands(t, "--have")
 	if !testenv.InNetwork(t, "docker-registry", "openssl", "bash") {
 		return
 	}
 	v := newVisits(t, 4)
-	visit, next := blocks[1], blocks[2]
-
-	v.run(v.site, blocks[0])
 	v.online("app:1\n", export)
-	v.atSite(visit, "1")
+	v.atSite(keys, "1")
 	mine := *v.images[3]
 	mine.repo = "docker.io/" + mine.repo
 	push(t, v.site.addr, &mine) // by somebody at the site
@@ -79,21 +76,18 @@ func newVisits(t *testing.T, images int) *visits {
 	v.registry = serve(t, "--upstream", "docker.io=http://"+v.upstream.addr)
 	v.registry.stop(t)
 	v.upstream.stop(t)
-	for _, place := range []string{"/media/usb", "/etc/tidepool"} {
-		must(t, os.MkdirAll(v.dir+place, 0o700))
-	}
+	must(t, os.MkdirAll(v.dir+"/media/usb", 0o700))
 	bin, err := program()
 	must(t, err)
 	must(t, os.Symlink(bin, filepath.Join(v.dir, "tidepool")))
-	v.run(v.site, "openssl genpkey -algorithm ed25519 -out sign.key; "+
-		"openssl pkey -in sign.key -pubout -out /etc/tidepool/sign.pub")
 	return v
 }
 
-// run runs a script on the machine of a tidepool.
+// run runs a script on the machine of a tidepool. Imports use the key that the installer would have put into /etc.
 func (v *visits) run(at *tidepool, script string) {
 	v.t.Helper()
-	script = "set -e\n" + strings.NewReplacer("/media/usb", v.dir+"/media/usb", "/etc/tidepool", v.dir+"/etc/tidepool").Replace(script)
+	script = strings.ReplaceAll(script, "tidepool import", "tidepool import --verify-key /media/usb/sign.pub")
+	script = "set -e\n" + strings.ReplaceAll(script, "/media/usb", v.dir+"/media/usb")
 	cmd := exec.Command("bash", "-c", script)
 	cmd.Dir, cmd.Env = v.dir, []string{"HOME=" + v.dir, "PATH=" + v.dir + ":" + os.Getenv("PATH"), "TIDEPOOL_LISTEN=" + at.addr,
 		"TIDEPOOL_ADMIN=" + at.admin}

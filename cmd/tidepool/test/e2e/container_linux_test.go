@@ -83,7 +83,8 @@ chmod +x toolchain/bin/go
 tar -C toolchain -c . | docker import --change "ENV PATH=/bin NATIVE=$ARCH" - "$(grep -o 'golang:[^ ]*' checkout/Dockerfile)"
 `
 
-// containerChecks follow the page's commands. They use the restored and upgraded server, and then make the mistakes that the page lists.
+// containerChecks follow the page's commands. They use the restored and upgraded server, and then make common mistakes, whose errors
+// must name the fix.
 const containerChecks = `
 docker rmi tidepool.corp:5000/apps.corp/team/app:1
 docker pull tidepool.corp:5000/apps.corp/team/app:1
@@ -169,9 +170,9 @@ func TestContainerPage(t *testing.T) {
 	g.onDockerHost(script + containerChecks)
 	g.shows(`^docker.io/library/alpine:3 `, `username.*acme`, `^version 2$`, `"url": ?"http://tidepool.corp:8000"`, `^anonymous admin 401`,
 		`^tidepool-debug/status.json`, `read-only file system.*-o -`, `sudo chown -R 65532`, `only inside this container: set TIDEPOOL_ADMIN`,
-		`put the name in access.url \(TIDEPOOL_ACCESS_URL`, `^Successfully tagged tidepool`, `^ok .*pull alpine:3`, `is inside the data directory`,
-		`^Run this command in another container`, `^ERROR address: clients cannot use http://tidepool.corp:5000`, `the server has TLS, but`,
-		`may not use the admin API: run the command on the server`)
+		`put the name in access.url \(TIDEPOOL_ACCESS_URL`, `^Successfully tagged tidepool`, `^ok .*pull docker.io/library/alpine:3`,
+		`is inside the data directory`, `^Run this command in another container`, `^ERROR address: clients cannot use http://tidepool.corp:5000`,
+		`the server has TLS, but`, `may not use the admin API: run the command on the server`)
 	g.fetchedOnce("library/alpine")
 }
 

@@ -47,16 +47,15 @@ func manualSection(t *testing.T, page, heading string) string {
 	return section
 }
 
-// tutorial returns a page's tutorial, with the steps for Prometheus in place of the links to them.
-func tutorial(t *testing.T, page string) string {
-	setUp, trigger, _ := strings.Cut(manualSection(t, "monitoring.md", "Alerts"), "\n### Trigger an alert")
-	links := strings.NewReplacer("(monitoring.md#alerts)", setUp, "(monitoring.md#trigger-an-alert)", trigger)
-	return links.Replace(manualSection(t, page, "Tutorial"))
+// alertSteps returns the steps that set up Prometheus, and those that trigger an alert.
+func alertSteps(t *testing.T) (setUp, trigger string) {
+	setUp, trigger, _ = strings.Cut(manualSection(t, "monitoring.md", "Alerts"), "\n### Trigger an alert")
+	return setUp, trigger
 }
 
-// newGuide prepares the tutorial on a page. It returns nil if the test has run in a network of its own. hosts are lines for /etc/hosts.
+// newGuide prepares to follow a page. It returns nil if the test has run in a network of its own. hosts are lines for /etc/hosts.
 func newGuide(t *testing.T, page, hosts string, programs ...string) *guide {
-	g := &guide{t: t, page: tutorial(t, page), hub: origintest.New(), machines: map[string][]int{}}
+	g := &guide{t: t, page: read(t, "../../../../docs/"+page), hub: origintest.New(), machines: map[string][]int{}}
 	if !testenv.InNetwork(t, append(programs, "nfpm", "apt", "nsenter", "prometheus", "promtool", "curl", "openssl")...) {
 		return nil
 	}
@@ -182,7 +181,7 @@ var (
 	setupLine  = regexp.MustCompile(`curl -sSfk .*`)
 )
 
-// follow runs the page's tutorial.
+// follow runs the page from top to bottom.
 func (g *guide) follow() {
 	g.t.Helper()
 	g.followSteps(g.page)

@@ -187,10 +187,10 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 	if pins == nil || containerd == nil {
 		t.Fatal("want the array interop in .ci/steps, and containerd in the go.mod of test/containerd")
 	}
-	_, table, _ := strings.Cut(strings.ToLower(read(t, repoRoot+"docs/install.md")), "## tested software")
+	_, table, _ := strings.Cut(strings.ToLower(read(t, repoRoot+"docs/reference/compatibility.md")), "## tested software")
 	for pin := range strings.FieldsSeq(pins[1] + " containerd=" + containerd[1]) {
 		if want := strings.Replace(pin, "=", " ", 1); !strings.Contains(table, want) {
-			t.Errorf("want %q in the table of tested software in docs/install.md", want)
+			t.Errorf("want %q in the table of tested software in docs/reference/compatibility.md", want)
 		}
 	}
 }
