@@ -23,6 +23,8 @@ const (
 	distantRoundTrip = time.Second / 5
 	distantCDN       = "cdn.test"
 
+	distantAccount, distantPassword = "site", "password"
+
 	smallSize, largeSize = 1 << 10, content.SmallBlob + 1
 )
 
@@ -77,6 +79,7 @@ type connectionKey struct{}
 
 func (s *distantSite) startHub() (caFile string) {
 	s.hub.RequireToken(origintest.TokenServer{Realm: "https://auth.docker.io/token"})
+	s.hub.Account(distantAccount, distantPassword)
 	s.hub.RedirectBlobs("https://"+distantCDN, time.Hour)
 	s.hub.When().Delay(distantRoundTrip)
 	ca, err := origintest.NewCA()
@@ -176,7 +179,8 @@ func (s *distantSite) pull(img distantImage) int {
 		})
 	}
 	pulling.Wait()
-	sent := s.hub.Requests(origintest.Of(layers[len(layers)-1].Digest))
+	isNoRedirect := origintest.Where(func(r *origintest.Request) bool { return r.Status != http.StatusTemporaryRedirect })
+	sent := s.hub.Requests(origintest.Of(layers[len(layers)-1].Digest), isNoRedirect)
 	if len(sent) == 0 {
 		s.T.Fatal("the last layer was not sent")
 	}

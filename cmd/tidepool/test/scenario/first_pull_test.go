@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
+	"github.com/tidepool-oci/tidepool/proxy/access/accounts"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -48,6 +49,28 @@ func TestFirstPullTakesTheFewestRoundTrips(t *testing.T) {
 						t.Errorf("the largest layer began after %d round trips, want at most %d", got, most)
 					}
 					s.checkNothingExtra(img)
+				}
+			}
+		})
+	}
+}
+
+func TestFirstPullOverlapsTheVisibilityCheck(t *testing.T) {
+	for members, most := range map[int]int{1: 11, 3: 15} {
+		bubble(t, fmt.Sprint(members, " members"), func(t *testing.T) {
+			users, err := accounts.SetUser(nil, "ann", "secret")
+			files := deployed.Launcher{T: t, Dir: t.TempDir()}
+			files.Must(err)
+			s := newDistantSite(t, members, withoutCompletion, func(s deployed.Settings) {
+				s["access"] = deployed.Settings{"htpasswd": files.SecretFile("users", string(users)), "pull_private": "users"}
+				s.In("upstreams", "docker.io")["credentials"] = []deployed.Settings{
+					{"username": distantAccount, "password_file": files.SecretFile("password", distantPassword)},
+				}
+			})
+			for range members { // the owners vary
+				s.rest()
+				if got := s.pull(s.publish(likeNginx...)); got > most {
+					t.Errorf("the largest layer began after %d round trips, want at most %d", got, most)
 				}
 			}
 		})

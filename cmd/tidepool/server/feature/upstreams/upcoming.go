@@ -30,7 +30,6 @@ const (
 type notice struct {
 	Registry  string            `json:"registry"`
 	Repo      string            `json:"repo"`
-	Manifest  content.Digest    `json:"manifest"`
 	Blobs     []noticedBlob     `json:"blobs"` // none: they are not known yet
 	IsCertain bool              `json:"certain,omitempty"`
 	Requester content.Requester `json:"requester"`
@@ -51,6 +50,7 @@ func NewUpcoming(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	s := &upcoming{Host: h}
 	w.Cache.IsMetered = func(registry string) bool { return h.Live().Registries.IsMetered(h.Live().Preferred(registry)) }
 	w.Cache.TellOwners = s.tellOwners
+	h.PrepareOwner = func(ref content.Ref) { go s.send(s.ownerOf(ref), notice{Registry: ref.Registry, Repo: ref.Repo}) }
 	return s, nil
 }
 
@@ -70,13 +70,17 @@ func (s *upcoming) tellOwners(ctx context.Context, u cache.Upcoming) {
 		}
 	}
 	for _, blob := range u.Blobs {
-		owner := cmp.Or(s.Cluster.Router.OwnerOf(u.Image.Blob(blob.Digest)), s.Cluster.Self())
+		owner := s.ownerOf(u.Image.Blob(blob.Digest))
 		byOwner[owner] = append(byOwner[owner], noticedBlob{blob.Digest, blob.Size})
 	}
 	for owner, blobs := range byOwner {
-		n := notice{u.Image.Registry, u.Image.Repo, u.Image.Digest, blobs, u.IsCertain, content.RequesterOf(ctx)}
+		n := notice{u.Image.Registry, u.Image.Repo, blobs, u.IsCertain, content.RequesterOf(ctx)}
 		go s.send(owner, n)
 	}
+}
+
+func (s *upcoming) ownerOf(ref content.Ref) string {
+	return cmp.Or(s.Cluster.Router.OwnerOf(ref), s.Cluster.Self())
 }
 
 func (s *upcoming) send(owner string, n notice) {
@@ -95,7 +99,7 @@ func (s *upcoming) send(owner string, n notice) {
 
 // hear prepares for the blobs that this member lacks, and downloads them if they are certain to be requested.
 func (s *upcoming) hear(ctx context.Context, n notice) (none struct{}, _ error) {
-	u := cache.Upcoming{Image: content.Ref{Registry: n.Registry, Repo: n.Repo, Kind: content.KindManifest, Digest: n.Manifest}}
+	u := cache.Upcoming{Image: content.Ref{Registry: n.Registry, Repo: n.Repo}.TagList()} // only its repository matters
 	if err := u.Image.Check(); err != nil {
 		return none, err
 	}
