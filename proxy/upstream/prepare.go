@@ -75,10 +75,10 @@ func (c *registryClient) connectForBlob(e *endpoint, size int64) {
 	byDigest := context.WithValue(context.Background(), byDigestKey{}, true)
 	switch known := e.knows(); {
 	case known.redirectsBlobs() && isSmall(size):
-		c.guard.preconnect(byDigest, c.transports[transportKind{small: true}], known.storage, 1)
+		c.guard.preconnect(byDigest, c.transports[smallBlobs], known.storage, 1)
 	case known.redirectsBlobs():
 		c.guard.preconnect(byDigest, c.transports[transportKind{blob: true}], known.storage, storageConnections)
-	case known.sendsLargeBlobs && !known.http2 && !isSmall(size):
+	case known.sendsLargeBlobs && !known.http2:
 		c.guard.preconnect(context.Background(), c.transports[transportKind{own: true, blob: true}], e.origin, storageConnections)
 	}
 }

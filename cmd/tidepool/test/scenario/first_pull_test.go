@@ -3,7 +3,6 @@ package scenario
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -218,27 +217,52 @@ func TestCachedImageCausesNoNotices(t *testing.T) {
 	})
 }
 
-func TestLargeBlobsAvoidHTTP2(t *testing.T) {
+func TestOnlyRedirectedBlobRequestsUseHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDistantSite(t, 1, withoutCompletion)
-		protocolsOf := func(kind origintest.Kind, sizes ...int64) (protocols []string) {
-			img := s.publish(sizes...)
+		protocol := func() string {
+			img := s.publish(largeSize)
 			s.pull(img)
-			for _, layer := range img.Variants[0].Layers {
-				protocols = append(protocols, s.hub.Requests(kind, origintest.Ref(layer.Digest.String()))[0].Proto)
-			}
-			return protocols
+			return s.hub.Requests(origintest.Blob, origintest.Ref(img.Variants[0].Layers[0].Digest.String()))[0].Proto
 		}
-		want := []string{"HTTP/2.0", "HTTP/1.1"}
-		if got := protocolsOf(origintest.CDN, smallSize, largeSize); !slices.Equal(got, want) {
-			t.Errorf("a small and a large layer came from the CDN by %v, want %v", got, want)
+		if got := protocol(); got != "HTTP/2.0" {
+			t.Errorf("a registry that redirects was asked by %s", got)
+		}
+		if n := s.hub.Count(origintest.CDN, origintest.Where(func(r *origintest.Request) bool { return r.Proto != "HTTP/1.1" })); n > 0 {
+			t.Errorf("the CDN got %d requests by HTTP/2", n)
 		}
 		s.hub.RedirectBlobs("", 0)
-		protocolsOf(origintest.Blob, largeSize) // this one shows that the registry sends layers itself
+		protocol() // this shows that the registry sends layers itself
 		s.hub.RedirectBlobs("https://"+distantCDN, time.Hour)
-		if got := protocolsOf(origintest.Blob, smallSize, largeSize); !slices.Equal(got, want) {
-			t.Errorf("a registry that redirects only some layers was asked by %v, want %v", got, want)
+		if got := protocol(); got != "HTTP/1.1" {
+			t.Errorf("a registry that redirects only some layers was asked by %s", got)
 		}
+	})
+}
+
+func TestSmallBlobsLeaveTheLargeOnesConnectionsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDistantSite(t, 1, withoutCompletion)
+		s.rest()
+		s.pull(s.publish(largeSize))
+		if n := s.usedConnections.Load(); n != 4 {
+			t.Errorf("%d connections were used, want one each for the token, the registry, the configuration and the layer", n)
+		}
+	})
+}
+
+func TestPrefetchLastsWhileAClientReadsEarlierLayers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDistantSite(t, 1, withoutCompletion)
+		img := s.publish(largeSize, largeSize, largeSize)
+		layers := img.Variants[0].Layers
+		s.hub.When(origintest.CDN, origintest.Of(layers[1].Digest)).Pace(largeSize / 20)
+		s.hub.When(origintest.CDN, origintest.Of(layers[2].Digest)).Pace(largeSize / 30)
+		s.requestFirst(4, img, agentContainerd)
+		for _, layer := range layers {
+			s.get(agentContainerd, http.MethodGet, img.blobPath(layer))
+		}
+		s.checkNothingExtra(img)
 	})
 }
 
