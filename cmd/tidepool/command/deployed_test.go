@@ -52,7 +52,7 @@ var deployedRows = []commandRow{
 	{line: "why app:1 --outage --platform linux/amd64", want: `clients get: +$APP`},
 	{line: "report", want: `2 pulls went to upstreams.*docker.io/library/app .*registry.corp/db .*dev .*user ann`, settles: true},
 	{line: "doctor", want: `ok .*server.*docker.io.*registry.corp`, lacks: `ERROR`},
-	{line: "doctor app:1", want: `pull app:1.*Where the time went`, lacks: `ERROR`},
+	{line: "doctor app:1", want: `pull docker.io/library/app:1.*Where the time went`, lacks: `ERROR`},
 	{line: "doctor registry.corp/db:1", want: `pull registry.corp/db:1: its manifest is denied without credentials`, lacks: `ERROR`},
 	{line: "doctor --request $REQUEST", want: `library/none.*404`, settles: true},
 	{line: "debug -o -", want: `config.txt.*apps.corp.*status.json.*"upstreams".*metrics.txt.*tidepool_`, lacks: `warning: |the site's password`},

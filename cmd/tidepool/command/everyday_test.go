@@ -31,7 +31,7 @@ func TestEverydayCommandsSayWhatHappened(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"help", `web UI, by default at http://127.0.0.1:5001/`},
 		{"show app:1", `Pulled by:.* 127\.0\.0\..*app@` + small.Top.Digest.String()},
-		{"doctor app:1 --server " + admin, `ok +server, address, pull app:1.*Where the time went`},
+		{"doctor app:1 --server " + admin, `ok +server, address, pull docker.io/library/app:1.*Where the time went`},
 		{"ls", `app:1 .*app:2 `},
 		{"ls --sort size", `app:2 .*app:1 `},
 		{"ls --sort size --json", `app:2".*app:1"`},
