@@ -18,7 +18,7 @@ func (s *Lists) Snapshot(ctx context.Context) (all Snapshot, silent []string) {
 		if !KindOf(l.name).Backup {
 			continue
 		}
-		silent = l.Tell(ctx, silent...)
+		silent = l.tellForBackup(ctx, silent...)
 		if entries := l.snapshot(); len(entries) > 0 {
 			all[l.name] = entries
 		}
@@ -40,7 +40,7 @@ func (s *Lists) Restore(ctx context.Context, from Snapshot) (silent []string, er
 		if err := l.restore(from[l.name]); err != nil {
 			return nil, fmt.Errorf("cannot restore %s: %w", KindOf(l.name).What, err)
 		}
-		silent = l.Tell(ctx, silent...)
+		silent = l.tellForBackup(ctx, silent...)
 	}
 	return silent, nil
 }
