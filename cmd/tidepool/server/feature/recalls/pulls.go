@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/node"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 )
@@ -74,7 +75,7 @@ func (s *service) pulls(ctx context.Context, o admin.PullsOrder) (Pulls, error) 
 		}
 	}
 	byMember[own.Member] = own
-	others, silent := shared.AskAll[MemberPulls](ctx, s.Cluster, pullsTimeout, pullsPath, digests)
+	others, silent := shared.AskAll[MemberPulls](node.WithPatienceFor(ctx, pullsTimeout), s.Cluster, s.Timing.MemberTimeout, pullsPath, digests)
 	maps.Copy(byMember, others)
 	for _, member := range silent {
 		byMember[member] = MemberPulls{Member: member, Unknown: "it is not responding", Pulls: []Pull{}}
