@@ -94,7 +94,7 @@ func copiedTextWorks(t *testing.T, ctx context.Context) {
 	}
 	pastes(b, s, "the pull command for 1.2.4_b7", "Pulled")
 	pastes(b, s, "the pull command for Stable", "schemaVersion")
-	if got := b.eval(`import("/page/clients.js").then(m => m.pullCommand("https://cache", "corp:5000/app", "1", []))`); got !=
+	if got := b.eval(`import("/page/clients.js").then(m => m.pullCommand("https://cache", "corp:5000/app", "1", "", []))`); got !=
 		"docker pull cache:443/corp.5000/app:1" {
 		t.Errorf("got %q, want a host that Docker does not take for a user of Docker Hub", got)
 	}
