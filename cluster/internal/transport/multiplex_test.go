@@ -87,3 +87,42 @@ func TestQuestionsToADeadHostFailTogether(t *testing.T) {
 		}
 	})
 }
+
+// stuckConn delivers nothing more after a while, as a connection does that waits for its next retransmission.
+type stuckConn struct {
+	net.Conn
+	isStuck *atomic.Bool
+}
+
+func (c stuckConn) Write(p []byte) (int, error) {
+	if c.isStuck.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func TestConnectionThatHasLostPacketsIsReplaced(t *testing.T) {
+	for name, outage := range map[string]func(*Client){
+		"after a question": func(x *Client) { askAtOnce(x, 2*time.Second) },
+		"after a ping":     func(*Client) { time.Sleep(7 * time.Second) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			x, _, dials := slowMember(t, "h2")
+			var isStuck atomic.Bool
+			dial := x.pool.Dial
+			x.pool.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				c, err := dial(ctx, network, addr)
+				if dials.Load() == 1 {
+					c = stuckConn{c, &isStuck}
+				}
+				return c, err
+			}
+			askAtOnce(x, 2*time.Second)
+			isStuck.Store(true)
+			outage(x)
+			if n, _ := askAtOnce(x, 1100*time.Millisecond); n != 20 || dials.Load() != 2 {
+				t.Errorf("%s: got %d answers over %d connections, want 20 over the second", name, n, dials.Load())
+			}
+		})
+	}
+}
