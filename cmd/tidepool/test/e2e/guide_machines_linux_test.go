@@ -111,7 +111,7 @@ mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work system && cd 
 rm -rf etc/tidepool var/lib/tidepool usr/bin/tidepool etc/containerd etc/resolv.conf etc/hosts var/lib/man-db/auto-update
 mkdir -p media/usb var/lib/containers var/lib/containerd
 mount -t proc proc proc && mount -t sysfs -o ro sysfs sys && mount --rbind /dev dev
-for dir in run tmp var/lib/containers var/lib/containerd; do mount -t tmpfs tmpfs $dir; done
+for dir in dev/shm run tmp var/lib/containers var/lib/containerd; do mount -t tmpfs tmpfs $dir; done
 mkdir -p run/systemd/system
 mount --bind "$SHARED/home" root && mount --bind "$SHARED/usb" media/usb
 install -m 644 "$SHARED/hosts" etc/hosts && cp "$SHARED/ca.pem" etc/ssl/certs/ca-certificates.crt

@@ -23,7 +23,8 @@ type host struct {
 }
 
 // isolate is a script that runs its arguments with the resolv.conf in $0.
-const isolate = `mount --bind "$0" /etc/resolv.conf && for d in /run /opt /var/lib /etc/docker; do [ ! -d $d ] || mount -t tmpfs none $d; done &&
+const isolate = `mount --bind "$0" /etc/resolv.conf && for d in /dev/shm /run /opt /var/lib /etc/docker; do
+	[ ! -d $d ] || mount -t tmpfs none $d; done &&
 	if [ ! -e /etc/resolv.conf ]; then install -D "$0" "$(readlink -m /etc/resolv.conf)"; fi && exec "$@"`
 
 func newHost(t *testing.T, caFile string, privateHosts []string) *host {
