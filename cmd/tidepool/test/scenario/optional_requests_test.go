@@ -46,7 +46,7 @@ type cachedLoad struct {
 
 func headOfTag(c *officeClient, name string, _ *origintest.Image) answered { return c.head(name) }
 
-// cachedLoads has each kind of request in the table under "Optional requests" in docs/reference/behavior.md.
+// cachedLoads has each kind of request that tidepool sends although it could answer from the cache.
 var cachedLoads = []cachedLoad{
 	{name: "tags that are revalidated on every pull", images: 3, image: "acme/app%d:1", use: headOfTag, leftToNodes: 40},
 	{name: "expired tags", images: 300, image: "library/app:%d", idle: time.Hour, use: headOfTag, leftToNodes: 40},
