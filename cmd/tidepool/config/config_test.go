@@ -64,7 +64,7 @@ func TestPrecedence(t *testing.T) {
 		{"forward-proxy", "access.forward_proxy", none, "true", "true", "true"},
 		{"htpasswd", "access.htpasswd", none, "/a", "/b", "/c"},
 		{"access-url", "access.url", none, "http://a.test", "http://b.test", "http://c.test"},
-		{"access-pull-private", "access.pull_private", none, "users", "anyone", "users"},
+		{"access-pull-private", "access.pull_private", none, "anyone", "users", "anyone"},
 		{"access-open", "access.open", none, "true", "true", "true"},
 		{"log-level", "log.level", "info", "debug", "warn", "error"},
 		{"log-format", "log.format", "console", "json", "console", "json"},
