@@ -195,7 +195,7 @@ func (s *apiServer) changes(t *testing.T) {
 		}
 	}
 	larger := "persistence: {size: 100Gi}"
-	if out, err := run(larger, "upgrade"); err == nil || !strings.Contains(out, "updates to statefulset spec") {
+	if out, err := run(larger, "upgrade"); err == nil || !strings.Contains(out, `StatefulSet.apps "tidepool" is invalid`) {
 		t.Errorf("volumes grew by themselves, and the guide says that they do not: %v\n%s", err, out)
 	}
 	orphan := meta.DeletePropagationOrphan
