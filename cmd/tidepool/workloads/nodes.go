@@ -59,6 +59,9 @@ type reportedNode struct {
 // pause matches the names that distributions give the sandbox image, such as rancher/mirrored-pause:3.6.
 var pause = regexp.MustCompile(`(^|[/-])pause(-[a-z0-9]+)?[:@][^/]*$`)
 
+// MayBeSandbox reports whether a repository may have a sandbox image. It is cheap enough for every request.
+func MayBeSandbox(repo string) bool { return strings.Contains(repo, "pause") }
+
 // addBoot records what an object says about new nodes. ids has the image IDs of a pod's containers.
 func (v *Inventory) addBoot(o *object, ids map[string]string) {
 	if v.boot.nodes == nil {

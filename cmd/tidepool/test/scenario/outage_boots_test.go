@@ -33,6 +33,7 @@ func inKubernetes(t *testing.T, test func(k *kubernetes)) {
 		o := origintest.New()
 		o.PutImage(repo, "pause", origintest.Spec{})
 		o.PutImage(repo, "proxy", origintest.Spec{Seed: 1})
+		o.PutImage("rancher/mirrored-pause", "3.6", origintest.Spec{Seed: 2})
 		k := &kubernetes{pool: inBubble(t, o, plan{file: withRules(nodesMayPull)})}
 		k.Cluster = workloads.Cluster{BootImages: []string{"app:pause", "app:proxy"}, HasSandbox: true, Addresses: []string{"10.0.1.1:5000"},
 			Nodes: []workloads.Node{{Name: "node-1", Addresses: []string{"10.0.0.1"}}}}
@@ -52,17 +53,21 @@ type route struct{ url, from, name string }
 
 func (k *kubernetes) requests(n int, via route, tags ...string) {
 	for _, tag := range tags {
-		req := httptest.NewRequestWithContext(k.t.Context(), http.MethodHead, cmp.Or(via.url, "http://10.0.1.1:5000")+manifestPath(tag), nil)
-		req.URL.Scheme = ""
-		req.URL.Host = ""
-		req.RemoteAddr = cmp.Or(via.from, fmt.Sprint("10.0.0.", n)) + ":40000"
-		req.Header.Set(asRuntime[0], asRuntime[1])
-		if via.name != "" {
-			req.Header.Set("Tidepool-Node", via.name)
-		}
-		k.hook.Routes().Proxy.ServeHTTP(httptest.NewRecorder(), req)
-		time.Sleep(time.Second)
+		k.requestsPath(n, via, manifestPath(tag))
 	}
+}
+
+func (k *kubernetes) requestsPath(n int, via route, path string) {
+	req := httptest.NewRequestWithContext(k.t.Context(), http.MethodHead, cmp.Or(via.url, "http://10.0.1.1:5000")+path, nil)
+	req.URL.Scheme = ""
+	req.URL.Host = ""
+	req.RemoteAddr = cmp.Or(via.from, fmt.Sprint("10.0.0.", n)) + ":40000"
+	req.Header.Set(asRuntime[0], asRuntime[1])
+	if via.name != "" {
+		req.Header.Set("Tidepool-Node", via.name)
+	}
+	k.hook.Routes().Proxy.ServeHTTP(httptest.NewRecorder(), req)
+	time.Sleep(time.Second)
 }
 
 // boots adds a node that gets some of the boot images through tidepool, and sends a list.
@@ -137,6 +142,26 @@ func TestOnlyANodesFirstImagesShowThatItCanBoot(t *testing.T) {
 		time.Sleep(2 * aDay)
 		k.answers(unknown, "more than a day old")
 	})
+}
+
+// The chart sends its first list at once, which can be before any kubelet has reported its sandbox image.
+func TestBootCountsAlthoughTheLastListLackedTheSandbox(t *testing.T) {
+	for _, isThroughTidepool := range []bool{true, false} {
+		inKubernetes(t, func(k *kubernetes) {
+			k.BootImages, k.HasSandbox = []string{"app:proxy"}, false
+			k.sendsList()
+			k.BootImages, k.HasSandbox = []string{"app:proxy", "rancher/mirrored-pause:3.6"}, true
+			k.Nodes = append(k.Nodes, workloads.Node{Name: "node-2", Created: time.Now(), Addresses: []string{"10.0.0.2"}, FirstImages: k.BootImages})
+			want, text := noAlarm, noneSeen
+			if isThroughTidepool {
+				k.requestsPath(2, route{}, "/v2/rancher/mirrored-pause/manifests/3.6")
+				want, text = yes, "node-2 got its first images"
+			}
+			k.requests(2, route{}, "proxy")
+			k.sendsList()
+			k.answers(want, text)
+		})
+	}
 }
 
 func TestRulesThatDenyNodesContradictAGoodBoot(t *testing.T) {

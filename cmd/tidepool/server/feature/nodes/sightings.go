@@ -83,7 +83,8 @@ func (s *service) observe(x proxy.Exchange) {
 	switch {
 	case x.Status < http.StatusBadRequest:
 		s.record(sighting{kind: pulled, subject: node}, &x)
-		if watched != nil && watched.has(x.Ref) {
+		// The last list may lack the sandbox: a kubelet reports its images up to 30 seconds late, and only the 50 largest.
+		if watched != nil && (watched.has(x.Ref) || workloads.MayBeSandbox(x.Ref.Repo)) {
 			s.record(sighting{fetched, node, x.Ref}, &x)
 		}
 	case s.isRefusal(&x):
