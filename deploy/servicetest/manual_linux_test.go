@@ -71,7 +71,7 @@ func TestManualCheckFindsWhatOnlyRootCanRead(t *testing.T) {
 		m.run("tidepool cert tidepool.corp && install -m 600 <(echo secret) /etc/tidepool/password && cp " + configFile + " valid.yaml")
 		for _, keys := range []string{
 			"access: {tls_cert: /root/.config/tidepool/tls/tidepool.corp/tls.crt, tls_key: /root/.config/tidepool/tls/tidepool.corp/tls.key}",
-			"upstreams: {docker.io: {credentials: [{username: acme, password_file: /etc/tidepool/password}]}}",
+			"{access: {pull_private: anyone}, upstreams: {docker.io: {credentials: [{username: acme, password_file: /etc/tidepool/password}]}}}",
 		} {
 			m.configure(keys)
 			m.run("tidepool config check")
