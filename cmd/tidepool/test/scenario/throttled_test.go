@@ -224,8 +224,6 @@ func TestThrottledRegistry(t *testing.T) {
 			defer h.mu.Unlock()
 			took := h.last.Sub(began).Seconds()
 			used := float64(h.allowed) / (c.rate * took)
-			// A refusal rests on an estimate from the queue's length, which is too high if requests ahead expire unsent. At one request
-			// a second, the limiter's margin covers only two of those, so that case passes narrowly.
 			early := 0
 			for _, r := range k.refusals {
 				if came := h.passed[r.name]; came.After(r.asked) && came.Sub(r.asked) < hold {

@@ -55,6 +55,25 @@ func TestConfiguredRateHoldsInEveryWindow(t *testing.T) {
 	}
 }
 
+func TestWaitersThatWillExpireCauseNoRefusal(t *testing.T) {
+	for patience, want := range map[time.Duration]error{4 * time.Second: nil, 3 * time.Second: content.ErrLimited} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLimiter(Rate{1, time.Second})
+			mustWait(t.Context(), t, l)
+			var all sync.WaitGroup
+			defer all.Wait()
+			earlier := Request{Since: time.Now().Add(-time.Second), Deadline: time.Now().Add(time.Hour)}
+			for _, req := range []Request{within(1500 * time.Millisecond), within(2500 * time.Millisecond), earlier, earlier} {
+				all.Go(func() { _, _ = l.Wait(t.Context(), req) })
+				synctest.Wait()
+			}
+			if _, err := l.Wait(t.Context(), within(patience)); !errors.Is(err, want) {
+				t.Errorf("third in line at one request a second, with %v to wait: got %v, want %v", patience, err, want)
+			}
+		})
+	}
+}
+
 func TestThrottledRequestWaitsOnlyIfItCanMeetItsDeadline(t *testing.T) {
 	for pause, want := range map[time.Duration]error{5 * time.Second: nil, time.Hour: content.ErrLimited} {
 		synctest.Test(t, func(t *testing.T) {

@@ -59,16 +59,6 @@ func (q *queue) remove(w *waiter) bool {
 	return i >= 0
 }
 
-// ahead returns how many waiters would be admitted before w.
-func (q *queue) ahead(w *waiter) (n int) {
-	for _, other := range q.waiting {
-		if cmp.Or(byPriority(other, w), other.since.Compare(w.since)) <= 0 {
-			n++
-		}
-	}
-	return n
-}
-
 // recheckUrgency bounds how long a client waits behind the limit of background work, after it has joined a prefetch that is queued.
 const recheckUrgency = 100 * time.Millisecond
 
