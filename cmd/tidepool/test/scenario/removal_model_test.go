@@ -18,7 +18,7 @@ import (
 )
 
 // removalRegressions are the seeds that have found a bug. The first three run on disk, in a bucket and in a cluster, and are quick.
-var removalRegressions = []uint64{0, 1, 14, 2, 3, 4, 6, 8, 10, 13, 17, 43, 62, 109, 151, 198}
+var removalRegressions = []uint64{0, 1, 14, 2, 3, 4, 6, 8, 10, 13, 17, 21, 43, 51, 62, 109, 151, 198}
 
 // TestRemovalsAreSafeAndComplete searches for a history in which a purge, a deletion, garbage collection, retention or eviction is not
 //
