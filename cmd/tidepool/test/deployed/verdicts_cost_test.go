@@ -59,7 +59,7 @@ func TestChecksOfStoredRepositoriesYieldToARequestLimit(t *testing.T) {
 	testenv.Extended(t)
 	stored := 100
 	if testenv.Long {
-		stored = 5000
+		stored = 1000 // CPU time grows with the square: planning pauses in proportion to its duration, which is zero in virtual time
 	}
 	synctest.Test(t, func(t *testing.T) {
 		s := newMixedSite(t, 1, func(m *Instance) { m.Settings.In("access")["pull_private"] = "anyone" })
