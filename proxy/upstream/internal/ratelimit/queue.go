@@ -22,20 +22,26 @@ type queue struct {
 }
 
 type waiter struct {
-	ctx   context.Context // has its urgency, which may change while it waits
-	level int             // see turn
-	since time.Time
-	done  chan struct{} // closed when it is admitted, or when waiting has become pointless
+	ctx     context.Context // has its urgency, which may change while it waits
+	urgency content.Urgency // as last read from ctx
+	level   int             // see turn
+	since   time.Time
+	done    chan struct{} // closed when it is admitted, or when waiting has become pointless
 
 	bytes    int       // what a download has received
 	deadline time.Time // when a request stops waiting
 	admitted time.Time // when a request was admitted
 }
 
-func (w *waiter) urgency() content.Urgency { return content.UrgencyOf(w.ctx) }
+// updateUrgencies reads each waiter's context once, which is too slow to do for every comparison.
+func updateUrgencies(waiters ...*waiter) {
+	for _, w := range waiters {
+		w.urgency = content.UrgencyOf(w.ctx)
+	}
+}
 
 func byPriority(a, b *waiter) int {
-	return cmp.Or(cmp.Compare(a.urgency(), b.urgency()), cmp.Compare(a.level, b.level))
+	return cmp.Or(cmp.Compare(a.urgency, b.urgency), cmp.Compare(a.level, b.level))
 }
 
 // add queues a waiter, and admits it immediately if the limit has room.
@@ -68,11 +74,12 @@ func (q *queue) dispatch() {
 		q.timer.Stop()
 	}
 	now := time.Now()
+	updateUrgencies(q.waiting...)
 	for len(q.waiting) > 0 {
 		next := slices.MinFunc(q.waiting, byPriority)
 		if at := q.admit(now, next); at.After(now) {
 			wait := at.Sub(now)
-			if next.urgency() != content.Interactive {
+			if next.urgency != content.Interactive {
 				wait = min(wait, recheckUrgency)
 			}
 			q.timer = time.AfterFunc(wait, func() {

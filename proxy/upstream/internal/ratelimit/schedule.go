@@ -90,7 +90,9 @@ func (s *schedule) timeOf(now time.Time, rate Rate, i int) time.Time {
 	case i < len(s.sent):
 		return s.sent[i]
 	}
-	return system.Later(now, s.timeOf(now, rate, i-rate.Requests).Add(rate.paddedWindow()))
+	laterWindows := (i - len(s.sent)) / rate.Requests
+	replaced := s.timeOf(now, rate, i-(laterWindows+1)*rate.Requests)
+	return system.Later(now, replaced.Add(rate.paddedWindow())).Add(time.Duration(laterWindows) * rate.paddedWindow())
 }
 
 func (s *schedule) nextAtLearnedRate(now time.Time, ahead int) time.Time {
