@@ -191,7 +191,9 @@ func (l *registriesTest) files() []*registryRow {
 	pod := l.row("any", ".dockerconfigjson", "*.pods.corp", "a.pods.corp")
 	dir := filepath.Join(l.dir, "pull-secret")
 	secret := func(password string) {
-		mustWrite(l.t, filepath.Join(dir, ".dockerconfigjson"), fmt.Sprintf(`{"auths": {"https://*.pods.corp/v1/": {"username": "acme", "password": %q}}}`, password))
+		// As in a pod, the file is replaced in one step. Rewritten in place, it would be empty for as long as a busy disk takes.
+		text := fmt.Sprintf(`{"auths": {"https://*.pods.corp/v1/": {"username": "acme", "password": %q}}}`, password)
+		must(l.t, os.Rename(mustWrite(l.t, filepath.Join(dir, "next"), text), filepath.Join(dir, ".dockerconfigjson")))
 		pod.gate.Account("acme", password)
 	}
 	secret(hubtest.Marker + "-pod")
