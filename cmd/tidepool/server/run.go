@@ -82,6 +82,9 @@ func (r *Server) connect(ctx context.Context) (err error) {
 		}
 		r.features = append(r.features, f)
 	}
+	gate := newGatedSource(w.Source)
+	w.Source = gate
+	defer func() { gate.open(err == nil) }()
 	if err := r.openStore(ctx, w); err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ type New func(h *Host, w *Wiring) (Feature, error)
 // Wiring is what features can change before the cache is opened.
 type Wiring struct {
 	Cache  cache.Options
-	Source content.Source     // has what neither the cache nor another member has
+	Source content.Source     // has what neither the cache nor another member has; its calls wait until all features have started
 	Copies []cache.DeltaPlace // have layers that a registry has sent before
 }
 

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,8 +22,6 @@ type service struct {
 	feature.Base
 	*feature.Host
 	cached *bucket.Cached // nil: what registries have sent is not in the bucket
-
-	hasStore atomic.Bool // the cache may use its source before Host has it
 }
 
 // New makes the feature. It makes no request: a server starts without its bucket too.
@@ -73,7 +70,6 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 }
 
 func (s *service) Start() error {
-	s.hasStore.Store(true)
 	if s.cached != nil {
 		s.Go(s.uploadStored)
 	}

@@ -17,7 +17,7 @@ type unlessDenied struct {
 }
 
 func (s unlessDenied) sourceOf(ctx context.Context, ref content.Ref) content.Source {
-	if !s.hasStore.Load() || content.KeepOf(ctx) {
+	if content.KeepOf(ctx) {
 		return s.cached
 	}
 	if refusal, _ := s.Store.RefusalList().Get(ref.Repository().String()); refusal.Kind == "denied" {
@@ -54,7 +54,7 @@ const fallbackTimeout = 5 * time.Second
 
 // fetchFallback ignores errors: the pull is then denied, and the tag is read again within a minute.
 func (s withFallbacks) fetchFallback(tag content.Ref, current content.Digest) {
-	if tag.Tag == "" || !s.hasStore.Load() || s.Store.Recalled(tag.At(current)) == nil {
+	if tag.Tag == "" || s.Store.Recalled(tag.At(current)) == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.Ends, fallbackTimeout) // these requests are not the client's
