@@ -113,7 +113,9 @@ func (h *Handler) pageAt(ctx context.Context, a *response, repo content.Ref, las
 		if err := json.Unmarshal(list, &page); err != nil {
 			return unreadable(err)
 		}
-		return nil
+		closed, err := h.closedEntries(a, repo, list)
+		page.Tags = slices.DeleteFunc(page.Tags, func(tag string) bool { return closed[tag] })
+		return err
 	})
 	return page, found, err
 }

@@ -73,6 +73,8 @@ type record struct {
 	at     time.Time      // when the registry last confirmed it, or when the bucket did not have it
 	size   int64          // of a blob
 	digest content.Digest // of a tag
+
+	needsLogin bool // it is stored under the names for content that was fetched with a login: see cached_names.go
 }
 
 const (
@@ -114,18 +116,6 @@ func (c *Cached) Stats() CachedStats {
 	return CachedStats{c.counts.found.Load(), c.counts.missing.Load(), c.counts.uploaded.Load(), c.counts.dropped.Load()}
 }
 
-// named returns how the bucket names a repository. What was fetched with a login has names of its own: a server that has no login at the
-// registry must not find it.
-func (c *Cached) named(ref content.Ref) content.Ref {
-	if c.Access(ref.Registry) == WithLogin {
-		ref.Registry += "!login"
-	}
-	return ref
-}
-
-func (c *Cached) repo(ref content.Ref) repoKeys  { return c.in.repo(c.named(ref)) }
-func (c *Cached) hasKey(blob content.Ref) string { return c.in.hasKey(c.named(blob)) }
-
 // keeps reports whether the bucket may have what is requested.
 func (c *Cached) keeps(ctx context.Context, ref content.Ref, want content.Want) bool {
 	return !want.HeldOnly && (ref.Kind == content.KindBlob || ref.Kind == content.KindManifest) &&
@@ -165,7 +155,7 @@ func (c *Cached) openAtRegistry(ctx context.Context, ref content.Ref, want conte
 	c.counts.missing.Add(1)
 	a, err := c.Next().Open(ctx, ref, want)
 	if err == nil {
-		c.fetched.Add(ref, &record{})
+		c.fetched.Add(ref, &record{needsLogin: c.needsLogin(ref, a.Audience)})
 	}
 	return a, err
 }
@@ -173,7 +163,7 @@ func (c *Cached) openAtRegistry(ctx context.Context, ref content.Ref, want conte
 // openTag asks the registry what the tag stands for, and the bucket for that. If the bucket does not know the tag, it asks the
 // registry for both by one request.
 func (c *Cached) openTag(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
-	switch _, err := c.lastTag(ctx, ref); {
+	switch _, _, err := c.lastTag(ctx, ref); {
 	case errors.Is(err, errSlow) && !content.SpareOf(ctx):
 		return c.hedge(ctx, ref.Registry,
 			func(ctx context.Context) (content.Answer, error) { return c.openTagAtRegistry(ctx, ref, want) },
@@ -185,7 +175,7 @@ func (c *Cached) openTag(ctx context.Context, ref content.Ref, want content.Want
 		}
 		if !a.Digest.IsZero() {
 			found, err := c.Open(ctx, ref.At(a.Digest), content.Whole)
-			found.AsOf, found.Stale = a.AsOf, a.Stale
+			found.AsOf, found.Stale, found.Audience = a.AsOf, a.Stale, weaker(a.Audience, found.Audience)
 			return found, err
 		}
 	}
@@ -201,14 +191,15 @@ func (c *Cached) openLast(ctx context.Context, tag content.Ref) (content.Answer,
 	a, err := c.find(ctx, tag.At(last.Digest), content.Whole)
 	a.AsOf = last.AsOf
 	a.Stale = true
+	a.Audience = weaker(last.Audience, a.Audience)
 	return a, err
 }
 
 func (c *Cached) openTagAtRegistry(ctx context.Context, ref content.Ref, want content.Want) (content.Answer, error) {
 	a, err := c.Next().Open(ctx, ref, want)
 	if err == nil && !a.Digest.IsZero() {
-		c.fetched.Add(ref.At(a.Digest), &record{})
-		c.keepTag(ref, a.Digest)
+		c.fetched.Add(ref.At(a.Digest), &record{needsLogin: c.needsLogin(ref, a.Audience)})
+		c.keepTag(ref, a.Digest, a.Audience)
 	}
 	return a, err
 }
@@ -230,11 +221,11 @@ func (c *Cached) resolveAndKeep(ctx context.Context, ref content.Ref, want conte
 	a, err := c.Next().Resolve(ctx, ref, want)
 	switch {
 	case ref.Tag != "" && err == nil:
-		c.keepTag(ref, a.Digest)
+		c.keepTag(ref, a.Digest, a.Audience)
 	case ref.Tag != "" && errors.Is(err, content.ErrUnchanged):
-		c.keepTag(ref, want.Known)
+		c.keepTag(ref, want.Known, a.Audience)
 	case ref.Kind == content.KindBlob && err == nil && c.copies.Contains(copyOf(ref)) && !c.sizes.Contains(ref):
-		c.enqueue(upload{ref: ref}) // another repository has the same blob
+		c.enqueue(upload{ref: ref, needsLogin: c.needsLogin(ref, a.Audience)}) // another repository has the same blob
 	}
 	return a, err
 }
@@ -242,26 +233,31 @@ func (c *Cached) resolveAndKeep(ctx context.Context, ref content.Ref, want conte
 // resolveLast returns what the registry said last.
 func (c *Cached) resolveLast(ctx context.Context, ref content.Ref) (a content.Answer, err error) {
 	var last tagRecord
+	tagAudience := content.Mirrored
 	if ref.Tag != "" {
-		if last, err = c.lastTag(ctx, ref); err != nil {
+		var needsLogin bool
+		if last, needsLogin, err = c.lastTag(ctx, ref); err != nil {
 			return a, err
 		}
 		if !c.Usable(ref, last.At) {
 			return a, content.ErrNotFound
+		}
+		if needsLogin {
+			tagAudience = content.Unproven
 		}
 		ref = ref.At(last.Digest)
 	}
 	if ref.Kind == content.KindBlob {
 		r, err := c.sizeOf(ctx, ref)
 		if err == nil {
-			err = c.allowed(ctx, ref, r.at)
+			a.Audience, err = c.allowed(ctx, ref, r)
 		}
-		return content.Answer{Digest: ref.Digest, Size: r.size, Stale: true}, err
+		return content.Answer{Digest: ref.Digest, Size: r.size, Stale: true, Audience: a.Audience}, err
 	}
 	if a, err = c.find(ctx, ref, content.Whole); err == nil { // a tag without its manifest is useless
 		err = a.Body.Close()
 	}
-	return content.Answer{Desc: a.Desc, AsOf: last.At, Stale: true}, err
+	return content.Answer{Desc: a.Desc, AsOf: last.At, Stale: true, Audience: weaker(a.Audience, tagAudience)}, err
 }
 
 // OpenStored opens a blob that the bucket has. The registry is asked for a permission at most.
@@ -278,14 +274,17 @@ func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (
 		return c.findManifest(ctx, ref)
 	}
 	r, err := c.sizeOf(ctx, ref)
-	if err == nil {
-		err = c.allowed(ctx, ref, r.at)
+	if err != nil {
+		return content.Answer{}, err
 	}
+	audience, err := c.allowed(ctx, ref, r)
 	switch {
 	case err != nil:
 		return content.Answer{}, err
 	case r.size == 0:
-		return answer(content.Desc{Digest: ref.Digest}, nil), nil
+		a := answer(content.Desc{Digest: ref.Digest}, nil)
+		a.Audience = audience
+		return a, nil
 	}
 	o, err := c.get(ctx, ref, c.in.blobKey(ref.Digest), want.Off, want.N)
 	if err != nil {
@@ -293,23 +292,26 @@ func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (
 		c.copies.Remove(copyOf(ref))
 		return content.Answer{}, err
 	}
-	return content.Answer{Digest: ref.Digest, Size: o.Size, Off: want.Off, Body: o.Body}, nil
+	return content.Answer{Digest: ref.Digest, Size: o.Size, Off: want.Off, Body: o.Body, Audience: audience}, nil
 }
 
 func (c *Cached) findManifest(ctx context.Context, ref content.Ref) (a content.Answer, err error) {
-	data, o, err := c.getAll(ctx, ref, c.repo(ref).manifest(ref.Digest))
-	if err == nil {
-		err = c.allowed(ctx, ref, sentBefore(o))
-	}
+	found, err := c.getFirst(ctx, ref)
 	if err != nil {
 		return a, err
 	}
-	if !ref.Digest.Names(data) {
-		return a, content.Corrupt(ref, "the bucket returned %d bytes with a different digest", len(data))
+	audience, err := c.allowed(ctx, ref, found.record)
+	if err != nil {
+		return a, err
 	}
-	doc, err := manifest.Parse(content.KindManifest, data)
+	if !ref.Digest.Names(found.data) {
+		return a, content.Corrupt(ref, "the bucket returned %d bytes with a different digest", len(found.data))
+	}
+	doc, err := manifest.Parse(content.KindManifest, found.data)
 	doc.Digest = ref.Digest
-	return answer(doc.Desc, doc.Data), err
+	a = answer(doc.Desc, doc.Data)
+	a.Audience = audience
+	return a, err
 }
 
 // sizeOf returns the size of a blob that the registry has sent for this repository.
@@ -317,12 +319,12 @@ func (c *Cached) sizeOf(ctx context.Context, blob content.Ref) (r record, err er
 	if known, ok := c.sizes.Get(blob); ok {
 		return *known, nil
 	}
-	data, o, err := c.getAll(ctx, blob, c.hasKey(blob))
+	found, err := c.getFirst(ctx, blob)
 	if err != nil {
 		return r, err
 	}
-	r = record{at: sentBefore(o)}
-	if r.size, err = strconv.ParseInt(string(data), 10, 64); err == nil {
+	r = found.record
+	if r.size, err = strconv.ParseInt(string(found.data), 10, 64); err == nil {
 		c.sizes.Add(blob, &r)
 	}
 	return r, err
@@ -333,31 +335,39 @@ func (c *Cached) sizeOf(ctx context.Context, blob content.Ref) (r record, err er
 func sentBefore(o Object) time.Time { return o.Since.Add(-recentlyAllowed) }
 
 // allowed returns an error if a registry with a login does not allow content that it has sent before.
-func (c *Cached) allowed(ctx context.Context, ref content.Ref, since time.Time) error {
-	age := time.Since(since)
-	if c.Access(ref.Registry) == WithoutLogin || age < recentlyAllowed {
-		return nil
+func (c *Cached) allowed(ctx context.Context, ref content.Ref, r record) (content.Audience, error) {
+	q, age := content.InquiryOf(ctx), time.Since(r.at)
+	switch {
+	case q != nil && !r.needsLogin:
+		return content.Mirrored, nil
+	case c.Access(ref.Registry) == WithoutLogin, q == nil && age < recentlyAllowed:
+		return content.Unasked, nil
 	}
-	confirm := func(ctx context.Context) (content.Answer, error) { return content.Answer{}, c.confirm(ctx, ref) }
-	_, err := c.hedge(ctx, ref.Registry, confirm, func(context.Context) (content.Answer, error) {
-		if age >= allowedFor {
+	confirm := func(ctx context.Context) (content.Answer, error) { return c.confirm(ctx, ref) }
+	a, err := c.hedge(ctx, ref.Registry, confirm, func(context.Context) (content.Answer, error) {
+		switch {
+		case age >= allowedFor:
 			return content.Answer{}, content.ErrNotHeld
+		case q == nil:
+			return content.Answer{}, nil
+		case q.Prior == content.ProvenPublic:
+			return content.Answer{Audience: content.Proven}, nil
 		}
-		return content.Answer{}, nil
+		return content.Answer{Audience: content.Unproven}, nil
 	})
-	return err
+	return a.Audience, err
 }
 
 // confirm asks a registry whether it allows content.
-func (c *Cached) confirm(ctx context.Context, ref content.Ref) error {
+func (c *Cached) confirm(ctx context.Context, ref content.Ref) (content.Answer, error) {
 	a, err := c.Next().Resolve(ctx, ref, content.Whole)
 	if a.Body != nil {
 		err = errors.Join(err, a.Body.Close())
 	}
 	if r, ok := c.sizes.Get(ref); ok && err == nil {
-		c.sizes.Add(ref, &record{at: time.Now(), size: r.size})
+		c.sizes.Add(ref, &record{at: time.Now(), size: r.size, needsLogin: r.needsLogin && !a.Audience.IsPublic()})
 	}
-	return err
+	return content.Answer{Audience: a.Audience}, err
 }
 
 // getAll returns the content of a small object.

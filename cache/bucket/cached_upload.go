@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,8 @@ type upload struct {
 	ref    content.Ref
 	digest content.Digest // of a tag
 	at     time.Time      // when the registry confirmed it
+
+	needsLogin bool // see record
 }
 
 // copyOf returns the key of a blob in Cached.copies.
@@ -38,27 +41,23 @@ const (
 
 // Upload uploads content in the background, if its registry has sent it. It must be stored on this machine.
 func (c *Cached) Upload(ref content.Ref) {
-	if c.fetched.Remove(ref) {
-		c.enqueue(upload{ref: ref})
+	if r, ok := c.fetched.Peek(ref); ok && c.fetched.Remove(ref) {
+		c.enqueue(upload{ref: ref, needsLogin: r.needsLogin})
 	}
 }
 
 // Keep uploads content that is stored on this machine, unless the bucket has it. It waits while the bucket cannot be used.
 func (c *Cached) Keep(ctx context.Context, ref content.Ref) error {
-	key := c.repo(ref).manifest(ref.Digest)
-	if ref.Kind == content.KindBlob {
-		key = c.hasKey(ref)
-	}
-	return c.keep(ctx, upload{ref: ref}, func() (bool, error) {
-		_, _, err := c.getAll(ctx, ref, key)
+	return c.keep(ctx, upload{ref: ref, needsLogin: c.needsLogin(ref, content.Unasked)}, func() (bool, error) {
+		_, err := c.getFirst(ctx, ref)
 		return err == nil, err
 	})
 }
 
 // KeepTag uploads what the registry has said about a tag, unless the bucket has a later answer.
 func (c *Cached) KeepTag(ctx context.Context, tag content.Ref, d content.Digest, asOf time.Time) error {
-	return c.keep(ctx, upload{tag, d, asOf}, func() (bool, error) {
-		last, err := c.lastTag(ctx, tag)
+	return c.keep(ctx, upload{tag, d, asOf, c.needsLogin(tag, content.Unasked)}, func() (bool, error) {
+		last, _, err := c.lastTag(ctx, tag)
 		return err == nil && !last.At.Before(asOf), err
 	})
 }
@@ -89,21 +88,33 @@ func (c *Cached) keep(ctx context.Context, u upload, has func() (bool, error)) e
 }
 
 // keepTag has the bucket remember what the registry says about a tag.
-func (c *Cached) keepTag(tag content.Ref, d content.Digest) {
-	now := time.Now()
-	if last, ok := c.tags.Get(tag); !d.IsZero() && (!ok || last.digest != d || now.Sub(last.at) > tagEvery) {
-		c.tags.Add(tag, &record{at: now, digest: d})
-		c.enqueue(upload{tag, d, now})
+func (c *Cached) keepTag(tag content.Ref, d content.Digest, audience content.Audience) {
+	now, needsLogin := time.Now(), c.needsLogin(tag, audience)
+	last, ok := c.tags.Get(tag)
+	isWritten := ok && last.digest == d && now.Sub(last.at) <= tagEvery && (needsLogin || !last.needsLogin)
+	if !d.IsZero() && !isWritten {
+		c.tags.Add(tag, &record{at: now, digest: d, needsLogin: needsLogin})
+		c.enqueue(upload{tag, d, now, needsLogin})
 	}
 }
 
-// lastTag returns what the registry said about a tag when some server asked it last.
-func (c *Cached) lastTag(ctx context.Context, tag content.Ref) (last tagRecord, err error) {
-	data, _, err := c.getAll(ctx, tag, c.repo(tag).tags()+tag.Tag)
-	if err == nil && (json.Unmarshal(data, &last) != nil || last.Digest.IsZero()) {
-		err = content.ErrNotFound // a damaged one is written again
+// lastTag returns what the registry said about a tag when some server asked it last. A client that gets only public images gets the last
+// public response, if there is one.
+func (c *Cached) lastTag(ctx context.Context, tag content.Ref) (last tagRecord, needsLogin bool, _ error) {
+	all, err := c.getEach(ctx, tag)
+	q := content.InquiryOf(ctx)
+	for _, found := range all { // the public one first
+		var r tagRecord
+		isValid := json.Unmarshal(found.data, &r) == nil && !r.Digest.IsZero() // a corrupt one is written again
+		isFinal := !last.Digest.IsZero() && (!r.At.After(last.At) || q != nil && q.PublicOnly)
+		if isValid && !isFinal {
+			last, needsLogin = tagRecord{Digest: r.Digest, At: r.At}, found.needsLogin && r.Digest != last.Digest
+		}
 	}
-	return last, err
+	if last.Digest.IsZero() {
+		return last, false, cmp.Or(err, content.ErrNotFound)
+	}
+	return last, needsLogin, nil
 }
 
 func (c *Cached) enqueue(u upload) {
@@ -136,6 +147,7 @@ func (c *Cached) uploadAll() {
 func (c *Cached) save(ctx context.Context, u upload) error {
 	err := c.write(ctx, u)
 	if err == nil {
+		c.missing.Remove(named(u.ref, u.needsLogin))
 		c.missing.Remove(u.ref)
 		c.counts.uploaded.Add(1)
 	}
@@ -148,7 +160,7 @@ func (c *Cached) write(ctx context.Context, u upload) error {
 		if err != nil {
 			return err
 		}
-		return c.in.write(ctx, c.repo(u.ref).tags()+u.ref.Tag, last, Writing{Type: "application/json"})
+		return c.in.write(ctx, c.keyOf(u.ref, u.needsLogin), last, Writing{Type: "application/json"})
 	}
 	f, size, err := c.Stored(u.ref)
 	if err != nil {
@@ -157,7 +169,7 @@ func (c *Cached) write(ctx context.Context, u upload) error {
 	defer func() { _ = f.Close() }()
 	key, of := c.in.blobKey(u.ref.Digest), copyOf(u.ref)
 	if u.ref.Kind == content.KindManifest {
-		key = c.repo(u.ref).manifest(u.ref.Digest)
+		key = c.keyOf(u.ref, u.needsLogin)
 	}
 	if u.ref.Kind == content.KindManifest || !c.copies.Contains(of) {
 		err := c.in.try(ctx, uploadPatience, func(ctx context.Context) error {
@@ -168,5 +180,5 @@ func (c *Cached) write(ctx context.Context, u upload) error {
 		}
 		c.copies.Add(of, &record{})
 	}
-	return c.in.write(ctx, c.hasKey(u.ref), strconv.AppendInt(nil, size, 10), Writing{})
+	return c.in.write(ctx, c.keyOf(u.ref, u.needsLogin), strconv.AppendInt(nil, size, 10), Writing{})
 }

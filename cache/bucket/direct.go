@@ -78,7 +78,7 @@ func (c *Cached) Direct(ctx context.Context, blob content.Ref) (string, error) {
 	}
 	r, err := c.sizeOf(ctx, blob)
 	if err == nil {
-		err = c.allowed(ctx, blob, r.at)
+		_, err = c.allowed(ctx, blob, r)
 	}
 	if err != nil {
 		return "", err

@@ -76,9 +76,14 @@ type LimitedError struct {
 const (
 	LimitOnPulls    = "pulls"    // GET requests for manifests
 	LimitOnRequests = "requests" // requests of any kind
+
+	LimitOnAnonymous = "anonymous requests" // see NotProvenPublic
 )
 
 func (e *LimitedError) Error() string {
+	if e.Of == LimitOnAnonymous {
+		return e.Registry + " does not serve it without credentials: " + e.Detail
+	}
 	s := e.Registry + " limits"
 	switch {
 	case e.Of != "" && e.Whose != "":

@@ -46,7 +46,7 @@ func (c *registryClient) worksOtherwise(ctx context.Context, e *endpoint, refuse
 // isGranted reports whether a control request got past the registry's authorization, as one that hits the pull rate limit has.
 func isGranted(err error) bool {
 	limit, isLimit := errors.AsType[*content.LimitedError](err)
-	return err == nil || isLimit && limit.Of == content.LimitOnPulls
+	return err == nil || errors.Is(err, errAllowedButLimited) || isLimit && limit.Of == content.LimitOnPulls
 }
 
 // servesCurrentTag is the control for a repository whose known manifests a cleanup may have deleted.

@@ -39,6 +39,8 @@ type endpoint struct {
 	denials      denialVerdict
 	blobs        blobHealth
 
+	anonymousDenials denialVerdict // for the anonymous requests of inquiries
+
 	learned
 	renewals tokenRenewals
 	meter    meter
@@ -72,6 +74,8 @@ func (c *registryClient) newEndpoint(base *url.URL, rate Pace) *endpoint {
 	})
 	e.denials.log = c.shared.Log.WithLazy(zap.String("registry", c.name), zap.Stringer("endpoint", e.origin))
 	e.denials.judging = make(semaphore, 1)
+	e.anonymousDenials.log = e.denials.log.WithLazy(zap.Bool("anonymous", true))
+	e.anonymousDenials.judging = make(semaphore, 1)
 	return e
 }
 

@@ -3,6 +3,7 @@ package upstream
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
@@ -39,16 +40,28 @@ func (r *Registries) Prepare(ctx context.Context, ref content.Ref, sizes []int64
 	for _, size := range sizes {
 		c.connectForBlob(e, size)
 	}
-	if challenge := e.knows().login; challenge.scheme == bearer {
-		ctx, cancel := c.withDocumentTimeout(waitingSince(ctx, time.Now()), e)
-		defer cancel()
-		q := (&blobRanges{ref: ref}).query()
-		if granted, err := c.identify(ctx, e, q); err == nil {
-			defer granted.release()
-			_, _ = c.authorizationFor(ctx, e, granted.login, challenge, q, "")
-		}
+	var tokens sync.WaitGroup
+	if q := content.InquiryOf(ctx); q != nil && q.Host == e.origin.host && q.Prior != content.ProvenPublic {
+		tokens.Go(func() { c.prepareToken(newAnonymousPass(true).context(ctx), e, ref) })
 	}
+	c.prepareToken(ctx, e, ref)
+	tokens.Wait()
 	c.connectToRegistry(e)
+}
+
+// prepareToken gets the token for the repository of ref, if the endpoint is known to want one.
+func (c *registryClient) prepareToken(ctx context.Context, e *endpoint, ref content.Ref) {
+	challenge := e.knows().login
+	if challenge.scheme != bearer {
+		return
+	}
+	ctx, cancel := c.withDocumentTimeout(waitingSince(ctx, time.Now()), e)
+	defer cancel()
+	q := (&blobRanges{ref: ref}).query()
+	if granted, err := c.identify(ctx, e, q); err == nil {
+		defer granted.release()
+		_, _ = c.authorizationFor(ctx, e, granted.login, challenge, q, "")
+	}
 }
 
 func isSmall(size int64) bool { return size > 0 && size <= content.SmallBlob }

@@ -15,6 +15,8 @@ const (
 	// SignedHint begins the keys of hints that an image has a valid signature. The image's digest follows, and the hint is kept for as
 	// long as the image is stored.
 	SignedHint = "signed\x00"
+	// OriginHint is the same for hints about where content without a confirmation has come from.
+	OriginHint = "origin\x00"
 	// pulledHint begins the keys of hints that record when a client last asked for a tag, or for the digest of a pushed manifest.
 	pulledHint = "pulled\x00"
 	// clientHint begins the keys of hints that describe that client, for pushed images.
@@ -59,8 +61,10 @@ func hintSubject(key string, value []byte) (d content.Digest, at time.Time, ok b
 	if len(value) < 8 {
 		return d, at, false
 	}
-	if signed, isSigned := strings.CutPrefix(key, SignedHint); isSigned {
-		d, _, _ = content.CutDigest(signed)
+	for _, prefix := range []string{SignedHint, OriginHint} {
+		if rest, isAboutContent := strings.CutPrefix(key, prefix); isAboutContent {
+			d, _, _ = content.CutDigest(rest)
+		}
 	}
 	return d, time.Unix(0, int64(binary.LittleEndian.Uint64(value))), true
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/internal/store"
 )
 
 // reported returns the records that this member counts. Listed images that could not even be looked up are among them.
@@ -69,7 +70,24 @@ func (r *reporter) resolveInOutage(ctx context.Context, x *Record) (Digest, Prob
 	case content.IsUnreachable(err):
 		return Digest{}, Problem{Reason: Expired, Detail: "its upstream has not confirmed it recently enough for it to be served in an outage"}
 	}
+	if err == nil {
+		return a.Digest, r.problemOfAnonymous(x.Ref(), a.Found)
+	}
 	return a.Digest, ProblemOf(err)
+}
+
+// problemOfAnonymous returns why an image that the cache would serve is withheld from the clients that are expected to pull it.
+func (r *reporter) problemOfAnonymous(name Ref, found store.Found) Problem {
+	publicity, isTracked := r.policy.Visibility().Publicity(name)
+	switch {
+	case !isTracked, r.options.IsPrivate == nil:
+	case r.options.IsPrivate(name) && r.options.HasNoUsers():
+		return Problem{Reason: Denied, Detail: "its repository is private, and this server has no users"}
+	case r.options.IsPrivate(name), len(publicity.Unproven) == 0:
+	case r.permissions.OriginOf(name, found) == content.UnprovenOrigin:
+		return Problem{Reason: Unavailable, Detail: "only users get it, until its upstream has served it to an anonymous request"}
+	}
+	return Problem{}
 }
 
 // whyIncomplete returns the problem of an image whose clients would get an incomplete version.

@@ -37,11 +37,12 @@ func (t *Tags) openPage(ctx context.Context, req Request, want content.Want) (*f
 	}
 	p, err := t.joinPage(ctx, req, want)
 	if p.Next == "" && policy.IsForClient(req) { // another member adds its own
-		p.Tags = append(p.Tags, t.pins.Tags(req.Ref, "", -1)...)
+		more := t.pins.Tags(req.Ref, "", -1)
 		if content.IsUnreachable(err) && req.Caller == "" {
-			p.Tags = append(p.Tags, t.servableTags(req.Ref)...)
+			more = append(more, t.servableTags(req.Ref)...)
 			p.found.Aged = store.Unconfirmed
 		}
+		p.Tags, p.Closed = append(p.Tags, more...), t.closedTags(req.Ref, more)
 	}
 	hasOwnPage := want.After == "" && len(p.Tags) > 0
 	mayUseOwnPage := content.IsAbsent(err) || content.IsUnreachable(err)

@@ -24,7 +24,11 @@ func (l *loader) completeHardened() {
 			}
 		}
 	}
-	if len(u.Credentials) == 0 {
+	switch {
+	case len(u.Credentials) == 0:
 		l.warn("upstreams."+hardened, errors.New("it serves nothing anonymously: add a Docker account under credentials, here or for docker.io"))
+	case !l.isClient && l.isReachable() && !l.Access.DecidesPrivatePulls() && !l.Access.HasAccounts():
+		l.warn("upstreams."+hardened, errors.New("it gets the account of docker.io, so its images are private and no other host can pull them: "+
+			"add users (access.htpasswd), or write pull_private: anyone under access, which also opens the account's private images"))
 	}
 }

@@ -41,7 +41,6 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 		return err
 	}
 	x.warnStandIn(cmd)
-	x.warnPublic(cmd)
 	if err = x.findBackups(cmd); err != nil {
 		return err
 	}
@@ -161,16 +160,6 @@ func (x *importing) warnRegistry(cmd *cobra.Command) {
 	if x.registry.Address == "" && !x.cfg.Offline && len(own) > 0 && slices.ContainsFunc(x.archives, isForeign) &&
 		slices.ContainsFunc(x.registries, takesNone) {
 		cli.Warn(cmd, []string{"--registry " + own[0] + " imports all images into this server's hosted registry, whichever registry their names refer to"})
-	}
-}
-
-// warnPublic says where imported images need no login, although the server has accounts.
-func (x *importing) warnPublic(cmd *cobra.Command) {
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(x.registries))) {
-		if x.registry.Address == "" && x.cfg.ServesImportsToAnyone(name) {
-			cli.Warn(cmd, []string{cli.Printable(fmt.Sprintf("clients get the images of %s without a login, including imported ones: "+
-				"to require one, set upstreams.%[1]s.push: true", name))})
-		}
 	}
 }
 

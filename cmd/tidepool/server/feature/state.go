@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -37,6 +38,14 @@ func (h *Host) ReadState(name string) []byte {
 		h.Log.Warn("cannot read a state file; starting with an empty one", zap.String("file", path), zap.Error(err))
 	}
 	return nil
+}
+
+// PrivateUpstreamsFile lists the upstreams that had credentials in the last configuration.
+const PrivateUpstreamsFile = "private-upstreams"
+
+// SavedPrivateUpstreams returns the content of that file.
+func (h *Host) SavedPrivateUpstreams() []string {
+	return strings.Fields(string(h.ReadState(PrivateUpstreamsFile)))
 }
 
 // KeepState saves a state file regularly, and at Close. changed returns its content; nil if the file has that already.

@@ -31,7 +31,7 @@ func New(h *feature.Host, w *feature.Wiring) (feature.Feature, error) {
 	completes := func() bool { return h.Live().Config.CompletesImages() }
 	w.Cache.InUse = &cache.InUseOptions{
 		Complete: completes, Prefetch: func() bool { return h.Live().Config.InUse.Prefetch && completes() }, HasPulls: s.hasPulls,
-		IsPublic:   h.Visibility.IsPublic,
+		IsPrivate: h.Visibility.IsPrivate, HasNoUsers: func() bool { return !h.Live().Config.AdmitsToPrivateImages() },
 		CheckBlobs: func(ctx context.Context, blob content.Ref) error { return h.Live().Registries.CheckBlobs(ctx, blob) },
 	}
 	w.Cache.Listed = s.mayBeListed
