@@ -218,11 +218,19 @@ func (o *Origin) seal(g grant) string {
 
 func (o *Origin) verify(token string) (g grant, ok bool) {
 	text, mac, _ := strings.Cut(token, ".")
-	b, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || !hmac.Equal([]byte(mac), []byte(o.mac(text))) || json.Unmarshal(b, &g) != nil {
+	if !hmac.Equal([]byte(mac), []byte(o.mac(text))) {
 		return g, false
 	}
-	return g, g.Epoch == o.guard.epoch && time.Now().Before(g.Expires)
+	g, ok = unseal(token)
+	return g, ok && g.Epoch == o.guard.epoch && time.Now().Before(g.Expires)
+}
+
+// unseal returns what a token claims, without verifying it.
+func unseal(token string) (g grant, ok bool) {
+	text, _, _ := strings.Cut(token, ".")
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	ok = err == nil && json.Unmarshal(b, &g) == nil
+	return g, ok
 }
 
 func (o *Origin) mac(text string) string {

@@ -3,6 +3,7 @@ package origintest
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 )
@@ -49,6 +50,13 @@ type Where func(*Request) bool
 
 // Ranged are requests with a Range header.
 var Ranged = Where(func(r *Request) bool { return r.Range != "" })
+
+// Anonymous are requests without credentials, and those with a token that was issued to no account.
+var Anonymous = Where(func(r *Request) bool {
+	token, isBearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	g, _ := unseal(token)
+	return !r.Authorized() || isBearer && g.User == ""
+})
 
 // Of are the requests that d answers, also where they asked by tag.
 func Of(d content.Digest) Match {

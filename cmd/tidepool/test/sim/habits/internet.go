@@ -36,7 +36,7 @@ func NewInternet(t *testing.T, plain, secure net.Listener) *Internet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	certificate, err := ca.Issue(time.Now().Add(20*24*time.Hour), "*"+domain)
+	certificate, err := ca.Issue(time.Now().Add(20*24*time.Hour), append(wellKnownHosts(), "*"+domain)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,11 @@ func NewInternet(t *testing.T, plain, secure net.Listener) *Internet {
 
 // Add starts a registry with a habit. The name must be a single DNS label.
 func (n *Internet) Add(name string, origin *origintest.Origin, h Habit) *Registry {
-	r := &Registry{Origin: origin, Host: name + domain, handler: origin}
+	return n.add(name+domain, origin, h)
+}
+
+func (n *Internet) add(host string, origin *origintest.Origin, h Habit) *Registry {
+	r := &Registry{Origin: origin, Host: host, handler: origin}
 	r.RequireToken(origintest.TokenServer{})
 	r.Account(User, Password)
 	if h.IsPrivate {
