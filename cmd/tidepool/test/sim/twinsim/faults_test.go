@@ -33,8 +33,8 @@ type component struct {
 
 var (
 	registryAPI = remoteHost("registry", func(r *registry) string { return r.Host })
-	tokenServer = remoteHost("token server", (*registry).tokenHost)
-	cdn         = remoteHost("CDN", (*registry).cdnHost)
+	tokenServer = remoteHost("token server", func(r *registry) string { return r.tokenHost })
+	cdn         = remoteHost("CDN", func(r *registry) string { return r.cdnHost })
 
 	components = []*component{registryAPI, tokenServer, cdn}
 )

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/sim/habits"
 )
 
 // history is everything that a seed decides. Both runs start each step at the same time, however long the earlier ones take.
@@ -40,14 +42,19 @@ type setup struct {
 	takesPushes       bool // under hub's name
 	isAged            bool // the disks are full of old images
 	isHTTP1           bool // the registries do not speak HTTP/2
+
+	wellKnown habits.WellKnown // if set, the only upstream
 }
 
-// image is a tag in a repository of its own.
+// image is a tag, usually in a repository of its own.
 type image struct {
 	repo, registry string
 	hasIndex       bool
-	isOnlyInBucket bool // another server has pulled it
+	isOnlyInBucket bool   // another server has pulled it
+	otherTag       string // of a further image in the same repository
 }
+
+func (m image) tag() string { return cmp.Or(m.otherTag, tag) }
 
 // step is an operation on an image.
 type step struct {
@@ -56,6 +63,7 @@ type step struct {
 	at     time.Duration // since the outage began
 	entry  int           // selects the cluster member that the client uses
 	client runtime
+	isUser bool // the client logs in
 
 	wantsCurrent bool // a stale digest is a failure
 }

@@ -57,7 +57,7 @@ func (s *session) moveTag() error {
 
 // pull makes the requests of containerd, which fetches all blobs at once.
 func (s *session) pull() error {
-	r, err := s.expect(http.StatusOK, http.MethodHead, s.path("manifests/"+tag), nil)
+	r, err := s.expect(http.StatusOK, http.MethodHead, s.path("manifests/"+s.image.tag()), nil)
 	if err != nil {
 		return err
 	}
@@ -98,13 +98,16 @@ func (s *session) pullPushed() error {
 
 func (s *session) warm(pins bool) error {
 	order := fmt.Sprintf(`{"images": [%q], "pin": %t}`, s.fullName(), pins)
-	res, err := s.http.Post("http://"+s.server.Host+":5001/api/v1/warm", "application/json", strings.NewReader(order))
+	onServer := &http.Client{Transport: s.Admin(s.server).HTTP.Transport}
+	defer onServer.CloseIdleConnections()
+	res, err := onServer.Post(s.server.AdminURL()+"/api/v1/warm", "application/json", strings.NewReader(order))
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
 	events, err := io.ReadAll(res.Body)
 	_, reason, hasFailed := strings.Cut(string(events), `"error":`)
+	reason, _, _ = strings.Cut(reason, "\n")
 	if hasFailed || res.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s", res.Status, reason)
 	}
@@ -116,6 +119,10 @@ func (s *session) pullManifest(d content.Digest) error {
 	if err != nil {
 		return err
 	}
+	return s.pullParts(body)
+}
+
+func (s *session) pullParts(body []byte) error {
 	manifest, err := content.ReadManifest(body)
 	if err != nil {
 		return err

@@ -42,6 +42,7 @@ type attempt struct {
 	digest  content.Digest // of the tag, if the operation reveals it
 	version int            // which of the tag's versions that is, from 1
 	due     int            // the newest version that all TTLs have let through
+	tags    []string       // of a list
 
 	longestWait    time.Duration // for a complete response
 	slowestRequest string
@@ -111,10 +112,14 @@ func (w *world) prepare() {
 func (w *world) perform(s step) outcome {
 	client := w.newSession(s)
 	defer client.close()
-	o := outcome{client.attempt()}
+	return client.attemptAndRetry()
+}
+
+func (s *session) attemptAndRetry() outcome {
+	o := outcome{s.attempt()}
 	if s.operation == pull && o[0].err != nil {
 		time.Sleep(retryPause)
-		o = append(o, client.attempt())
+		o = append(o, s.attempt())
 	}
 	return o
 }

@@ -63,19 +63,23 @@ func (w *world) newInstance(number int) *instance {
 		s.Settings["disk"] = fmt.Sprint(agedDisk, "B")
 	}
 	if w.setup.hasBucket {
-		s.Settings["bucket"] = settings{
-			"url": "s3://" + bucketName, "endpoint": "http://" + bucketHost, "cached": true,
-			"access_key": "key", "secret_key_file": w.SecretFile("bucket", "secret"),
-		}
+		s.Settings["bucket"] = w.bucketSettings()
 	}
 	return s
+}
+
+func (w *world) bucketSettings() settings {
+	return settings{
+		"url": "s3://" + bucketName, "endpoint": "http://" + bucketHost, "cached": true,
+		"access_key": "key", "secret_key_file": w.SecretFile("bucket", "secret"),
+	}
 }
 
 func (w *world) registrySettings(name string) settings {
 	var urls, tokenHosts []string
 	for _, r := range w.endpoints[name] {
 		urls = append(urls, "https://"+r.Host)
-		tokenHosts = append(tokenHosts, r.tokenHost())
+		tokenHosts = append(tokenHosts, r.tokenHost)
 	}
 	s := settings{"endpoints": urls, "realm": tokenHosts, "ca_file": w.internet.CAFile}
 	if w.setup.hasCredentials {

@@ -29,6 +29,11 @@ const attemptsPerRequest = 5
 // errBrokeOff means that a response failed after it had begun, so that the server could no longer replace it with another.
 var errBrokeOff = errors.New("the response broke off")
 
+// unexpectedStatus is the status of a response that has ended a step.
+type unexpectedStatus int
+
+func (s unexpectedStatus) Error() string { return fmt.Sprint(int(s)) }
+
 // session is one step's client, on a node that has not pulled anything yet.
 type session struct {
 	*world
@@ -94,6 +99,9 @@ func (s *session) sendOnce(method, path string, body []byte) (response, error) {
 	if s.operation != nil && s.agent != "" {
 		req.Header.Set("User-Agent", s.agent)
 	}
+	if s.isUser {
+		req.SetBasicAuth(userName, userPassword)
+	}
 	if bytes.HasPrefix(body, []byte(`{"schemaVersion"`)) {
 		req.Header.Set("Content-Type", origintest.OCIManifest)
 	}
@@ -113,7 +121,7 @@ func (s *session) sendOnce(method, path string, body []byte) (response, error) {
 func (s *session) expect(status int, method, path string, body []byte) (response, error) {
 	r, err := s.send(method, path, body)
 	if err == nil && r.status != status {
-		err = fmt.Errorf("%s %s: %d %s %s", method, path, r.status, r.header.Get("Cache-Status"), bytes.TrimSpace(r.body))
+		err = fmt.Errorf("%s %s: %w %s %s", method, path, unexpectedStatus(r.status), r.header.Get("Cache-Status"), bytes.TrimSpace(r.body))
 	}
 	return r, err
 }
@@ -130,4 +138,4 @@ func (s *session) get(kind string, d content.Digest) ([]byte, error) {
 func (s *session) path(rest string) string { return "/v2/" + s.image.repo + "/" + rest }
 
 // fullName returns the name that commands use for the image.
-func (s *session) fullName() string { return s.upstream() + "/" + s.image.repo + ":" + tag }
+func (s *session) fullName() string { return s.upstream() + "/" + s.image.repo + ":" + s.image.tag() }

@@ -8,6 +8,7 @@
 //   - run_test.go plays a history, and observe_test.go watches health and load meanwhile.
 //   - compare_test.go has the promises, and allowances_test.go their only exceptions.
 //   - slow_side_test.go checks the opposite mistake: a dependency that is only slow must give what a healthy one gives.
+//   - account_test.go compares other twins: servers with and without an account at Docker Hub or GHCR.
 package twinsim
 
 import (

@@ -1,6 +1,7 @@
 package twinsim
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"net"
@@ -54,27 +55,40 @@ type version struct {
 	since  time.Time
 }
 
-// registry is one endpoint of an upstream, with a token server and a CDN on hosts of their own.
-type registry struct{ *habits.Registry }
+// registry is one endpoint of an upstream, with a token server and a CDN.
+type registry struct {
+	*habits.Registry
+	tokenHost, cdnHost string
+}
 
-func (r *registry) tokenHost() string { return "auth--" + r.Host }
-func (r *registry) cdnHost() string   { return "cdn--" + r.Host }
+// newRegistry makes a registry send its clients to those hosts.
+func newRegistry(r *habits.Registry, tokenHost, cdnHost string) *registry {
+	r.RequireToken(origintest.TokenServer{Realm: "https://" + tokenHost + "/token"})
+	r.RedirectBlobs("https://"+cdnHost, time.Hour)
+	return &registry{r, tokenHost, cdnHost}
+}
 
-func newWorld(t *testing.T, h *history) *world {
+// newEmptyWorld returns a world without registries and servers.
+func newEmptyWorld(t *testing.T, h *history) *world {
 	w := &world{history: h, t: t, endpoints: map[string][]*registry{}, versions: map[image][]version{}}
 	w.Launcher = deployed.NewLauncher(t, deployed.NewNetwork(t))
 	w.Timing.StateEvery = time.Hour // Idle servers would otherwise spend most of the CPU time on saving their state.
 	w.DialFrom = w.dialFrom
 	w.internet = habits.NewInternet(t, w.listen(internetHost+":80"), w.listen(internetHost+":443"))
+	if h.setup.hasBucket {
+		w.objects = serveBucket(t, w.listen(bucketHost+":80"))
+	}
+	return w
+}
+
+func newWorld(t *testing.T, h *history) *world {
+	w := newEmptyWorld(t, h)
 	for _, name := range []string{corp, hub} {
 		label, _, _ := strings.Cut(name, ".")
 		w.endpoints[name] = []*registry{w.startRegistry(label)}
 		if h.setup.hasSecondEndpoint {
 			w.endpoints[name] = append(w.endpoints[name], w.startRegistry(label+"-mirror"))
 		}
-	}
-	if h.setup.hasBucket {
-		w.objects = serveBucket(t, w.listen(bucketHost+":80"))
 	}
 	w.deploy()
 	return w
@@ -103,16 +117,14 @@ func (w *world) startRegistry(label string) *registry {
 	}
 	habit := habits.All[slices.IndexFunc(habits.All, func(h habits.Habit) bool { return h.Name == name })]
 	habit.IsPrivate = w.setup.hasCredentials
-	r := &registry{w.internet.Add(label, origintest.New(), habit)}
-	r.RequireToken(origintest.TokenServer{Realm: "https://" + r.tokenHost() + "/token"})
-	r.RedirectBlobs("https://"+r.cdnHost(), time.Hour)
-	return r
+	r := w.internet.Add(label, origintest.New(), habit)
+	return newRegistry(r, "auth--"+r.Host, "cdn--"+r.Host)
 }
 
 // build returns a version of an image, which is the same in both runs.
 func build(m image, number int) *origintest.Image {
 	name := fnv.New32a()
-	_, _ = name.Write([]byte(m.repo)) // A hash accepts everything.
+	_, _ = name.Write([]byte(m.repo + m.otherTag)) // A hash accepts everything.
 	layer := origintest.Layer{Size: 2 << 10, Form: origintest.Raw}
 	spec := origintest.Spec{Seed: uint64(name.Sum32())<<8 | uint64(number), Layers: []origintest.Layer{layer, layer}}
 	if m.hasIndex {
@@ -127,7 +139,7 @@ func (w *world) publish(m image) {
 	defer w.mu.Unlock()
 	built := build(m, len(w.versions[m]))
 	for _, r := range w.endpoints[m.registry] {
-		r.Put(m.repo, tag, built)
+		r.Put(m.repo, m.tag(), built)
 	}
 	w.versions[m] = append(w.versions[m], version{built.Top.Digest, time.Now()})
 }
@@ -143,5 +155,5 @@ func (w *world) upstream() string {
 	if w.setup.isVirtual {
 		return virtual
 	}
-	return hub
+	return cmp.Or(w.setup.wellKnown.Name, hub)
 }

@@ -1,0 +1,45 @@
+package twinsim
+
+import (
+	"slices"
+	"time"
+)
+
+// This file has the only ways in which a server with an account may give less than one without (see "Public and private repositories" in
+// docs/reference/behavior.md). A seed that fails for any other reason has found a bug.
+
+const tokenLife = 5 * time.Minute
+
+func (p accountPair) isExempt() bool {
+	return p.hasAccount && p.incident != nil && (p.needsAFreshToken() || p.wasMovedByAUser())
+}
+
+// needsAFreshToken exempts something new while there are no anonymous tokens. The reference run can still use an earlier token, but that is
+// no proof that the repository is public now.
+func (p accountPair) needsAFreshToken() bool {
+	hasBeenServed := slices.ContainsFunc(p.earlier, func(q accountPair) bool { return q.wasServedAnonymously() && q.gaveTheSameAs(p) })
+	return p.incident.stopsTokens && p.sinceBegan < tokenLife && !hasBeenServed
+}
+
+// gaveTheSameAs reports whether the twin has got in this step what the reference run got in a later one.
+func (p accountPair) gaveTheSameAs(later accountPair) bool {
+	switch {
+	case p.image != later.image:
+		return false
+	case later.operation == pullByDigest, later.operation == readLayer:
+		return p.twin.version == 1 || p.operation == pullByDigest || p.operation == later.operation
+	case later.reference.version > 0:
+		return p.twin.version == later.reference.version
+	}
+	return p.operation == later.operation && slices.Equal(p.twin.tags, later.reference.tags)
+}
+
+// wasMovedByAUser exempts a tag that the account has resolved to a new image while only anonymous requests fail. That image waits for proof
+// that it is public. The earlier one stays open by its digest.
+func (p accountPair) wasMovedByAUser() bool {
+	isByTag := p.operation == pull || p.operation == pullWithPodman
+	return isByTag && !p.isUser && p.incident.sparesAccount() && slices.ContainsFunc(p.earlier, func(q accountPair) bool {
+		isDuringIncident := q.at >= p.at-p.sinceBegan
+		return isDuringIncident && q.image == p.image && q.isUser && q.twin.version > p.reference.version
+	})
+}
