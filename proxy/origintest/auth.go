@@ -34,6 +34,7 @@ type guard struct {
 	accounts   map[string]account
 	private    map[string]bool
 	allPrivate bool
+	issuesJWTs bool
 	epoch      int // tokens of an earlier one are void
 }
 
@@ -91,6 +92,13 @@ func (o *Origin) RequireToken(s TokenServer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.guard.scheme, o.guard.server = "Bearer", s
+}
+
+// IssueJWTs makes the tokens JWTs whose access claim shows what they allow, as Docker Hub's are. Otherwise they are opaque.
+func (o *Origin) IssueJWTs() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.guard.issuesJWTs = true
 }
 
 // RevokeTokens voids every token handed out so far.
@@ -212,12 +220,29 @@ func pullable(scope string) string {
 }
 
 func (o *Origin) seal(g grant) string {
-	text := base64.RawURLEncoding.EncodeToString(marshal(g))
+	text := encodeSegment(g)
+	if o.guard.issuesJWTs {
+		text = encodeSegment(map[string]string{"alg": "HS256", "typ": "JWT"}) + "." + encodeSegment(g.claims())
+	}
 	return text + "." + o.mac(text)
 }
 
+func encodeSegment(v any) string { return base64.RawURLEncoding.EncodeToString(marshal(v)) }
+
+// claims returns the payload of a JWT.
+func (g grant) claims() any {
+	access := []map[string]any{}
+	for _, repo := range g.Repos {
+		access = append(access, map[string]any{"type": "repository", "name": repo, "actions": []string{"pull"}})
+	}
+	return struct {
+		grant
+		Access []map[string]any `json:"access"`
+	}{g, access}
+}
+
 func (o *Origin) verify(token string) (g grant, ok bool) {
-	text, mac, _ := strings.Cut(token, ".")
+	text, mac, _ := strings.CutLast(token, ".")
 	if !hmac.Equal([]byte(mac), []byte(o.mac(text))) {
 		return g, false
 	}
@@ -227,8 +252,8 @@ func (o *Origin) verify(token string) (g grant, ok bool) {
 
 // unseal returns what a token claims, without verifying it.
 func unseal(token string) (g grant, ok bool) {
-	text, _, _ := strings.Cut(token, ".")
-	b, err := base64.RawURLEncoding.DecodeString(text)
+	text, _, _ := strings.CutLast(token, ".")
+	b, err := base64.RawURLEncoding.DecodeString(text[strings.IndexByte(text, '.')+1:]) // after the header of a JWT
 	ok = err == nil && json.Unmarshal(b, &g) == nil
 	return g, ok
 }

@@ -29,6 +29,9 @@ func wellKnownHosts() []string {
 // AddWellKnown is Add for a registry with real names. Use it only on a network in memory, where nothing can reach the real registry.
 func (n *Internet) AddWellKnown(k WellKnown, origin *origintest.Origin, h Habit) *Registry {
 	r := n.add(k.Host, origin, h)
+	if k == DockerHub {
+		r.IssueJWTs()
+	}
 	for _, host := range k.hosts() {
 		n.registries.Store(host, r)
 	}
