@@ -20,13 +20,14 @@ import (
 )
 
 func TestPullsWorkWheneverTheRegistryWouldServeThem(t *testing.T) {
-	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 40, 55, 95, 102, 167, 184, 208, 243) // those from 40 on found bugs, or a gap in the exceptions
+	// 9, 13 and 14 have a team's server in each topology. Those from 40 on found bugs, or a gap in the exceptions.
+	seeds := tunetest.Seeds(t, 200, 0, 2, 3, 5, 9, 13, 14, 40, 55, 95, 102, 167, 184, 208, 243)
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			testenv.ExtendedUnless(t, seed == 0)
+			testenv.ExtendedUnless(t, seed == 0 || seed == 9)
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, seed)
 				w.run()
@@ -43,6 +44,9 @@ const (
 
 // request sends a client's request to any server, and checks the response.
 func (w *world) request(c client, method, path string) *httptest.ResponseRecorder {
+	if w.isTeamServer && strings.HasPrefix(path, "/v2/"+privateRepo+"/") {
+		return w.requestWithoutPermission(c, method, path)
+	}
 	wouldServe := w.wouldServe(method, path)
 	left := w.pullsLeft()
 	began := time.Now()
@@ -69,6 +73,15 @@ func (w *world) request(c client, method, path string) *httptest.ResponseRecorde
 			got.Header().Get("Cache-Status"), got.Body)
 	case !isServed && w.central != nil && w.send(c, w.central, method, path).Code == http.StatusOK:
 		w.violate("%s %s by %v: %d, but the central cache serves it: %s", method, path, c, got.Code, got.Body)
+	}
+	return got
+}
+
+// requestWithoutPermission sends a request for a private image to a server that keeps those from anonymous clients.
+func (w *world) requestWithoutPermission(c client, method, path string) *httptest.ResponseRecorder {
+	got := w.send(c, anyOf(w, w.servers), method, path)
+	if got.Code == http.StatusOK {
+		w.violate("%s %s by %v: served, but it is private", method, path, c)
 	}
 	return got
 }

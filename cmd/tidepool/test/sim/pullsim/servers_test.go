@@ -17,6 +17,8 @@ import (
 const (
 	layerSize = 8 << 10
 	diskSize  = 384 << 10 // about 20 images, so that disks are full for most of a run
+
+	reachablePrefix = "10.0.1." // of servers that do not listen on loopback
 )
 
 var topologies = []string{"single", "cluster", "chain"}
@@ -43,7 +45,7 @@ func newSite(t *testing.T) *site {
 	dialLocally := s.DialFrom
 	s.DialFrom = func(host string) origintest.DialFunc {
 		return func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if strings.HasPrefix(addr, "127.0.1.") {
+			if strings.HasPrefix(addr, "127.0.1.") || strings.HasPrefix(addr, reachablePrefix) {
 				return dialLocally(host)(ctx, network, addr)
 			}
 			return s.internet.Dial(ctx, network, addr)
@@ -90,6 +92,20 @@ func (s *site) newOpenServer(number int) *deployed.Instance {
 	server := s.NewInstance(number)
 	server.Settings["access"] = deployed.Settings{"open": true}
 	return server
+}
+
+// useDefaultAccess closes open servers. They also leave loopback, where a central cache would give its site the private images.
+func (s *site) useDefaultAccess() {
+	reachable := strings.NewReplacer("127.0.1.", reachablePrefix)
+	for _, server := range append([]*deployed.Instance{s.central}, s.servers...) {
+		if server != nil {
+			delete(server.Settings, "access")
+			server.Settings["listen"] = reachable.Replace(server.Settings["listen"].(string))
+		}
+	}
+	if s.central != nil {
+		s.servers[0].Settings.In("upstreams", deployed.Hub)["endpoints"] = s.central.URL()
+	}
 }
 
 func (s *site) useUpstream(server *deployed.Instance, upstream deployed.Settings) {

@@ -39,6 +39,9 @@ type settings struct {
 	isBehindNAT bool
 	needsScope  bool // the token server rejects requests without a scope
 	needsLogin  bool // the token server answers anonymous requests with a 401 page
+
+	// isTeamServer selects the configuration of docs/team-server.md: Docker Hub's host name, an account and the default access rules.
+	isTeamServer bool
 }
 
 type client struct {
@@ -103,8 +106,12 @@ func newWorld(t *testing.T, seed uint64) *world {
 	if w.credentials == "paid" {
 		w.metering.Paid = []string{w.user}
 	}
+	w.isTeamServer = w.user != "" && !w.needsLogin && !w.isDeployed && seed%16 >= 8
 	w.startRegistry()
 	w.configure(w.topology, w.upstreamFor(w.registry, w.user != ""), w.isDeployed)
+	if w.isTeamServer {
+		w.useDefaultAccess()
+	}
 	w.start()
 	return w
 }
@@ -119,7 +126,11 @@ func habitOf(seed uint64) habits.Habit {
 }
 
 func (w *world) startRegistry() {
-	w.registry = w.internet.Add("hub", w.hub, w.quirk)
+	if w.isTeamServer {
+		w.registry = w.internet.AddWellKnown(habits.DockerHub, w.hub, w.quirk)
+	} else {
+		w.registry = w.internet.Add("hub", w.hub, w.quirk)
+	}
 	w.oddity.Apply(w.hub)
 	w.hub.Private(privateRepo)
 	w.hub.RateLimit(limit, window, "192.0.2.7")
