@@ -19,8 +19,8 @@ import (
 
 var withoutLogin = origintest.Where(func(r *origintest.Request) bool { return !r.Authorized() })
 
-// officeWithAccounts returns an office whose server has credentials for some users. more has further keys of the upstream.
-func officeWithAccounts(t *testing.T, more string, users ...string) *office {
+// withAccounts starts an office whose server has credentials for some users. more has further keys of the upstream.
+func (k officeKind) withAccounts(t *testing.T, more string, users ...string) *office {
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func officeWithAccounts(t *testing.T, more string, users ...string) *office {
 	for _, user := range users {
 		credentials = append(credentials, "{username: "+user+", password_file: "+file+"}")
 	}
-	o := newOffice(t, "upstreams: {docker.io: {cleartext_login: true, credentials: ["+strings.Join(credentials, ", ")+"]"+more+"}}\n")
+	o := k.start(t, "upstreams: {docker.io: {cleartext_login: true, credentials: ["+strings.Join(credentials, ", ")+"]"+more+"}}\n")
 	o.hub.RequireToken(origintest.TokenServer{})
 	for _, user := range users {
 		o.hub.Account(user, "secret")
@@ -71,7 +71,7 @@ func TestAnonymousProbesAffectNoPull(t *testing.T) {
 		},
 	} {
 		bubble(t, name, func(t *testing.T) {
-			o := officeWithAccounts(t, "", "paid")
+			o := openOffice.withAccounts(t, "", "paid")
 			o.hub.Meter(origintest.Metering{RejectsHeads: true, PerAccount: true, Paid: []string{"paid"}})
 			node := o.client("10.2.0.1", agentContainerd)
 			arrange(o.hub)
@@ -93,8 +93,8 @@ func TestAnonymousProbesAffectNoPull(t *testing.T) {
 
 func TestRejectedHeadBlocksOnlyThatAccountsManifests(t *testing.T) {
 	t.Parallel()
-	bubble(t, "", func(t *testing.T) {
-		o := officeWithAccounts(t, ", credentials_together: true", "first", "second")
+	inEachOffice(t, "", func(t *testing.T, kind officeKind) {
+		o := kind.withAccounts(t, ", credentials_together: true", "first", "second")
 		o.hub.Meter(origintest.Metering{RejectsHeads: true, PerAccount: true})
 		node := o.client("10.2.0.1", agentContainerd)
 		node.pullsNew("acme/app:1")
@@ -195,7 +195,7 @@ func TestPublicImagesPullWithRejectedCredentials(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
 		bubble(t, fmt.Sprint(status), func(t *testing.T) {
-			o := officeWithAccounts(t, "", "site")
+			o := openOffice.withAccounts(t, "", "site")
 			o.hub.Private("team/asked", "team/idle")
 			o.hub.Behave(origintest.Manners{Hides: true})
 			node := o.client("10.2.0.1", agentContainerd)
@@ -240,8 +240,8 @@ func TestCallersRejectedCredentialsAreNotRetriedAnonymously(t *testing.T) {
 func TestDeletionsAreNotMistakenForOutages(t *testing.T) {
 	t.Parallel()
 	for name, repos := range map[string][]string{"one repository": {"team/a"}, "all controls deleted": {"team/a", "team/b", "other/c"}} {
-		bubble(t, name, func(t *testing.T) {
-			o := officeWithAccounts(t, "", "site")
+		inEachOffice(t, name, func(t *testing.T, kind officeKind) {
+			o := kind.withAccounts(t, "", "site")
 			unscoped := origintest.Where(func(r *origintest.Request) bool { return !strings.Contains(r.Query, "scope=") })
 			o.hub.When(origintest.Token, unscoped).Status(http.StatusUnauthorized)
 			node := o.client("10.2.0.1", agentContainerd)
@@ -260,8 +260,8 @@ func TestDeletionsAreNotMistakenForOutages(t *testing.T) {
 func TestDeniedTagLeavesItsRepositoryAlone(t *testing.T) {
 	t.Parallel()
 	for _, users := range [][]string{nil, {"site"}} {
-		bubble(t, fmt.Sprint(users), func(t *testing.T) {
-			o := officeWithAccounts(t, "", users...)
+		inEachOffice(t, fmt.Sprint(users), func(t *testing.T, kind officeKind) {
+			o := kind.withAccounts(t, "", users...)
 			node := o.client("10.2.0.1", agentContainerd)
 			node.pullsNew("team/app:good")
 			time.Sleep(time.Minute)

@@ -15,17 +15,17 @@ import (
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
-// newOfficeWithAccount is newOffice with a paid account, further keys for docker.io, and further sections of the configuration.
+// newOfficeWithAccount is a teamOffice with the paid account acme, further keys for docker.io, and further sections of the configuration.
 func newOfficeWithAccount(t *testing.T, keys, sections string) *office {
 	password := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(password, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o := newOffice(t, fmt.Sprintf("upstreams: {docker.io: {cleartext_login: true, credentials: [{username: ann, password_file: %q}], %s}}\n%s",
+	o := teamOffice.start(t, fmt.Sprintf("upstreams: {docker.io: {cleartext_login: true, credentials: [{username: acme, password_file: %q}], %s}}\n%s",
 		password, keys, sections))
 	o.hub.RateLimit(1_000_000, hubWindow, "192.0.2.7")
 	o.hub.RequireToken(origintest.TokenServer{})
-	o.hub.Account("ann", "secret")
+	o.hub.Account("acme", "secret")
 	return o
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
@@ -45,11 +47,28 @@ type office struct {
 	dir  string
 	file string
 	log  *zap.Logger
+	kind officeKind
 
 	mu      sync.Mutex
 	images  uint64          // made so far
 	indexes map[string]bool // the digests of those that have one
 	clients []*http.Client
+}
+
+// officeKind decides whether an account's public and private repositories are told apart.
+type officeKind struct{ name, hubHost, pullPrivate string }
+
+var (
+	openOffice = officeKind{name: "all images for anyone", hubHost: "hub.test", pullPrivate: "anyone"}
+	// teamOffice is configured as in docs/team-server.md. The real host name is only on the network in memory.
+	teamOffice = officeKind{name: "default access", hubHost: content.HubAPI}
+)
+
+// inEachOffice runs a test in a bubble for each kind of office.
+func inEachOffice(t *testing.T, name string, test func(*testing.T, officeKind)) {
+	for _, k := range []officeKind{openOffice, teamOffice} {
+		bubble(t, path.Join(name, k.name), func(t *testing.T) { test(t, k) })
+	}
 }
 
 // addressedConn is a connection in memory that knows where it comes from.
@@ -61,8 +80,10 @@ type addressedConn struct {
 func (c addressedConn) RemoteAddr() net.Addr { return c.remote }
 
 // newOffice starts the server with the text of a configuration file.
-func newOffice(t *testing.T, file string) *office {
-	o := &office{t: t, hub: origintest.New(), dir: t.TempDir(), file: file, log: zap.NewNop(), indexes: map[string]bool{}}
+func newOffice(t *testing.T, file string) *office { return openOffice.start(t, file) }
+
+func (k officeKind) start(t *testing.T, file string) *office {
+	o := &office{t: t, hub: origintest.New(), dir: t.TempDir(), file: file, log: zap.NewNop(), kind: k, indexes: map[string]bool{}}
 	o.net = &networktest.Net{Wrap: func(c net.Conn, remote string) net.Conn {
 		if at, err := netip.ParseAddrPort(remote); err == nil {
 			return addressedConn{c, net.TCPAddrFromAddrPort(at)}
@@ -71,7 +92,10 @@ func newOffice(t *testing.T, file string) *office {
 	}}
 	o.hub.RateLimit(hubLimit, hubWindow, "192.0.2.7")
 	o.hub.RetryAfter()
-	listener, err := o.net.Listen("hub.test:80")
+	if k == teamOffice {
+		o.hub.IssueJWTs()
+	}
+	listener, err := o.net.Listen(k.hubHost + ":80")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,10 +109,13 @@ func newOffice(t *testing.T, file string) *office {
 
 func (o *office) start() {
 	o.t.Helper()
-	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader("scrub: off\n" + o.file), Flags: map[string][]string{
-		"listen": {"10.0.0.1:5000"}, "admin": {"127.0.0.1:5001"}, "data": {o.dir}, "disk": {"2GiB"}, "upstream": {"docker.io=http://hub.test"},
-		"access-pull-private": {"anyone"},
-	}})
+	flags := map[string][]string{
+		"listen": {"10.0.0.1:5000"}, "admin": {"127.0.0.1:5001"}, "data": {o.dir}, "disk": {"2GiB"}, "upstream": {"docker.io=http://" + o.kind.hubHost},
+	}
+	if o.kind.pullPrivate != "" {
+		flags["access-pull-private"] = []string{o.kind.pullPrivate}
+	}
+	loaded, err := config.Load(config.Inputs{File: "-", Stdin: strings.NewReader("scrub: off\n" + o.file), Flags: flags})
 	if err != nil {
 		o.t.Fatal(err)
 	}
