@@ -56,6 +56,16 @@ var anonymousIncidents = []*incident{
 	{name: "anonymous tokens get 429", stopsTokens: true, begin: onRegistry(throttle, anonymousTokens...)},
 	{name: "anonymous requests get 503", begin: onRegistry(respond(http.StatusServiceUnavailable), hasAnonymousToken)},
 	{name: "anonymous requests get 429", backoff: longestBackoff, begin: onRegistry(respond(http.StatusTooManyRequests), hasAnonymousToken)},
+	{name: "the address has no anonymous pulls left", backoff: longestBackoff, begin: spendAnonymousPulls},
+}
+
+// spendAnonymousPulls does what a neighbor behind the same address may do. Even HEAD requests then get 429.
+func spendAnonymousPulls(w *world) (end func()) {
+	own := w.ownRegistry()
+	own.Meter(origintest.Metering{RejectsHeads: true, PerAccount: true})
+	own.RateLimit(pullLimit, pullWindow, sourceAddress)
+	own.Spend("", pullLimit)
+	return func() { own.RateLimit(pullLimit, pullWindow, sourceAddress) }
 }
 
 var generalIncidents = []*incident{

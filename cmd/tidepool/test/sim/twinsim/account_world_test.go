@@ -22,6 +22,9 @@ const (
 
 	requestsUntilBan = 100 // in a minute
 	requestLimit     = "90/m"
+
+	pullLimit, pullWindow = 1000, 6 * time.Hour // No history needs as many pulls.
+	sourceAddress         = "192.0.2.7"
 )
 
 // The private repositories. The account may pull both.
@@ -102,7 +105,7 @@ func (w *accountWorld) startRegistries() {
 	if w.wellKnown == habits.GHCR { // It denies the token, where Docker Hub issues one without the permission.
 		own.When(origintest.Token, origintest.Anonymous, origintest.Where(w.isForHiddenRepo)).Status(http.StatusForbidden)
 	} else {
-		own.RateLimit(1_000_000, 6*time.Hour, "192.0.2.7")
+		own.RateLimit(pullLimit, pullWindow, sourceAddress)
 	}
 	if w.bans {
 		own.Ban(requestsUntilBan, time.Minute, time.Minute)
