@@ -79,6 +79,13 @@ func (o *Origin) Private(repos ...string) {
 	o.guard.allPrivate = o.guard.allPrivate || len(repos) == 0
 }
 
+// IsPrivate reports whether a repository demands an account.
+func (o *Origin) IsPrivate(repo string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.guard.isPrivate(repo)
+}
+
 // RequireBasic demands the name and password of an account for everything.
 func (o *Origin) RequireBasic() {
 	o.Private()

@@ -51,6 +51,8 @@ type setup struct {
 	disk        int64 // of each member
 	prefetch    bool
 	replicates  bool // in the background, which is too slow for months
+
+	visibility *visibility // nil: the credentials make every repository private
 }
 
 type server struct {
@@ -130,6 +132,9 @@ func (c *site) start(i int) {
 		Dir: c.dirs[i], Disk: c.setup.disk, Memory: 1 << 20, ScrubRate: -1, FS: disktest.Steady{CheckEvery: time.Hour}, Offline: s.registries.IsOffline,
 		Private: func(string) bool { return c.setup.credentials }, KeepVanished: func() time.Duration { return 30 * day },
 		InUse: &cache.InUseOptions{Complete: yes, Prefetch: func() bool { return c.setup.prefetch }, HasPulls: func(string) bool { return true }},
+	}
+	if v := c.setup.visibility; v != nil {
+		o.Visibility, o.InUse.IsPrivate, o.InUse.HasNoUsers = v, v.isPrivate, func() bool { return false }
 	}
 	if c.setup.members > 1 {
 		o.Keep, o.Owns, o.InUse.Peers = s.router.Keep, s.router.Owns, s
