@@ -118,7 +118,7 @@ func TestDamagedTagIsWrittenAgain(t *testing.T) {
 		if err := s.KeepTag(t.Context(), tagged("1"), layerDigest, time.Now()); err != nil {
 			t.Error(err)
 		}
-		if last, err := s.lastTag(t.Context(), tagged("1")); err != nil || last.Digest != layerDigest {
+		if last, _, err := s.lastTag(t.Context(), tagged("1")); err != nil || last.Digest != layerDigest {
 			t.Errorf("the tag is %v, %v", last, err)
 		}
 	})

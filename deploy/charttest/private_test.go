@@ -13,25 +13,27 @@ import (
 func TestPrivateImagesNeedADecision(t *testing.T) {
 	const ecr = "upstreams: {1.dkr.ecr.eu-west-1.amazonaws.com: {credentials: [{aws: {}, endpoint: 1.dkr.ecr.eu-west-1.amazonaws.com}]}}"
 	const undecided, opens, users = "set clientNetworks", `"pull_private: anyone" (as before`, "access: {htpasswd: /run/users}"
-	const hub, all = "upstreams: {docker.io: {credentials: [{username: a, password_file: /run/hub", "{who: anyone, may: pull}"
+	const hub, all = "upstreams: {docker.io: {credentials: [{username: acme, password_file: /run/hub", "{who: anyone, may: pull}"
 	const ghcr = "extraEnv: [{name: TIDEPOOL_PASSWORD_GHCR_IO, valueFrom: {secretKeyRef: {name: a, key: b}}}]"
 	const mirrored = "endpoints: [https://mirror.corp, https://registry-1.docker.io]}}"
 	for text, says := range map[string]string{
-		"config: {" + ecr + "}":                                                                                    undecided,
-		"config: {upstreams: {r.corp: {docker_config: /run/r}}}":                                                   "from r.corp,",
-		"config: {upstreams: {r.corp: {cert_file: /run/c, key_file: /run/k}}}":                                     undecided,
-		"config: {upstreams: {quay.io: {cert_file: /run/c, key_file: /run/k}}}":                                    undecided,
-		"config: {" + hub + "}], endpoints: https://mirror.corp}}}":                                                undecided,
-		"config: {" + hub + "}], " + mirrored + "}":                                                                undecided,
-		"config: {upstreams: {r.corp: {}}}\nextraEnv: [{name: TIDEPOOL_PASSWORD_R_CORP, value: secret}]":           undecided,
-		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_OPEN, value: 'false'}]":                          undecided,
-		"config: {" + ecr + ", access: {rules: [" + all + "]}}":                                                    opens,
-		"config: {access: {rules: [{who: [anyone], may: [pull], on: 'ghcr.io/**'}]}}\n" + ghcr:                     opens,
-		"config: {access: {rules: [{who: anyone, deny: pull, on: 'quay.io/**'}, " + all + "]}}\n" + ghcr:           opens,
-		"config: {access: {pull_private: users, open: true}}":                                                      "users has no effect",
-		"config: {access: {pull_private: users}}\nextraEnv: [{name: TIDEPOOL_ACCESS_PULL_PRIVATE, value: anyone}]": "contradicts",
-		"config: {" + ecr + ", access: {tokens: /run/tokens, rules: [" + all + "]}}":                               "all pushed and imported images",
-		"config: {access: {pull_private: everyone}}":                                                               "pull_private",
+		"config: {" + ecr + "}":                                                                                              undecided,
+		"config: {upstreams: {r.corp: {docker_config: /run/r}}}":                                                             "from r.corp,",
+		"config: {upstreams: {r.corp: {cert_file: /run/c, key_file: /run/k}}}":                                               undecided,
+		"config: {upstreams: {quay.io: {cert_file: /run/c, key_file: /run/k}}}":                                              undecided,
+		"config: {" + hub + "}], endpoints: https://mirror.corp}}}":                                                          undecided,
+		"config: {" + hub + "}], " + mirrored + "}":                                                                          undecided,
+		"config: {upstreams: {r.corp: {}}}\nextraEnv: [{name: TIDEPOOL_PASSWORD_R_CORP, value: secret}]":                     undecided,
+		"config: {" + ecr + "}\nextraEnv: [{name: TIDEPOOL_ACCESS_OPEN, value: 'false'}]":                                    undecided,
+		"config: {" + ecr + ", access: {rules: [" + all + "]}}":                                                              opens,
+		"config: {access: {rules: [{who: [anyone], may: [pull], on: 'ghcr.io/**'}]}}\n" + ghcr:                               opens,
+		"config: {access: {rules: [{who: anyone, deny: pull, on: 'quay.io/**'}, " + all + "]}}\n" + ghcr:                     opens,
+		"config: {" + hub + "}]}}, access: {rules: [{who: anyone, deny: pull, on: docker.io/library/centos}, " + all + "]}}": opens,
+		"config: {" + hub + "}]}}, access: {rules: [{who: anyone, may: pull, on: 'docker.io/*/*'}]}}":                        opens,
+		"config: {access: {pull_private: users, open: true}}":                                                                "users has no effect",
+		"config: {access: {pull_private: users}}\nextraEnv: [{name: TIDEPOOL_ACCESS_PULL_PRIVATE, value: anyone}]":           "contradicts",
+		"config: {" + ecr + ", access: {tokens: /run/tokens, rules: [" + all + "]}}":                                         "all pushed and imported images",
+		"config: {access: {pull_private: everyone}}":                                                                         "pull_private",
 
 		"config: {" + hub + "}]}}}": "",
 		"config: {" + hub + ", endpoint: registry-1.docker.io}], " + mirrored + "}": "",

@@ -48,3 +48,13 @@ func TestLoginForHardenedImages(t *testing.T) {
 		}
 	}
 }
+
+func TestInheritedAccountWarnsIfNobodyCanPullHardenedImages(t *testing.T) {
+	const server = "listen: ':5000'\nupstreams: {dhi.io: , docker.io: {credentials: [{username: acme, password_file: c.yaml}]}}\n"
+	for access, want := range map[string]bool{"": true, "access: {htpasswd: c.yaml}": false, "access: {pull_private: anyone}": false} {
+		l, err := load(t, server+access, config.Inputs{})
+		if got := strings.Contains(fmt.Sprint(l.Warnings), "no other host can pull them"); err != nil || got != want {
+			t.Errorf("%q: got the warnings %v and the error %v, want that warning: %t", access, l.Warnings, err, want)
+		}
+	}
+}

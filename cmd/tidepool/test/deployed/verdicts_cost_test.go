@@ -48,7 +48,7 @@ func TestCheckAddsOneRoundTripToAFirstPullAndNoneToACachedOne(t *testing.T) {
 	}
 	unchecked, checked := measure("anyone"), measure("users")
 	t.Logf("a first pull, a cached one, and a new tag: %v without checks, %v with them", unchecked, checked)
-	for i, more := range []cost{{roundTrip, 3}, {0, 0}, {roundTrip, 2}} {
+	for i, more := range []cost{{roundTrip, 2}, {0, 0}, {roundTrip, 1}} {
 		if checked[i].took > unchecked[i].took+more.took || checked[i].requests > unchecked[i].requests+more.requests {
 			t.Errorf("pull %d costs %+v, want at most %+v more than %+v", i+1, checked[i], more, unchecked[i])
 		}
@@ -91,7 +91,7 @@ func TestChecksOfStoredRepositoriesYieldToARequestLimit(t *testing.T) {
 func TestFirstCheckWaitsOutAShortThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newMixedSite(t, 1, func(*Instance) {})
-		s.Hub.When(origintest.Token, isAnonymous).Times(2).Status(http.StatusTooManyRequests)
+		s.Hub.When(origintest.Token, origintest.Anonymous).Times(2).Status(http.StatusTooManyRequests)
 		s.pullAnonymously(s.repos[0].name, s.repos[0].images[0], http.StatusOK)
 	})
 }
@@ -156,7 +156,7 @@ func TestStatusReportsClientsThatBypassTheServer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newMixedSite(t, 1, c.configure)
 				s.Hub.Private("closed/tpyo")
-				s.fetch(s.Members[0], s.repos[1], s.repos[1].images[0], 3)
+				s.fetch(s.Members[0], s.repos[1], s.repos[1].images[0], byPull)
 				if c.isDown {
 					s.Hub.When().Status(http.StatusServiceUnavailable)
 				}
