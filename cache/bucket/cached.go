@@ -286,7 +286,7 @@ func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (
 		a.Audience = audience
 		return a, nil
 	}
-	o, err := c.get(ctx, ref, c.in.blobKey(ref.Digest), want.Off, want.N)
+	o, err := c.get(ctx, copyOf(ref), c.in.blobKey(ref.Digest), want.Off, want.N)
 	if err != nil {
 		c.sizes.Remove(ref)
 		c.copies.Remove(copyOf(ref))

@@ -86,7 +86,7 @@ func TestDirectClientsDoNotWaitForBucket(t *testing.T) {
 		objects := &storage{fake: newFake()}
 		s := newSite(t, newUpstream(t), signing{objects}, WithoutLogin)
 		blob := app.Blob(layerDigest)
-		for key, data := range map[string]string{s.hasKey(blob): "50000000", s.in.blobKey(layerDigest): "the layer"} {
+		for key, data := range map[string]string{s.keyOf(blob, false): "50000000", s.in.blobKey(layerDigest): "the layer"} {
 			if err := objects.Put(t.Context(), key, strings.NewReader(data), int64(len(data)), Writing{}); err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func TestDamagedTagIsWrittenAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		objects := &storage{fake: newFake()}
 		s := newSite(t, newUpstream(t), objects, WithoutLogin)
-		if err := objects.Put(t.Context(), s.repo(app).tags()+"1", strings.NewReader("{"), 1, Writing{}); err != nil {
+		if err := objects.Put(t.Context(), s.keyOf(tagged("1"), false), strings.NewReader("{"), 1, Writing{}); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.KeepTag(t.Context(), tagged("1"), layerDigest, time.Now()); err != nil {

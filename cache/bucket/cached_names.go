@@ -69,7 +69,7 @@ func (c *Cached) getEach(ctx context.Context, ref content.Ref) (all []smallObjec
 	return all, nil
 }
 
-// getFirst is getEach for a digest. Without an inquiry the repository counts as private, so the later confirmation is the one that matters.
+// getFirst is getEach for a digest. It has the later of the two times, which decides how long a private repository's content is allowed.
 func (c *Cached) getFirst(ctx context.Context, ref content.Ref) (smallObject, error) {
 	all, err := c.getEach(ctx, ref)
 	if err != nil {

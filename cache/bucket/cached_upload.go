@@ -148,7 +148,7 @@ func (c *Cached) save(ctx context.Context, u upload) error {
 	err := c.write(ctx, u)
 	if err == nil {
 		c.missing.Remove(named(u.ref, u.needsLogin))
-		c.missing.Remove(u.ref)
+		c.missing.Remove(copyOf(u.ref))
 		c.counts.uploaded.Add(1)
 	}
 	return err

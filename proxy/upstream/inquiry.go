@@ -19,6 +19,12 @@ import (
 // publicMirror has only images that were public at Docker Hub.
 const publicMirror = "mirror.gcr.io"
 
+// deniedKey marks the context of WithKnownDenial.
+type deniedKey struct{}
+
+// WithKnownDenial returns ctx for an inquiry into a repository that the registry has last denied to the credentials too.
+func WithKnownDenial(ctx context.Context) context.Context { return context.WithValue(ctx, deniedKey{}, true) }
+
 // fetchKind says what an askFunc does.
 type fetchKind bool
 
@@ -62,11 +68,6 @@ func (c *registryClient) inquiring(ctx context.Context, ref content.Ref, want co
 func (i *inquiry) run(ctx context.Context) (content.Answer, error) {
 	if i.Prior == content.ProvenPublic {
 		return i.fetchPublic(ctx, i.withAccount(ctx, i.ask))
-	}
-	if i.Prior == content.NotKnownPublic && !i.PublicOnly && i.e.limiter.IsScarce() { // A user needs no verdict, so that can wait.
-		a, err := i.ask(ctx, i.e)
-		a.Audience = content.Unproven
-		return a, err
 	}
 	_, isAttachment := content.AttachedTo(i.ref.Tag) // most of these are missing
 	pass := newAnonymousPass(i.known.IsZero() && !isAttachment)
@@ -133,10 +134,17 @@ func (i *inquiry) isFinal(ctx context.Context, refusal error) bool {
 		return true
 	case i.Prior == content.NotKnownPublic: // The account must not look into a private repository for an anonymous client.
 		return i.PublicOnly && content.IsAbsent(refusal)
+	case i.PublicOnly && content.IsAbsent(refusal) && (isRepeat(ctx) || i.isKnownDenial(ctx, refusal)): // the account was asked before
+		return true
 	}
 	// Some registries hide a repository that has turned private behind a 404, but missing tags are too common to ask twice for each.
 	isNewTag := i.ref.Tag != "" && i.known.IsZero()
 	return isMissing(refusal) && (isAttachment || isNewTag && i.PublicOnly)
+}
+
+// isKnownDenial reports whether a refusal only repeats that a public repository is denied, as Docker Hub does after its deletion.
+func (i *inquiry) isKnownDenial(ctx context.Context, refusal error) bool {
+	return i.Prior == content.WasPublic && errors.Is(refusal, content.ErrDenied) && ctx.Value(deniedKey{}) != nil
 }
 
 // isMissing reports whether err is a registry's real 404, and not a denial that denied_is_missing has turned into one.
@@ -153,12 +161,11 @@ func (i *inquiry) fetchPublic(ctx context.Context, account *accountRequest) (con
 	a, err := account.result()
 	a.Audience = content.Proven
 	fault := faultOf(err)
-	wasRetried := fault.rejected || fault.isOutOfScope // see retryAnonymously
-	if concernsAccount := isDenial(fault.status) || fault.step == stepToken && !fault.slow; !concernsAccount || wasRetried {
+	if concernsAccount := fault.rejected || isDenial(fault.status) || fault.step == stepToken && !fault.slow; !concernsAccount {
 		return a, err
 	}
 	retried, retryErr := i.ask(newAnonymousPass(false).context(ctx), i.e)
-	if !isServed(retryErr) {
+	if !isServed(retryErr) && !isMissing(retryErr) {
 		return a, err
 	}
 	retried.Audience = content.Anonymous
@@ -170,11 +177,13 @@ func (i *inquiry) afterRefusal(ctx context.Context, refusal error, account *acco
 	a, err := account.result()
 	isDenied, isAbsent := content.IsAbsent(refusal), content.IsAbsent(err)
 	switch {
+	case faultOf(err).rejected && i.isKnownDenial(ctx, refusal):
+		return content.Answer{}, refusal
 	case !isServed(err) && !isAbsent: // the endpoint fails for everybody
 		return a, err
 	case isAbsent && (!i.PublicOnly || isMissing(refusal)):
 		return a, err
-	case isAbsent && isDenied && !i.deniesAllAnonymous(ctx, refusal):
+	case isAbsent && isDenied && (!isMissing(err) || !i.deniesAllAnonymous(ctx, refusal)):
 		return a, err
 	}
 	found := content.Findings{Failure: refusal}

@@ -27,6 +27,9 @@ type renewalKey struct {
 // mustRenewKey marks the context of a request that is exempt from renewalPause, because its refusal would withdraw cached content.
 type mustRenewKey struct{}
 
+// isRepeat reports whether a request repeats one whose refusal would withdraw cached content.
+func isRepeat(ctx context.Context) bool { return ctx.Value(mustRenewKey{}) != nil }
+
 // mayRefuseToken reports whether r may be the response to a token that its server no longer accepts.
 func mayRefuseToken(r *response) bool {
 	isRefusal := isDenial(r.StatusCode) || r.StatusCode == http.StatusBadRequest
@@ -50,7 +53,7 @@ func (t *tokenRenewals) begin(ctx context.Context, key renewalKey, refused Secre
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := t.last[key]
-	isPaused := time.Since(last.when) < renewalPause && ctx.Value(mustRenewKey{}) == nil
+	isPaused := time.Since(last.when) < renewalPause && !isRepeat(ctx)
 	if !isPaused {
 		t.last = merge.Keep(t.last, maxMarks, key, renewal{refused, time.Now()})
 	}

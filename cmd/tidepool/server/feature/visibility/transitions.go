@@ -31,7 +31,7 @@ type mode struct {
 	UncheckedSince time.Time `json:"unchecked_since,omitzero"` // it has credentials, but is not tracked
 }
 
-// modes is used by one configuration change at a time.
+// modes has the mode of each upstream. It is replaced, never changed.
 type modes map[string]mode
 
 func readModes(h *feature.Host) modes {
@@ -72,6 +72,7 @@ func (s *service) changeModes(l *feature.Live) {
 			next[name] = mode{IsTracked: s.verdicts.list.Save() == nil}
 		}
 	}
+	s.hasBegun.Store(true)
 	maps.DeleteFunc(next, func(_ string, m mode) bool { return m == mode{} })
 	if !maps.Equal(s.modes, next) {
 		s.modes = next
