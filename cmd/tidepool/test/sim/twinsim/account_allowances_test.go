@@ -11,7 +11,7 @@ import (
 const tokenLife = 5 * time.Minute
 
 func (p accountPair) isExempt() bool {
-	return p.hasAccount && p.incident != nil && (p.needsAFreshToken() || p.wasMovedByAUser())
+	return p.hasAccount && p.incident != nil && p.needsAFreshToken()
 }
 
 // needsAFreshToken exempts something new while there are no anonymous tokens. The reference run can still use an earlier token, but that is
@@ -32,14 +32,4 @@ func (p accountPair) gaveTheSameAs(later accountPair) bool {
 		return p.twin.version == later.reference.version
 	}
 	return p.operation == later.operation && slices.Equal(p.twin.tags, later.reference.tags)
-}
-
-// wasMovedByAUser exempts a tag that the account has resolved to a new image while only anonymous requests fail. That image waits for proof
-// that it is public. The earlier one stays open by its digest.
-func (p accountPair) wasMovedByAUser() bool {
-	isByTag := p.operation == pull || p.operation == pullWithPodman
-	return isByTag && !p.isUser && p.incident.sparesAccount() && slices.ContainsFunc(p.earlier, func(q accountPair) bool {
-		isDuringIncident := q.at >= p.at-p.sinceBegan
-		return isDuringIncident && q.image == p.image && q.isUser && q.twin.version > p.reference.version
-	})
 }

@@ -17,8 +17,8 @@ type accountComparison struct {
 // accountPair is one step, with its last attempt in both runs.
 type accountPair struct {
 	event
-	setup           accountSetup
 	reference, twin attempt
+	needsRetry      bool          // only in the twin
 	earlier         []accountPair // the steps before it in the same repository
 }
 
@@ -28,7 +28,8 @@ type result string
 const (
 	served      result = "served"
 	missing     result = "missing"
-	denied      result = "denied" // A site then withdraws its copies.
+	denied      result = "denied"     // A site then withdraws its copies.
+	challenged  result = "challenged" // The client logs in, if it can.
 	unavailable result = "unavailable"
 )
 
@@ -39,7 +40,9 @@ func (a attempt) result() result {
 		return served
 	case status == http.StatusNotFound:
 		return missing
-	case status == http.StatusUnauthorized, status == http.StatusForbidden:
+	case status == http.StatusUnauthorized:
+		return challenged
+	case status == http.StatusForbidden:
 		return denied
 	}
 	return unavailable
@@ -53,7 +56,8 @@ func (c accountComparison) violations() (all []string) {
 		if e.change != nil {
 			continue
 		}
-		p := accountPair{e, c.setup, c.reference.outcomes[i].last(), c.twin.outcomes[i].last(), byRepo[e.image.repo]}
+		reference, twin := c.reference.outcomes[i], c.twin.outcomes[i]
+		p := accountPair{e, reference.last(), twin.last(), len(twin) > len(reference), byRepo[e.image.repo]}
 		byRepo[e.image.repo] = append(p.earlier, p)
 		if p.reference.result() == served {
 			compared++
@@ -82,6 +86,8 @@ func (p accountPair) violation() string {
 		return fmt.Sprintf("the twin %v, want it to work as without an account", p.twin)
 	case want == served && p.twin.version < p.reference.version:
 		return fmt.Sprintf("the twin got version %d, want version %d as without an account", p.twin.version, p.reference.version)
+	case want == served && p.needsRetry && p.incident == nil:
+		return "the twin needs a retry, want it to work immediately as without an account"
 	case want == served && p.lacksTags():
 		return fmt.Sprintf("the twin lists %v, want %v as without an account", p.twin.tags, p.reference.tags)
 	case p.isUser: // The registry itself may tell the account something else.
@@ -89,7 +95,7 @@ func (p accountPair) violation() string {
 		return fmt.Sprintf("the twin %v, want no denial for a mere outage", p.twin)
 	case p.incident == nil && want == missing && got != missing:
 		return fmt.Sprintf("the twin was %v, want 404 as without an account", p.twin)
-	case p.incident == nil && want == denied && got == served:
+	case p.incident == nil && want == denied && got == served && p.operation != listReferrers: // An empty list stands for 404.
 		return "the twin serves it, want a denial as without an account"
 	}
 	return ""

@@ -1,6 +1,7 @@
 package twinsim
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -74,6 +75,9 @@ func (h *accountHistory) play(t *testing.T, isTwin bool) *accountRecord {
 	}
 	w.clients.Wait()
 	r.requests = w.countRequests()
+	if *logsRequests {
+		w.logRequests()
+	}
 	return r
 }
 
@@ -224,6 +228,16 @@ func (w *accountWorld) perform(s step) outcome {
 		client.server = w.exits[s.entry%len(w.exits)]
 	}
 	return client.attemptAndRetry()
+}
+
+var logsRequests = flag.Bool("account.requests", false, "log the registry's requests in the runs with and without an account")
+
+// logRequests gives the times as the events have them, which holds from the last wait for clients on.
+func (w *accountWorld) logRequests() {
+	for _, r := range w.ownRegistry().Requests() {
+		w.t.Logf("%v twin=%t account=%t %s %.70s %.70s: %d", r.Time.Sub(w.began).Round(time.Millisecond), w.isTwin, usesAccount(&r), r.Method, r.Path,
+			r.Query, r.Status)
+	}
 }
 
 func (w *accountWorld) countRequests() requestCounts {
