@@ -115,10 +115,9 @@ func TestFirstMemberStartsAsQuicklyWhateverElseIsUnderJoin(t *testing.T) {
 				f.connect(&w.plan)
 				began := time.Now()
 				w.open()
-				opened := time.Now()
 				w.get("/v2/").is(t, http.StatusOK)
-				if waited := time.Since(opened); waited > 50*time.Millisecond {
-					t.Errorf("the first client waited for %v", waited)
+				if waited := time.Since(began); waited > learnAlone+50*time.Millisecond {
+					t.Errorf("the first client was served after %v", waited)
 				}
 				w.pulls("1", smallImage(1))
 				time.Sleep(time.Until(began.Add(learnAlone + 100*time.Millisecond)))

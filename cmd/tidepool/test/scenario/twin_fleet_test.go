@@ -55,6 +55,7 @@ type fleet struct {
 	storage    *objects
 	secretFile string
 	join       []string
+	namePrefix string // of further members, in place of "m"
 	members    []*pool
 }
 
@@ -132,7 +133,7 @@ func (f *fleet) addOn(dir string) *pool {
 	if f.gossip != nil {
 		p.flags["cluster-bind"] = []string{host + ":7946"}
 		p.flags["peer-listen"] = []string{host + ":5002"}
-		p.flags["cluster-name"] = []string{fmt.Sprint("m", n)}
+		p.flags["cluster-name"] = []string{fmt.Sprint(cmp.Or(f.namePrefix, "m"), n)}
 		p.flags["cluster-secret-file"] = []string{f.secretFile}
 		p.flags["replicas"] = []string{fmt.Sprint(cmp.Or(f.replicas, 1))}
 		p.flags["join"] = f.join
