@@ -18,6 +18,14 @@ func (r *release) pushImages(names []string, n int) []string {
 	return names
 }
 
+// recallNewImage returns the path of its manifest under /v2/.
+func (r *release) recallNewImage(name string) string {
+	r.rig("image", name+":1", "1")
+	digest := r.query("crane digest --insecure 10.0.0.11:30500/" + name + ":1")
+	r.run(r.tidepool("recall --yes --because test " + name + "@" + digest))
+	return name + "/manifests/" + digest
+}
+
 // TestScalingFromTheLastChartsSingleServer upgrades one replica, and scales it to three, to one and to three again.
 func TestScalingFromTheLastChartsSingleServer(t *testing.T) {
 	long(t)
@@ -28,13 +36,7 @@ func TestScalingFromTheLastChartsSingleServer(t *testing.T) {
 	r.awaitRollout()
 	r.rig("image", "quay.io/acme/small:1", "1")
 	names := r.pushImages(nil, 4)
-	recall := func(name string) string {
-		r.rig("image", name+":1", "1")
-		digest := r.query("crane digest --insecure 10.0.0.11:30500/" + name + ":1")
-		r.run(r.tidepool("recall --yes --because test " + name + "@" + digest))
-		return name + "/manifests/" + digest
-	}
-	recalled := []string{recall("quay.io/acme/bad")}
+	recalled := []string{r.recallNewImage("quay.io/acme/bad")}
 
 	out, err := r.try("run", "sh", "-c", "helm upgrade tidepool "+chartURL+" -n tidepool --reuse-values --set replicas=3")
 	if err == nil || !strings.Contains(err.Error(), "--set replicas=1 first") {
@@ -53,7 +55,7 @@ func TestScalingFromTheLastChartsSingleServer(t *testing.T) {
 	r.run(r.tidepool(backUp))
 	r.awaitNoClusterProblem()
 
-	recalled = append(recalled, recall("quay.io/acme/worse"))
+	recalled = append(recalled, r.recallNewImage("quay.io/acme/worse"))
 	r.run("kubectl -n tidepool delete pod tidepool-0")
 	deleted := time.Now()
 	r.wantServedOnceReady(1, names, recalled)
