@@ -130,6 +130,24 @@ func TestOneTransferAcrossEachBorder(t *testing.T) {
 	}
 }
 
+func TestNobodySendsMoreThanOneCopyInGroupsOfAnySize(t *testing.T) {
+	const largest = 12
+	for sizes := range largest * largest * largest {
+		l := &List{Origin: "owner", Near: "0"}
+		inZone := []int{sizes % largest, sizes / largest % largest, sizes / largest / largest}
+		for zone, members := range inZone {
+			for range members {
+				m := name(l.Len())
+				l.Join(m, fmt.Sprint(zone))
+				l.Report(m, [Stripes]int64{}, time.Unix(1, 0))
+			}
+		}
+		if _, sends := check(t, l); sends > Stripes {
+			t.Fatalf("with groups of %v, a member sends %d stripes", inZone, sends)
+		}
+	}
+}
+
 // speeds has 20 members report what they get, 10 MB/s unless slow returns true for one stripe of a member. It returns those
 // that pass nothing on afterwards.
 func speeds(l *List, slow func(m string, stripe int) bool) (apart []string) {
