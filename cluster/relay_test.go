@@ -88,6 +88,25 @@ func TestMembersShareNewBlob(t *testing.T) {
 	}
 }
 
+func TestSmallLayersAreRelayedFromOneBlockPerStripe(t *testing.T) {
+	skipInShort(t)
+	inBubble(t, "", func(t *testing.T) {
+		w := slowWorld()
+		c := newCluster(t, w, 6)
+		for _, size := range []int{minShared - 1, minShared, minShared + 1, 300 << 10} {
+			ref := w.blob(size, uint64(size))
+			owner := c.owner(ref, 0)
+			before := owner.traffic.Sent.Load()
+			if errs, _ := c.rollout(c.nodes, ref); len(errs) > 0 {
+				t.Error(errs)
+			}
+			if copies := float64(owner.traffic.Sent.Load()-before) / float64(size); (copies < 1.1) != (size >= minShared) {
+				t.Errorf("the owner has sent %.2f copies of %d bytes", copies, size)
+			}
+		}
+	})
+}
+
 // TestLateMembers checks that members which begin later get what others still have.
 func TestLateMembers(t *testing.T) {
 	skipInShort(t)
