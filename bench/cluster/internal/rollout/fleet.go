@@ -24,6 +24,7 @@ const (
 	bridge       = "br0"
 	registryAddr = "10.77.0.1:5000"
 	repository   = "library/app"
+	slowMember   = 1 // with -slow
 
 	// A host queues a thousand packets, as Linux does. With a shorter queue it would drop its own packets, and the result would only
 	// show how TCP recovers from that.
@@ -65,6 +66,9 @@ func (f *fleet) start(ctx context.Context) error {
 			return err
 		}
 		m := rig.NewServer(f.Binary, filepath.Join(f.Dir, rig.MemberName(i)), "--log-level", "warn", "--disk", "4GiB")
+		if f.zones > 1 {
+			m.Flags = append(m.Flags, "--cluster-zone", fmt.Sprintf("zone-%d/%s", i%f.zones, rig.MemberName(i)))
+		}
 		if f.old != "" && i%2 == 1 {
 			m.Binary = f.old
 		}
@@ -93,7 +97,7 @@ func (f *fleet) addHost(ctx context.Context) (*rig.Namespace, error) {
 		return nil, err
 	}
 	rate := f.rate
-	if f.slow && i == 1 {
+	if f.slow && i == slowMember {
 		rate /= 10
 	}
 	inbound := switchQueue
@@ -135,7 +139,7 @@ func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 		})
 	}
 	r = f.timeAll(func(i int) (time.Duration, error) {
-		time.Sleep(time.Duration(f.spread * float64(f.direct) * float64(i) / float64(f.nodes-1)))
+		time.Sleep(f.startOf(i))
 		took, err := work.timePull(ctx, &f.members[i].Registry)
 		if slices.Contains(victims, f.members[i]) {
 			return 0, errKilled
@@ -155,6 +159,11 @@ func (f *fleet) rollout(ctx context.Context, seed uint64) (r result, err error) 
 	return r, f.members.Start(ctx)
 }
 
+// startOf returns how long after the first member another one begins to pull.
+func (f *fleet) startOf(i int) time.Duration {
+	return time.Duration(f.spread * float64(f.direct) * float64(i) / float64(f.nodes-1))
+}
+
 // errKilled excludes a member's pull from the result.
 var errKilled = errors.New("the member was killed")
 
@@ -170,6 +179,9 @@ func (f *fleet) timeAll(download func(i int) (time.Duration, error)) (r result) 
 			defer mu.Unlock()
 			if err == nil {
 				times = append(times, took.Seconds()/f.direct.Seconds())
+				if !f.slow || i != slowMember {
+					r.end = max(r.end, (f.startOf(i)+took-f.startOf(f.nodes-1)).Seconds()/f.direct.Seconds())
+				}
 			} else if !errors.Is(err, errKilled) {
 				r.failed++
 				fmt.Fprintf(os.Stderr, "%s: %v\n", rig.MemberName(i), err)

@@ -15,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ import (
 type options struct {
 	netns.Options
 	nodes      int
+	zones      int
 	size       int64 // bytes
 	rate       int64 // bits per second
 	queue      time.Duration
@@ -53,6 +55,7 @@ func Main(args []string) {
 func parse(args []string) (o options, err error) {
 	f := flag.NewFlagSet("rollout", flag.ExitOnError)
 	f.IntVar(&o.nodes, "nodes", 12, "members of the cluster")
+	f.IntVar(&o.zones, "zones", 1, "zones among which the members are divided; all links stay the same")
 	size := f.String("size", "20MiB", "size of the blob or the image")
 	f.BoolVar(&o.image, "image", false, "pull an image with seven layers of mixed sizes, three at a time, instead of one blob")
 	f.Float64Var(&o.spread, "spread", 0, "spread the starts over this fraction of a direct pull")
@@ -75,8 +78,8 @@ func parse(args []string) (o options, err error) {
 		return o, errors.Join(sizeErr, rateErr)
 	case o.nodes < 2 || o.nodes > 250 || o.kill >= o.nodes:
 		return o, errors.New("-nodes must be 2 to 250, and more than -kill")
-	case min(o.size, o.rate, int64(o.runs)) < 1:
-		return o, errors.New("-size, -rate and -runs must be above 0")
+	case min(o.size, o.rate, int64(o.runs), int64(o.zones)) < 1:
+		return o, errors.New("-size, -rate, -runs and -zones must be above 0")
 	case o.spread < 0 || o.queue < 0:
 		return o, errors.New("-spread and -queue must not be negative")
 	case f.NArg() > 0:
@@ -88,6 +91,7 @@ func parse(args []string) (o options, err error) {
 // result describes one run. Times are relative to a lone direct pull, and bytes to the size of the content.
 type result struct {
 	median, last float64 // how long these members' pulls took
+	end          float64 // from the last start until all have it
 	busiest      float64 // the most that one member sent
 	registry     float64 // what the registry sent
 	unanswered   float64 // requests after which a member was skipped
@@ -112,25 +116,25 @@ func run(ctx context.Context, o options) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(os.Stderr, "run %d of %d: median %.2f, last %.2f, busiest sends %.2f, registry %.2f, members skipped %.0f, failed %d\n",
-			i+1, o.runs, r.median, r.last, r.busiest, r.registry, r.unanswered, r.failed)
+		fmt.Fprintf(os.Stderr, "run %d of %d: median %.2f, last %.2f, end %.2f, busiest sends %.2f, registry %.2f, members skipped %.0f, failed %d\n",
+			i+1, o.runs, r.median, r.last, r.end, r.busiest, r.registry, r.unanswered, r.failed)
 		results = append(results, r)
 	}
 	fmt.Printf("%d members, %s at %s/s in each direction with %s; a lone direct pull takes %v; medians of %d runs\n\n",
 		o.nodes, humanize.IBytes(uint64(o.size)), humanize.SI(float64(o.rate), "bit"), o.congestion, f.direct.Round(time.Millisecond), o.runs)
-	table := rig.NewTable(os.Stdout, "", "half of the members have it after", "the last one", "busiest member sends", "registry sends",
-		"failed pulls")
+	table := rig.NewTable(os.Stdout, "", "half of the members have it after", "the last one", "end after the last start",
+		"busiest member sends", "registry sends", "registry, worst run", "failed pulls")
 	addRow(table, "tidepool", results)
 	addRow(table, "tidepool, the first run after the start", results[:1]) // the median would hide a slow start
 	return nil
 }
 
-// addRow prints the median of each figure, and the total of failed pulls.
+// addRow prints the median of each figure, the most that the registry has sent, and the total of failed pulls.
 func addRow(table rig.Table, name string, results []result) {
-	var columns [4][]float64
+	var columns [5][]float64
 	failed := 0
 	for _, r := range results {
-		for i, value := range []float64{r.median, r.last, r.busiest, r.registry} {
+		for i, value := range []float64{r.median, r.last, r.end, r.busiest, r.registry} {
 			columns[i] = append(columns[i], value)
 		}
 		failed += r.failed
@@ -139,5 +143,5 @@ func addRow(table rig.Table, name string, results []result) {
 	for _, column := range columns {
 		cells = append(cells, fmt.Sprintf("%.2f", rig.Percentile(column, 50)))
 	}
-	table.Row(append(cells, fmt.Sprint(failed))...)
+	table.Row(append(cells, fmt.Sprintf("%.2f", slices.Max(columns[4])), fmt.Sprint(failed))...)
 }
