@@ -3,6 +3,7 @@ package scenario
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,6 +303,21 @@ func TestLimitedConnectionsStillGetParallelRanges(t *testing.T) {
 			}
 			if n, ranged := s.hub.Sent(layer).Repeated(), s.hub.Count(origintest.Blob, origintest.Ranged); n > 0 || ranged > 0 {
 				t.Errorf("%d bytes were sent twice, and the registry itself got %d ranges", n, ranged)
+			}
+		})
+	}
+}
+
+func TestPrefetchBoundsTheBytesOfSmallLayers(t *testing.T) {
+	for size, ahead := range map[int64]int{smallSize: 16, 50 << 10: 5, 200 << 10: 3} {
+		bubble(t, fmt.Sprint(size), func(t *testing.T) {
+			s := newDistantSite(t, 1, withoutCompletion)
+			img := s.publish(slices.Repeat([]int64{size}, 20)...)
+			s.requestFirst(4, img, agentContainerd)
+			s.get(agentContainerd, http.MethodGet, img.blobPath(img.Variants[0].Layers[0]))
+			time.Sleep(10 * distantRoundTrip)
+			if got := s.layerRequests(img) - 1; got != ahead {
+				t.Errorf("%d further layers were requested, want %d", got, ahead)
 			}
 		})
 	}
