@@ -38,6 +38,8 @@ type distantSite struct {
 	members []*deployed.Instance // clients use the first
 	hub     *origintest.Origin
 	images  uint64
+	// ranges answers the requests with a Range header in place of hub. Optional.
+	ranges atomic.Pointer[http.HandlerFunc]
 
 	dials, usedConnections, notices atomic.Int64
 	rejectsNotices                  atomic.Bool // as 1.7.0 does
@@ -93,6 +95,10 @@ func (s *distantSite) startHub() (caFile string) {
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, isKnown := used.LoadOrStore(r.Context().Value(connectionKey{}), true); !isKnown {
 			s.usedConnections.Add(1)
+		}
+		if ranges := s.ranges.Load(); ranges != nil && r.Header.Get("Range") != "" {
+			(*ranges)(w, r)
+			return
 		}
 		s.hub.ServeHTTP(w, r)
 	})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -318,6 +319,46 @@ func TestPrefetchBoundsTheBytesOfSmallLayers(t *testing.T) {
 			time.Sleep(10 * distantRoundTrip)
 			if got := s.layerRequests(img) - 1; got != ahead {
 				t.Errorf("%d further layers were requested, want %d", got, ahead)
+			}
+		})
+	}
+}
+
+func TestPricedPullSurvivesAnyResponseToItsFirstRange(t *testing.T) {
+	const size, part = 16 << 20, 4 << 20
+	for name, c := range map[string]struct {
+		status       int // 0: it hangs up
+		contentRange string
+		length       int // announced; 0: not at all
+	}{
+		"the part with 200":             {http.StatusOK, "", part},
+		"the part with 200, chunked":    {http.StatusOK, "", 0},
+		"the part as the whole":         {http.StatusPartialContent, fmt.Sprintf("bytes 0-%d/%d", part-1, part), part},
+		"the part without a range":      {http.StatusPartialContent, "", part},
+		"more than the part":            {http.StatusPartialContent, fmt.Sprintf("bytes 0-%d/%d", size-1, size), size},
+		"a connection that gets closed": {},
+	} {
+		bubble(t, name, func(t *testing.T) {
+			testenv.ExtendedUnless(t, name == "the part with 200")
+			s := newDistantSite(t, 1, withPrice, func(s deployed.Settings) { s.In("upstreams", "docker.io")["connections"] = size / part })
+			img := s.publish(size)
+			var ranges atomic.Int64
+			s.ranges.Store(new(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				if ranges.Add(1); c.status == 0 {
+					panic(http.ErrAbortHandler)
+				}
+				if c.contentRange != "" {
+					w.Header().Set("Content-Range", c.contentRange)
+				}
+				if c.length > 0 {
+					w.Header().Set("Content-Length", fmt.Sprint(c.length))
+				}
+				w.WriteHeader(c.status)
+				_, _ = w.Write(img.Variants[0].Layers[0].Content.Bytes()[:max(c.length, part)])
+			})))
+			s.pull(img)
+			if n := s.layerRequests(img); ranges.Load() == 0 || n != 1 {
+				t.Errorf("the CDN got %d ranges, and the registry %d requests; want a range, and one request", ranges.Load(), n)
 			}
 		})
 	}
