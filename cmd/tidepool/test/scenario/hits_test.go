@@ -25,12 +25,16 @@ func (w *discardedResponse) WriteHeader(status int)           { w.status = statu
 func (w *discardedResponse) Write(p []byte) (int, error)      { return len(p), nil }
 func (w *discardedResponse) SetWriteDeadline(time.Time) error { return nil }
 
-// TestHitsStayWithinTheirAllocations sends a runtime's requests through the whole handler, with the bookkeeping of all features. Each
-// feature adds too little to show in a benchmark, so this is where it shows.
-func TestHitsStayWithinTheirAllocations(t *testing.T) {
+func skipUnderRaceDetector(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("the race detector changes what is allocated")
 	}
+}
+
+// TestHitsStayWithinTheirAllocations sends a runtime's requests through the whole handler, with the bookkeeping of all features. Each
+// feature adds too little to show in a benchmark, so this is where it shows.
+func TestHitsStayWithinTheirAllocations(t *testing.T) {
+	skipUnderRaceDetector(t)
 	for name, c := range map[string]struct {
 		siteSetup
 		extra float64 // to decode and hash the credentials
