@@ -153,8 +153,8 @@ func (c *change) now() time.Time {
 }
 
 // awaitDeletions returns when nobody deletes what is about to be used.
-func (c *change) awaitDeletions(ctx context.Context, names []string) error {
-	for range whileBusy.TriesFor(ctx, c.Patience) {
+func (c *change) awaitDeletions(ctx context.Context, names []string, patience time.Duration) error {
+	for range whileBusy.TriesFor(ctx, patience) {
 		gone, err := c.others(ctx, deleting)
 		if err != nil || !slices.ContainsFunc(names, func(name string) bool { return gone[name] }) {
 			return err

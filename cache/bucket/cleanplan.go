@@ -74,7 +74,7 @@ func (c *cleaner) findRecords(ctx context.Context, r *contents, isDue func(Objec
 		if _, exists := r.manifests[d]; exists || !isDue(o) {
 			continue
 		}
-		if o.Size <= int64(len(replaced)) {
+		if !isOfDeletedManifest(o) {
 			all = append(all, leftover{key: o.Key, of: d, layers: []content.Digest{d}})
 			continue
 		}

@@ -20,6 +20,9 @@ func (b *Bucket) Expire(ctx context.Context, local hosted.Local, dryRun bool) (h
 	if err := c.readClock(ctx); err != nil {
 		return hosted.Expiry{}, err
 	}
+	if err := c.cleanChanges(ctx); err != nil { // the repairs depend on it, and it removes no content
+		return hosted.Expiry{}, err
+	}
 	f := forecast{cleaner: c, loses: map[content.Ref]hosted.Stage{}}
 	var plans []*plan
 	err := c.eachRepository(ctx, func(r *contents) error {
@@ -132,7 +135,7 @@ func (f *forecast) removeExpired(ctx context.Context, p *plan, left *remainder) 
 		left.unneeded = append(left.unneeded, x.layers...)
 	}
 	isDeletedImage := func(o Object) bool {
-		return o.Size > int64(len(replaced)) && !f.isOld(o, f.local.UnusedFor(hosted.Deleted))
+		return isOfDeletedManifest(o) && !f.isOld(o, f.local.UnusedFor(hosted.Deleted))
 	}
 	waiting, err := f.findRecords(ctx, p.contents, isDeletedImage)
 	if err != nil {
