@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -16,7 +18,7 @@ import (
 type plan struct {
 	*contents
 	merges  []mergedIndex
-	oldTags []*tag // expired, including those whose rule has dry_run
+	oldTags []oldTag // expired, including those whose rule has dry_run
 	kept    []hosted.KeptTag
 	mark    map[content.Digest]string // manifests that have become unused, with the content of their records
 	unmark  []content.Digest          // manifests that are used again
@@ -49,49 +51,60 @@ func (c *cleaner) makePlan(ctx context.Context, r *contents) (p *plan, err error
 
 // findUnused finds the manifests that nothing has used for long enough, and those whose records are out of date.
 func (c *cleaner) findUnused(ctx context.Context, p *plan) error {
+	if err := c.readTags(ctx, p.contents, p.movedTags()); err != nil {
+		return err
+	}
+	var marked []content.Digest
 	for _, d := range slices.SortedFunc(maps.Keys(p.manifests), compareDigests) {
 		used, why, err := c.isUsed(ctx, p.contents, d)
 		if err != nil {
 			return err
 		}
-		switch record, marked := p.unused[d]; {
-		case used && marked:
+		switch _, hasRecord := p.unused[d]; {
+		case used && hasRecord:
 			p.unmark = append(p.unmark, d)
-		case !used && !marked:
+		case !used && !hasRecord:
 			p.mark[d] = why
-		case !used && c.hasExpired(ctx, p.contents, d, record):
-			p.expired = append(p.expired, d)
+		case !used:
+			marked = append(marked, d)
 		}
 	}
-	return nil
+	err := each(ctx, len(marked), func(ctx context.Context, i int) error { // a term may depend on the manifest, which takes a request
+		if !c.hasExpired(ctx, p.contents, marked[i], p.unused[marked[i]]) {
+			marked[i] = content.Digest{}
+		}
+		return nil
+	})
+	p.expired = slices.DeleteFunc(marked, content.Digest.IsZero)
+	return err
 }
 
-func compareDigests(a, b content.Digest) int { return strings.Compare(text(a), text(b)) }
+func compareDigests(a, b content.Digest) int {
+	x, y := a.Head(), b.Head()
+	return cmp.Or(bytes.Compare(x[:], y[:]), strings.Compare(a.Algorithm(), b.Algorithm()))
+}
 
 // findRecords reads the records of blobs and deleted manifests for which isDue returns true.
 func (c *cleaner) findRecords(ctx context.Context, r *contents, isDue func(Object) bool) (all []leftover, err error) {
 	for d, o := range r.unused {
-		if _, exists := r.manifests[d]; exists || !isDue(o) {
-			continue
+		if _, exists := r.manifests[d]; !exists && isDue(o) {
+			all = append(all, leftover{key: o.Key, of: d, isManifest: isOfDeletedManifest(o), layers: []content.Digest{d}})
 		}
-		if !isOfDeletedManifest(o) {
-			all = append(all, leftover{key: o.Key, of: d, layers: []content.Digest{d}})
-			continue
+	}
+	err = each(ctx, len(all), func(ctx context.Context, i int) error {
+		if !all[i].isManifest {
+			return nil
 		}
-		data, _, err := c.read(ctx, o.Key, c.Patience)
-		if errors.Is(err, content.ErrNotFound) {
-			continue // another server has cleaned up
-		}
+		data, _, err := c.read(ctx, all[i].key, c.Patience)
 		if err != nil {
-			return nil, err
+			all[i].key = "" // another server may have cleaned up
+			return unlessMissing(err)
 		}
 		doc, err := manifest.Parse(content.KindManifest, data)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, leftover{o.Key, d, true, blobsOf(&doc)})
-	}
-	return all, nil
+		all[i].layers = blobsOf(&doc)
+		return err
+	})
+	return slices.DeleteFunc(all, func(x leftover) bool { return x.key == "" }), err
 }
 
 // mergedIndex says that an index which was pushed by digest stays only as long as the tagged indexes that have all of its entries. See

@@ -78,13 +78,13 @@ func (f *forecast) addRepository(ctx context.Context, p *plan) error {
 	left := &remainder{contents: *p.contents, rules: map[content.Digest]string{}}
 	left.manifests, left.tags = maps.Clone(p.manifests), maps.Clone(p.tags)
 	for _, t := range p.oldTags {
-		f.Expired = append(f.Expired, hosted.ExpiredTag(t.name, t.rule))
+		f.Expired = append(f.Expired, hosted.ExpiredTag(p.Tagged(t.name), t.rule))
 	}
 	for stage := range hosted.Stages {
 		for _, t := range p.oldTags {
-			if stage == max(hosted.ExpiredTag(t.name, t.rule).Stage, hosted.AfterGrace) {
-				delete(left.tags, t.name.Tag)
-				left.rules[t.Digest] = t.rule.Name
+			if stage == max(hosted.ExpiredTag(p.Tagged(t.name), t.rule).Stage, hosted.AfterGrace) {
+				delete(left.tags, t.name)
+				left.rules[p.current[t.name].digest] = t.rule.Name
 			}
 		}
 		var err error

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -170,10 +169,14 @@ func (f *fake) Delete(ctx context.Context, key string) error {
 
 func (f *fake) List(ctx context.Context, prefix, after string, n int) (list []Object, more bool, err error) {
 	err = f.do(ctx, func() error {
-		for _, key := range slices.Sorted(maps.Keys(f.objects)) {
-			if !strings.HasPrefix(key, prefix) || key <= after {
-				continue
+		var keys []string
+		for key := range f.objects {
+			if strings.HasPrefix(key, prefix) && key > after {
+				keys = append(keys, key)
 			}
+		}
+		slices.Sort(keys)
+		for _, key := range keys {
 			if more = len(list) == n; more {
 				return nil
 			}

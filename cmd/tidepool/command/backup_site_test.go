@@ -275,12 +275,11 @@ const listsFreshFor = time.Second
 
 // awaitTagDeletion pushes an outdated tag to all sites, and waits until retention has deleted it.
 func awaitTagDeletion(sites []*retaining) {
-	tick := tinyImage(0)
 	outdated := "tick-" + rand.Text()
 	for _, s := range sites {
 		for _, repo := range []string{byCount, byAge} {
-			s.push(repo, outdated, tick)
-			s.push(repo, "tick-newest", tick)
+			s.push(repo, outdated, tinyImage(0))
+			s.push(repo, "tick-newest", tinyImage(1000))
 		}
 	}
 	for _, s := range sites {

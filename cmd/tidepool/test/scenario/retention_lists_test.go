@@ -23,6 +23,7 @@ hosts: {apps.example: apps.test}
 push: {untagged: 10m, rules: [{on: apps.test/**, newest: 1}]}
 `
 
+// Names are resolved before any store sees them. TestListedImagesStayOnEverySite has the stores.
 func TestRetentionKeepsListedImagesUnderAnyName(t *testing.T) {
 	testenv.Slow(t)
 	for name, file := range map[string]string{
@@ -53,6 +54,21 @@ func TestRetentionKeepsListedImagesUnderAnyName(t *testing.T) {
 	}
 }
 
+func TestListedImagesStayOnEverySite(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	onHostingSites(t, briefRule, func(t *testing.T, s *hostingSite) {
+		byDigest := digestOfManifest(s.next().image(ciRepo, "by-digest", "by digest"))
+		s.next().image(ciRepo, "by-tag", "by tag")
+		s.next().image(ciRepo, "idle", "idle")
+		s.next().replacesList(listOf(ciRepo+":by-tag", ciRepo+"@"+byDigest))
+		time.Sleep(6 * time.Minute)
+		s.wantExisting(true, "by-tag", "by-digest")
+		s.wantExisting(false, "idle")
+	})
+}
+
+// Only a server with a bucket has lists that it must read first.
 func TestRetentionWaitsUntilTheListsAreRead(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
 		storage := &objects{all: map[string][]byte{}, down: true}

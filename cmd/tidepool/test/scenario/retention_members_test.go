@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"net/http"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -53,5 +56,30 @@ func TestSnapshotWithoutPullRecordsPausesRetention(t *testing.T) {
 		}
 		time.Sleep(retainedFor)
 		w.get("/v2/"+apps+"/app/manifests/old").is(t, http.StatusNotFound)
+	})
+}
+
+func TestRetentionWaitsForTheMemberThatServedAPull(t *testing.T) {
+	testenv.Extended(t)
+	t.Parallel()
+	bubble(t, "", func(t *testing.T) {
+		const repo = offlineRegistry + "/team/app" // under an upstream's name, a member serves its own copy and tells nobody
+		s := startHostingSite(t, inCluster, fleetSetup{push: briefGrace + ", rules: [{on: '**', keep: 8m}]"})
+		image := s.next().image(repo, "deployed", "deployed")
+		tag := cache.Ref{Registry: offlineRegistry, Repo: "team/app"}.Tagged("deployed")
+		isKept := func() bool {
+			return slices.ContainsFunc(s.members, func(w *pool) bool { return !w.down && len(w.store.PushedAs(tag)) > 0 })
+		}
+		w := s.withoutPin(tag)
+		w.has(repo+"/manifests/"+digestOfManifest(image), image)
+		time.Sleep(7 * time.Minute)
+		w.has(repo+"/manifests/"+digestOfManifest(image), image)
+		s.kill(w)
+		if time.Sleep(5 * time.Minute); !isKept() {
+			t.Error("the tag was deleted while the only member that knows of its pull was missing")
+		}
+		if time.Sleep(afterPatience); isKept() {
+			t.Error("the tag is still kept after that member was lost")
+		}
 	})
 }

@@ -50,7 +50,7 @@ func startHostingSite(t *testing.T, kind string, setup fleetSetup) *hostingSite 
 	return s
 }
 
-// onHostingSites runs a test on each kind of site, with the keys of the section push.
+// onHostingSites runs a test on each kind of site, with the keys of the section push. Every test of retention uses it, or says why not.
 func onHostingSites(t *testing.T, push string, test func(*testing.T, *hostingSite)) {
 	t.Helper()
 	for _, kind := range hostingSites {

@@ -47,18 +47,40 @@ func TestPullsByDigestKeepTags(t *testing.T) {
 	})
 }
 
-func TestNewRuleKnowsEarlierPullsByDigest(t *testing.T) {
-	bubble(t, "", func(t *testing.T) {
-		s := startHostingSite(t, onDisk, fleetSetup{push: "gaps: false"})
-		deployed := s.next().image(ciRepo, "deployed", "deployed")
+func TestNewRuleKnowsEarlierPulls(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	onHostingSites(t, "gaps: false", func(t *testing.T, s *hostingSite) {
+		deployed, tagged := s.next().image(ciRepo, "deployed", "deployed"), s.next().image(ciRepo, "tagged", "tagged")
 		s.next().image(ciRepo, "idle", "idle")
 		time.Sleep(10 * time.Minute)
 		s.next().has(ciRepo+"/manifests/"+digestOfManifest(deployed), deployed)
+		s.next().has(ciRepo+"/manifests/tagged", tagged)
+		time.Sleep(time.Second)
 		s.restart(false, s.members...)
 		s.reconfigure("gaps: false", "rules: [{on: '**', keep: 8m}]")
 		time.Sleep(2 * time.Minute)
-		s.wantExisting(true, "deployed")
+		s.wantExisting(true, "deployed", "tagged")
 		s.wantExisting(false, "idle")
+	})
+}
+
+func TestNewestReleaseKeepsAllItsTags(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	onHostingSites(t, briefGrace+", rules: [{on: '**', newest: 3}]", func(t *testing.T, s *hostingSite) {
+		tagsOf := func(version string) []string {
+			return []string{"latest", "stable", "v" + version, "v" + version + ".0", "commit-" + version}
+		}
+		for _, version := range []string{"1", "2"} {
+			for _, tag := range tagsOf(version) {
+				s.next().image(ciRepo, tag, version)
+				time.Sleep(time.Second)
+			}
+		}
+		time.Sleep(3 * time.Minute)
+		s.wantExisting(true, tagsOf("2")...)
+		s.wantExisting(false, "v1", "v1.0", "commit-1")
 	})
 }
 
