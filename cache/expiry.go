@@ -73,6 +73,9 @@ func (c *Cache) UnusedBytes() map[Unused]int64 { return c.hosted.UnusedBytes() }
 // Reclaimable returns how many of those bytes a push could take.
 func (c *Cache) Reclaimable() int64 { return c.hosted.Reclaimable() }
 
+// UntaggedBytes returns how many bytes only the images take that were pushed by digest alone.
+func (c *Cache) UntaggedBytes() int64 { return c.hosted.UntaggedBytes() }
+
 // PushRemedy returns what would free space on the disk or, with isCeiling, under Options.PushCeiling.
 func (c *Cache) PushRemedy(isCeiling bool) string { return c.hosted.Remedy(isCeiling) }
 

@@ -27,12 +27,11 @@ func (s *Store) mergedInto(parts []Part) (merged []Part) {
 			merged = append(merged, x)
 		}
 	}
-	isPushedByDigest := func(p *stored) bool { return p.IsPushed() && p.Ref.Tag == "" && p.Subject.IsZero() }
 	isIndex := false
 	for _, entry := range parts[1:] {
 		if entry.Ref.Kind == content.KindManifest {
 			isIndex = true
-			for _, p := range s.holdsIf(entry.Ref, isPushedByDigest) {
+			for _, p := range s.holdsIf(entry.Ref, (*stored).isPushedByDigest) {
 				take(p.Parts[0])
 			}
 		}
@@ -47,6 +46,11 @@ func (s *Store) mergedInto(parts []Part) (merged []Part) {
 		}
 	}
 	return merged
+}
+
+// isPushedByDigest reports whether p has an image that has neither a tag nor a subject.
+func (p *stored) isPushedByDigest() bool {
+	return p.IsPushed() && p.Ref.Tag == "" && p.Subject.IsZero()
 }
 
 // holdsIf is Holds for the pins that match. It decodes no others.

@@ -193,6 +193,12 @@ func (p page) tiers(s health.Status) {
 		if t.Deleted > 0 {
 			state += ", of which " + cli.Size(t.Deleted) + " are deleted images"
 		}
+		if t.Abandoned > 0 {
+			state += ", of which " + cli.Size(t.Abandoned) + " are abandoned pushes"
+		}
+		if t.ByDigest > 0 {
+			state += ", of which " + cli.Size(t.ByDigest) + " are images pushed only by digest"
+		}
 		p.row(m, name, cli.Size(t.Used), cli.Size(t.Budget), percent(float64(t.Used), float64(t.Budget)), state)
 	}
 	tier("on disk", s.Disk)

@@ -87,7 +87,7 @@ func (x *importing) diskSpace(ctx context.Context, replaced replacedImages) (spa
 	if err != nil || s.Disk.Pinned == nil || s.Cluster != nil && len(s.Cluster.Members) > 1 || x.registry.Address != "" {
 		return siteSpace{}, false // with --to, that may be the status of another server
 	}
-	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Deleted
+	free := s.Disk.Budget - *s.Disk.Pinned + s.Disk.Abandoned + s.Disk.Deleted
 	return siteSpace{free, free + s.Disk.Replaced, free}, true
 }
 

@@ -56,10 +56,14 @@ type TierStatus struct {
 	Pushed    int64 `json:"pushed_bytes,omitempty"`
 	PushLimit int64 `json:"push_limit_bytes,omitempty"`
 	// Of pushed: what a tag stood for before it was pushed again, and what was deleted. Both go after a time.
-	Replaced int64  `json:"replaced_bytes,omitempty"`
-	Deleted  int64  `json:"deleted_bytes,omitempty"`
-	Scanned  *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
-	Error    string `json:"error,omitempty"`   // what is wrong with it
+	Replaced int64 `json:"replaced_bytes,omitempty"`
+	Deleted  int64 `json:"deleted_bytes,omitempty"`
+	// Also of pushed: what pushes have left that ended without a manifest, and images that were pushed by digest alone.
+	Abandoned int64 `json:"abandoned_bytes,omitempty"`
+	ByDigest  int64 `json:"by_digest_bytes,omitempty"`
+
+	Scanned *bool  `json:"scanned,omitempty"` // false: the scan after the start is still running, and used grows
+	Error   string `json:"error,omitempty"`   // what is wrong with it
 
 	Since time.Time `json:"error_since,omitzero"` // when it became full or could not be written
 }

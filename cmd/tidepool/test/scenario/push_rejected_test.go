@@ -103,8 +103,8 @@ func TestPushThatCouldNeverFitIsNotCritical(t *testing.T) {
 		}
 		d.isRejected(fillingRepo, 3<<20, true)
 		d.wantRejections(false)
-		d.isRejected(apps+"/other", 3<<20, true) // what that push has left behind now keeps others out
-		d.wantRejections(true)
+		d.members[0].blob(apps+"/other", bytes.Repeat([]byte("c"), 3<<20)) // what that push has left behind keeps nobody out
+		d.wantRejections(false)
 	})
 }
 

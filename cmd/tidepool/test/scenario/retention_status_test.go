@@ -35,3 +35,26 @@ func TestStatusSaysUntilWhenRetentionIsPaused(t *testing.T) {
 		wantPauses()
 	})
 }
+
+func TestStatusSaysUntilWhenABucketsRetentionIsPaused(t *testing.T) {
+	bubble(t, "", func(t *testing.T) {
+		s := startHostingSite(t, inBucket, fleetSetup{push: briefRule})
+		w := s.members[0]
+		isPaused := func() bool {
+			problems := docOf[health.Status](t, w, "/api/v1/status").Problems
+			return slices.ContainsFunc(problems, func(p health.Problem) bool { return p.Kind == string(health.RetentionPaused) })
+		}
+		w.image(ciRepo, "1", "old")
+		if time.Sleep(2 * time.Minute); isPaused() {
+			t.Error("retention is paused in a new bucket")
+		}
+		orFatal(t, s.bucket.Delete(t.Context(), "pulls-since")) // 1.8.0 has none
+		s.restart(false, w)
+		if time.Sleep(3 * time.Minute); !isPaused() || !s.exists(ciRepo, "1") {
+			t.Error("after the upgrade, retention is not paused")
+		}
+		if time.Sleep(2 * time.Minute); isPaused() || s.exists(ciRepo, "1") {
+			t.Error("retention is still paused after the rule's period")
+		}
+	})
+}

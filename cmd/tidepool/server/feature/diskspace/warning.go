@@ -45,7 +45,8 @@ func WarningOf(store *cache.Cache) error {
 	default:
 		return nil
 	}
-	if deleted := store.UnusedBytes()[cache.Deleted]; deleted > s.Pinned/100 {
+	unused := store.UnusedBytes()
+	if deleted := unused[cache.Abandoned] + unused[cache.Deleted]; deleted > s.Pinned/100 {
 		w.deleted = deleted
 	}
 	return w
