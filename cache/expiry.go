@@ -161,6 +161,10 @@ func (c *Cache) keepPulled(ctx context.Context, req Request) {
 		}
 	default:
 		c.hosted.KeepPulled(ctx, req.Ref)
+		isPull := policy.IsForClient(req) && !req.Asking
+		if isPull && c.hosted.IsMergedIntoDeleted(req.Ref) && (c.o.Claims == nil || c.o.Claims.Owns(req.Ref.Repository())) {
+			c.keepFound(ctx, req.Ref)
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -18,10 +17,12 @@ import (
 type plan struct {
 	*contents
 	merges  []mergedIndex
+	newUses []string // new keys, see findPulledMerges
 	oldTags []oldTag // expired, including those whose rule has dry_run
 	kept    []hosted.KeptTag
 	mark    map[content.Digest]string // manifests that have become unused, with the content of their records
 	unmark  []content.Digest          // manifests that are used again
+	revive  []content.Digest          // manifests that count as replaced instead of deleted from now on
 	expired []content.Digest          // manifests
 	records []leftover                // those that are old enough, of blobs and deleted manifests
 }
@@ -37,6 +38,9 @@ type leftover struct {
 func (c *cleaner) makePlan(ctx context.Context, r *contents) (p *plan, err error) {
 	p = &plan{contents: r, mark: map[content.Digest]string{}}
 	if p.merges, err = c.findMerges(ctx, r); err != nil {
+		return nil, err
+	}
+	if p.newUses, err = c.findPulledMerges(ctx, r); err != nil {
 		return nil, err
 	}
 	if p.oldTags, p.kept, err = c.expiredTags(ctx, r); err != nil {
@@ -60,11 +64,13 @@ func (c *cleaner) findUnused(ctx context.Context, p *plan) error {
 		if err != nil {
 			return err
 		}
-		switch _, hasRecord := p.unused[d]; {
+		switch record, hasRecord := p.unused[d]; {
 		case used && hasRecord:
 			p.unmark = append(p.unmark, d)
 		case !used && !hasRecord:
 			p.mark[d] = why
+		case !used && record.Size == 0 && p.isPulledMerge(d):
+			p.revive = append(p.revive, d)
 		case !used:
 			marked = append(marked, d)
 		}
@@ -105,64 +111,4 @@ func (c *cleaner) findRecords(ctx context.Context, r *contents, isDue func(Objec
 		return err
 	})
 	return slices.DeleteFunc(all, func(x leftover) bool { return x.key == "" }), err
-}
-
-// mergedIndex says that an index which was pushed by digest stays only as long as the tagged indexes that have all of its entries. See
-// merged.go in package hosted for the reason.
-type mergedIndex struct {
-	index content.Digest
-	into  []content.Digest
-}
-
-// findMerges also applies them to r. A push would need a listing for each platform to find them, while here they cost no request.
-func (c *cleaner) findMerges(ctx context.Context, r *contents) (merges []mergedIndex, err error) {
-	for _, d := range r.usedBy["-"] {
-		entries := r.usedBy[useBy(d)]
-		pushed, exists := r.manifests[d]
-		if len(entries) == 0 || !exists {
-			continue
-		}
-		var into []content.Digest
-		for _, use := range r.uses[entries[0]] {
-			name, isIndex := strings.CutPrefix(use, "-")
-			other, _ := digestOf(name) // zero is no manifest
-			o, exists := r.manifests[other]
-			if isIndex && exists && other != d && !o.Since.Before(pushed.Since) && len(r.tagsOf(other)) > 0 {
-				into = append(into, other)
-			}
-		}
-		if len(into) == 0 {
-			continue
-		}
-		doc, err := c.manifest(ctx, r.At(d), c.Patience)
-		if errors.Is(err, content.ErrNotFound) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		into = slices.DeleteFunc(into, func(other content.Digest) bool {
-			return slices.ContainsFunc(doc.Children, func(k manifest.Child) bool { return !slices.Contains(r.usedBy[useBy(other)], k.Digest) })
-		})
-		if len(into) > 0 && doc.Subject().IsZero() {
-			merges = append(merges, mergedIndex{d, into})
-		}
-	}
-	for _, m := range merges {
-		r.uses[m.index] = slices.DeleteFunc(r.uses[m.index], func(use string) bool { return use == "-" })
-		for _, other := range m.into {
-			r.addUse(m.index, useBy(other))
-		}
-	}
-	return merges, nil
-}
-
-func (c *cleaner) storeMerge(ctx context.Context, repo content.Ref, m mergedIndex) error {
-	uses := c.repo(repo).uses(m.index)
-	for _, other := range m.into {
-		if err := c.write(ctx, uses+useBy(other), nil, Writing{}); err != nil {
-			return err
-		}
-	}
-	return c.delete(ctx, uses+"-")
 }

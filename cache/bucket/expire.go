@@ -168,7 +168,7 @@ func (f *forecast) removeUnused(ctx context.Context, left *remainder, stage host
 				return err
 			}
 			record, isMarked := left.unused[d]
-			if used || !isMarked && why == replaced {
+			if used || !isMarked && why == replaced || record.Size == 0 && left.isPulledMerge(d) {
 				continue
 			}
 			term := f.termOf(ctx, &left.contents, d, record)

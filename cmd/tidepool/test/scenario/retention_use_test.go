@@ -51,6 +51,7 @@ func TestNewRuleKnowsEarlierPulls(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	onHostingSites(t, "gaps: false", func(t *testing.T, s *hostingSite) {
+		testenv.ExtendedUnless(t, len(s.members) == 1)
 		deployed, tagged := s.next().image(ciRepo, "deployed", "deployed"), s.next().image(ciRepo, "tagged", "tagged")
 		s.next().image(ciRepo, "idle", "idle")
 		time.Sleep(10 * time.Minute)
@@ -178,6 +179,43 @@ func TestIndexesOfRunnersExpireWithTheMergedTag(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		s.wantExisting(false, append(ofRunners, digestOfManifest(platforms[2]))...)
 		s.wantExisting(true, unmerged, digestOfManifest(platforms[0]))
+	})
+}
+
+func TestPulledIndexOutlivesTheTagThatMergedIt(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	onHostingSites(t, "untagged: 5m, replaced: 30m", func(t *testing.T, s *hostingSite) {
+		testenv.ExtendedUnless(t, len(s.members) == 1)
+		pull := func(index []byte) {
+			s.next().get(at(ciRepo, digestOfManifest(index)), asContainerd...).is(t, http.StatusOK)
+		}
+		indexes, merged := map[string][]byte{}, map[string][]byte{}
+		for _, name := range []string{"by-tag", "by-digest", "after-deletion", "only-merged"} {
+			platform, other := s.next().image(ciRepo, "", name), s.next().image(ciRepo, "", "other platform of "+name)
+			indexes[name] = s.pushIndex(ciRepo, "", platform)
+			pull(indexes[name]) // as the client does that merges it
+			time.Sleep(2 * time.Second)
+			merged[name] = s.pushIndex(ciRepo, name, platform, other)
+		}
+		time.Sleep(3 * time.Minute)
+		pull(indexes["by-tag"])
+		pull(indexes["by-digest"])
+		time.Sleep(time.Second)
+		for _, reference := range []string{"by-tag", digestOfManifest(merged["by-digest"]), "after-deletion", "only-merged"} {
+			s.next().send(http.MethodDelete, at(ciRepo, reference), nil).is(t, http.StatusAccepted)
+		}
+		time.Sleep(3 * time.Minute)
+		pull(indexes["after-deletion"])
+		time.Sleep(20 * time.Minute)
+		for name, index := range indexes {
+			s.wantExisting(name != "only-merged", digestOfManifest(index), digestOfManifest(manifestOf(nil, []byte(name))))
+			s.wantExisting(false, digestOfManifest(merged[name]))
+		}
+		time.Sleep(20 * time.Minute) // the period of a replaced image is over
+		for _, index := range indexes {
+			s.wantExisting(false, digestOfManifest(index))
+		}
 	})
 }
 
