@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/base/system"
@@ -154,6 +155,9 @@ const (
 
 // CleanUp deletes unused content, old tags and unfinished uploads at intervals, until ctx ends.
 func (s *Store) CleanUp(ctx context.Context) {
+	var discarding sync.WaitGroup
+	defer discarding.Wait()
+	discarding.Go(func() { s.keepDiscarding(ctx) })
 	interval := func() time.Duration {
 		shortest := min(s.UnusedFor(Waiting), s.UnusedFor(Replaced), s.UnusedFor(Deleted))
 		return min(max(shortest/24, time.Second), time.Hour)

@@ -38,8 +38,7 @@ func TestRemovalsAreSafeAndComplete(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			setup := removalSetups[[]string{"disk", "bucket", "cluster", "cluster with a bucket", "disk", "cluster"}[seed%6]]
 			setup.quarantined = random.IntN(3) == 0
-			m := &removalModel{removalSite: startRemovalSite(t, setup), random: random, tags: map[string]*build{}, had: map[string][]*build{},
-				recalled: map[*build]bool{}, isUnused: map[string]bool{}}
+			m := newRemovalModel(t, setup, random)
 			m.deploy()
 			for range 24 {
 				m.step()
@@ -61,6 +60,11 @@ type removalModel struct {
 	recalled map[*build]bool
 	isUnused map[string]bool // the purged tags that no client pulls any more
 	log      []string
+}
+
+func newRemovalModel(t *testing.T, setup removalSetup, random *rand.Rand) *removalModel {
+	return &removalModel{removalSite: startRemovalSite(t, setup), random: random, tags: map[string]*build{}, had: map[string][]*build{},
+		recalled: map[*build]bool{}, isUnused: map[string]bool{}}
 }
 
 func (m *removalModel) logf(format string, args ...any) {
