@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
@@ -104,6 +105,43 @@ func withBuilds(t *testing.T, n int) (*metered, *Bucket) {
 	return storage, b
 }
 
+// listAllTags reads the tags and their digests page by page, as tidepool delete does.
+func listAllTags(ctx context.Context, b *Bucket, want int) error {
+	const pageSize = 40
+	listed := 0
+	for last, more := "", true; more; {
+		page, err := b.TagsAfter(ctx, app, last, pageSize)
+		if err != nil {
+			return err
+		}
+		if listed, more = listed+len(page.Digests), len(page.Tags) == pageSize; more {
+			last = page.Tags[pageSize-1]
+		}
+	}
+	if listed != want {
+		return fmt.Errorf("%d tags are listed, want %d", listed, want)
+	}
+	return nil
+}
+
+func TestTagListHasTheCurrentDigests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, newFake())
+		mustPush(t, b, "deleted", "deleted")
+		mustPush(t, b, "moved", "first")
+		want := map[string]content.Digest{"fixed": mustPush(t, b, "fixed", "fixed")}
+		if err := b.Delete(t.Context(), tagged("deleted"), new(uploads)); err != nil {
+			t.Fatal(err)
+		}
+		for _, layer := range []string{"second", "first"} {
+			want["moved"] = mustPush(t, b, "moved", layer)
+			if got, err := b.TagsAfter(t.Context(), app, "", -1); err != nil || !maps.Equal(got.Digests, want) || len(got.Tags) != len(want) {
+				t.Errorf("got %v and the error %v, want %v", got, err, want)
+			}
+		}
+	})
+}
+
 func TestCostDoesNotGrowWithTheRepository(t *testing.T) {
 	skipInShort(t)
 	t.Parallel()
@@ -119,6 +157,9 @@ func TestCostDoesNotGrowWithTheRepository(t *testing.T) {
 				_, _, err := content.ReadAll(ctx, b, buildTag(0), content.MaxManifest)
 				return err
 			})
+			listing := storage.measure(t, func() error { return listAllTags(ctx, b, tags+1) })
+			listing.pages -= 2 * (tags / maxPage) // the further pages of two folders
+			costs["list of digests"] = listing
 			costs["deletion"] = storage.measure(t, func() error { return b.Delete(ctx, image, new(uploads)) })
 			for range 2 { // each run takes the oldest tag, its image or its layer
 				time.Sleep(2 * time.Hour)

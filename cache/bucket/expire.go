@@ -23,9 +23,13 @@ func (b *Bucket) Expire(ctx context.Context, local hosted.Local, dryRun bool) (h
 	if err := c.cleanChanges(ctx); err != nil { // the repairs depend on it, and it removes no content
 		return hosted.Expiry{}, err
 	}
-	f := forecast{cleaner: c, loses: map[content.Ref]hosted.Stage{}}
+	f := forecast{cleaner: c, loses: map[content.Ref]hosted.Stage{}, isImported: map[string]bool{}}
+	err := c.list(ctx, c.Patience, c.replacedKeys(), "", maxPage, func(o Object) bool { f.isImported[o.Key] = true; return true })
+	if err != nil {
+		return hosted.Expiry{}, err
+	}
 	var plans []*plan
-	err := c.eachRepository(ctx, func(r *contents) error {
+	err = c.eachRepository(ctx, func(r *contents) error {
 		p, err := c.makePlan(ctx, r)
 		if err == nil {
 			plans = append(plans, p)
@@ -68,6 +72,13 @@ type forecast struct {
 	*cleaner
 	hosted.Expiry
 	loses map[content.Ref]hosted.Stage // when a repository loses a blob
+
+	isImported map[string]bool // the keys below replaced/
+}
+
+// isHeld is that of the cleaner, without a request for each image.
+func (f *forecast) isHeld(r *contents, d content.Digest) bool {
+	return f.isImageListed(r, d) || f.isImported[f.replacedKey(r.At(d))]
 }
 
 // addRepository follows a plan through all stages, on a copy of its listing.
@@ -75,7 +86,7 @@ func (f *forecast) addRepository(ctx context.Context, p *plan) error {
 	if err := f.addKept(ctx, p); err != nil {
 		return err
 	}
-	left := &remainder{contents: *p.contents, rules: map[content.Digest]string{}}
+	left := &remainder{contents: *p.contents, rules: map[content.Digest]string{}, listed: p.manifests}
 	left.manifests, left.tags = maps.Clone(p.manifests), maps.Clone(p.tags)
 	for _, t := range p.oldTags {
 		f.Expired = append(f.Expired, hosted.ExpiredTag(p.Tagged(t.name), t.rule))
@@ -125,9 +136,11 @@ func (f *forecast) addKept(ctx context.Context, p *plan) error {
 // remainder is a repository as it would be after some stages.
 type remainder struct {
 	contents
-	rules        map[content.Digest]string // by which images have lost their tags
-	unneeded     []content.Digest          // blobs of what has gone, unless another manifest needs them
-	unneededSoon []content.Digest          // the same for the next stage
+	rules        map[content.Digest]string           // by which images have lost their tags
+	children     map[content.Digest][]content.Digest // of all manifests in the listing; nil until they are needed
+	listed       map[content.Digest]Object           // those manifests
+	unneeded     []content.Digest                    // blobs of what has gone, unless another manifest needs them
+	unneededSoon []content.Digest                    // the same for the next stage
 }
 
 func (f *forecast) removeExpired(ctx context.Context, p *plan, left *remainder) error {
@@ -145,11 +158,10 @@ func (f *forecast) removeExpired(ctx context.Context, p *plan, left *remainder) 
 		left.unneededSoon = append(left.unneededSoon, x.layers...)
 	}
 	for _, d := range p.expired {
-		isHeld, err := f.isHeld(ctx, p.contents, d)
-		if err == nil && !isHeld {
-			err = f.remove(ctx, left, d, hosted.Expired{Rule: f.termOf(ctx, p.contents, d, p.unused[d]).Rule}, false)
+		if f.isHeld(p.contents, d) {
+			continue
 		}
-		if err != nil {
+		if err := f.remove(ctx, left, d, hosted.Expired{Rule: f.termOf(ctx, p.contents, d, p.unused[d]).Rule}, false); err != nil {
 			return err
 		}
 	}
@@ -179,11 +191,10 @@ func (f *forecast) removeUnused(ctx context.Context, left *remainder, stage host
 			if rule, ok := left.rules[d]; ok {
 				term.Rule = rule
 			}
-			isHeld, err := f.isHeld(ctx, &left.contents, d)
-			if err == nil && !isHeld {
-				err = f.remove(ctx, left, d, hosted.Expired{Rule: term.Rule, Stage: stage}, false)
+			if f.isHeld(&left.contents, d) {
+				continue
 			}
-			if err != nil {
+			if err := f.remove(ctx, left, d, hosted.Expired{Rule: term.Rule, Stage: stage}, false); err != nil {
 				return err
 			}
 		}
@@ -197,10 +208,10 @@ func (f *forecast) remove(ctx context.Context, left *remainder, d content.Digest
 	if !exists {
 		return nil
 	}
-	children, err := f.childrenOf(ctx, left.At(d))
-	if err != nil {
-		return unlessMissing(err)
+	if err := f.readManifests(ctx, left); err != nil {
+		return err
 	}
+	children := left.children[d]
 	if isReferrer && as.Stage == hosted.Now { // it is deleted as a client would, so its layers get the grace period
 		left.unneededSoon = append(left.unneededSoon, children...)
 	} else {
@@ -241,15 +252,14 @@ func (f *forecast) findLostBlobs(ctx context.Context, left *remainder, stage hos
 	if len(left.unneeded) == 0 {
 		return nil
 	}
-	manifests := slices.Collect(maps.Keys(left.manifests))
-	children := make([][]content.Digest, len(manifests))
-	err := each(ctx, len(manifests), func(ctx context.Context, i int) (err error) {
-		children[i], err = f.childrenOf(ctx, left.At(manifests[i]))
-		return unlessMissing(err)
-	})
+	if err := f.readManifests(ctx, left); err != nil {
+		return err
+	}
 	isNeeded := map[content.Digest]bool{}
-	for _, d := range slices.Concat(children...) {
-		isNeeded[d] = true
+	for m := range left.manifests {
+		for _, d := range left.children[m] {
+			isNeeded[d] = true
+		}
 	}
 	for _, d := range left.unneeded {
 		if _, isLost := f.loses[left.Blob(d)]; isLost || isNeeded[d] {
@@ -261,6 +271,24 @@ func (f *forecast) findLostBlobs(ctx context.Context, left *remainder, stage hos
 		}
 	}
 	left.unneeded = nil
+	return nil
+}
+
+// readManifests reads all manifests of a repository, once for all stages.
+func (f *forecast) readManifests(ctx context.Context, left *remainder) error {
+	if left.children != nil {
+		return nil
+	}
+	manifests := slices.Collect(maps.Keys(left.listed))
+	children := make([][]content.Digest, len(manifests))
+	err := each(ctx, len(manifests), func(ctx context.Context, i int) (err error) {
+		children[i], err = f.childrenOf(ctx, left.At(manifests[i]))
+		return unlessMissing(err)
+	})
+	left.children = make(map[content.Digest][]content.Digest, len(manifests))
+	for i, d := range manifests {
+		left.children[d] = children[i]
+	}
 	return err
 }
 

@@ -21,6 +21,8 @@ type Image struct {
 	Bytes     int64    // what its platforms share counts once
 	Platforms []string // of an index: those that are there
 	Whole     bool     // no platform is missing
+
+	etag string // of its tag, in the listing
 }
 
 // Images returns the first n tags of a registry for which match returns true, sorted by name. It lists the tags of one repository after the
@@ -42,7 +44,7 @@ func (b *Bucket) Images(ctx context.Context, registry string, match func(tag con
 			prefix := b.repo(repo).tags()
 			return b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
 				if tag := repo.Tagged(strings.TrimPrefix(o.Key, prefix)); o.Size > 0 && match(tag) {
-					found[i] = append(found[i], Image{Ref: tag})
+					found[i] = append(found[i], Image{Ref: tag, etag: o.ETag})
 				}
 				return len(found[i]) < n
 			})
@@ -57,23 +59,23 @@ func (b *Bucket) Images(ctx context.Context, registry string, match func(tag con
 	return slices.DeleteFunc(images, func(i Image) bool { return i.Bytes == 0 }), err // it was deleted in the meantime
 }
 
-// Responds reports whether the bucket answers a request for an empty list.
-func (b *Bucket) Responds(ctx context.Context) bool {
+// Check returns an error unless the bucket answers a request for an empty list.
+func (b *Bucket) Check(ctx context.Context) error {
 	_, err := b.hasAny(ctx, shortPatience, b.Prefix+"names/-/")
-	return err == nil
+	return err
 }
 
 // describe completes an image that has only its tag.
 func (b *Bucket) describe(ctx context.Context, i *Image) error {
-	a, err := b.Resolve(ctx, i.Ref, content.Whole)
+	t, err := b.listedTag(ctx, i.Ref, i.etag, shortPatience)
+	if err != nil || t.digest.IsZero() {
+		return err
+	}
+	doc, err := b.knownManifest(ctx, i.Ref.At(t.digest))
 	if err != nil {
 		return err
 	}
-	doc, err := b.knownManifest(ctx, i.Ref.At(a.Digest))
-	if err != nil {
-		return err
-	}
-	i.Digest, i.Whole = a.Digest, true
+	i.Digest, i.Whole = t.digest, true
 	sizes, platforms := map[content.Digest]int64{}, doc.Platforms()
 	for docs := []*manifest.Document{doc}; len(docs) > 0; docs = docs[1:] {
 		sizes[docs[0].Digest] = docs[0].Size
@@ -104,44 +106,29 @@ func (b *Bucket) describe(ctx context.Context, i *Image) error {
 	return nil
 }
 
-// Untagged returns the images of a repository that are neither tagged nor a part of another one, each with a tag that it had, or "". tags
-// are the existing ones, of which it reads only those that have moved.
-func (b *Bucket) Untagged(ctx context.Context, repo content.Ref, tags []string) (map[content.Digest]string, error) {
-	images, isUsed, versions := map[content.Digest]string{}, map[string]bool{}, map[string][]string{}
-	for _, folder := range []string{"uses/", "referrers/"} {
-		prefix := string(b.repo(repo)) + folder
-		if err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
-			image, use, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
-			switch d, err := digestOf(image); {
-			case folder == "referrers/":
-				isUsed[use] = true
-			case use != "-" && strings.HasPrefix(use, "-"):
-				isUsed[image] = true
-			case err == nil:
-				images[d], versions[use] = cmp.Or(strings.TrimPrefix(use, "-"), images[d]), append(versions[use], image)
-			}
-			return true
-		}); err != nil {
-			return nil, err
+// Untagged returns the images of a repository that are neither tagged nor a part of another one, each with a tag that it had, or "".
+func (b *Bucket) Untagged(ctx context.Context, repo content.Ref) (map[content.Digest]string, error) {
+	r, err := b.listFolders(ctx, repo, "tags/", "uses/", "referrers/")
+	if err != nil {
+		return nil, err
+	}
+	tagged, err := b.imagesOfTags(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	images := map[content.Digest]string{}
+	for d, uses := range r.uses {
+		isInIndex := func(use string) bool { return len(r.uses[indexIn(use)]) > 0 } // a deleted index has no uses of its own
+		if !slices.ContainsFunc(uses, func(use string) bool { return tagged[use] == d || isInIndex(use) }) {
+			images[d] = slices.Max(append(r.tagsOf(d), ""))
 		}
 	}
-	err := each(ctx, len(tags), func(ctx context.Context, i int) error {
-		was := versions[tags[i]]
-		if len(was) < 2 {
-			return nil
-		}
-		t := b.tag(repo.Tagged(tags[i]), nil)
-		err := t.read(ctx, shortPatience)
-		was[0] = text(t.Digest)
-		return err
-	})
-	for _, tag := range tags {
-		if was := versions[tag]; len(was) > 0 {
-			isUsed[was[0]] = true
+	for _, referrers := range r.referrers {
+		for _, d := range referrers {
+			delete(images, d)
 		}
 	}
-	maps.DeleteFunc(images, func(d content.Digest, _ string) bool { return isUsed[text(d)] })
-	return images, err
+	return images, nil
 }
 
 // Version is an image that a tag stands for, or did.
@@ -158,7 +145,7 @@ func (b *Bucket) History(ctx context.Context, name content.Ref) ([]Version, erro
 	}
 	var all []Version
 	prefix := string(b.repo(name)) + "uses/"
-	err := b.list(ctx, shortPatience, prefix, "", maxPage, func(o Object) bool {
+	err := b.list(withSilence(ctx, listSilence), shortPatience, prefix, "", maxPage, func(o Object) bool {
 		image, use, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
 		if d, err := digestOf(image); err == nil && use == name.Tag && d != t.Digest {
 			all = append(all, Version{d, o.Since})

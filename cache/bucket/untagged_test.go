@@ -21,7 +21,7 @@ func TestUntaggedImagesAreThoseThatNoTagHasNow(t *testing.T) {
 		if err := b.Delete(t.Context(), tagged("deleted"), new(uploads)); err != nil {
 			t.Fatal(err)
 		}
-		got, err := b.Untagged(t.Context(), app, []string{"latest", "rolled-back", "stable"})
+		got, err := b.Untagged(t.Context(), app)
 		if want := (map[content.Digest]string{bad: "rolled-back", deleted: "deleted"}); err != nil || !maps.Equal(got, want) {
 			t.Errorf("got %v (%v), want %v", got, err, want)
 		}

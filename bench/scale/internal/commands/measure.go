@@ -84,8 +84,7 @@ func (s *site) runCommand(ctx context.Context, line string, f *figures) error {
 		s.sampleMemory(f)
 	}
 	f.commandCPU = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	if err := p.Wait(); err != nil {
-		output := programtest.Tail(log)
+	if err, output := p.Wait(), programtest.Tail(log); err != nil && !strings.Contains(output, "the list is truncated") {
 		return fmt.Errorf("%w: %s", err, output[max(0, len(output)-500):])
 	}
 	if text, err := os.ReadFile(log); err != nil || bytes.Contains(text, []byte("did not respond")) {

@@ -237,13 +237,18 @@ var longLists = []string{"/api/v1/images", "/api/v1/pins", "/api/v1/pulled", "/a
 func (t *AdminClient) Ask(ctx context.Context, method, path string, said any) (status int, body []byte, err error) {
 	limit, most := QueryTimeout, MaxResponse
 	switch route, _, _ := strings.Cut(path, "?"); {
-	case method != http.MethodGet || t.AsksUpstream || slices.Contains(longLists, route):
+	case method != http.MethodGet || t.AsksUpstream:
 		limit, most = ChangeTimeout, MaxInventory
+	case slices.Contains(longLists, route): // the server may have to read a large bucket
+		var stop func()
+		ctx, stop = shared.WhileResponsive(ctx, ChangeTimeout/2, t.responds)
+		defer stop()
+		limit, most = ListTimeout, MaxInventory
 	case strings.HasPrefix(route, "/api/") && route != buildInfoPath: // the server may have to ask a thousand members
 		var stop func()
 		ctx, stop = shared.WhileResponsive(ctx, QueryTimeout/2, t.responds)
 		defer stop()
-		limit = ChangeTimeout
+		limit = ListTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -26,11 +25,10 @@ func PathFor(path string, here bool) string {
 	return path + mark + "here=" + strconv.FormatBool(here)
 }
 
-// ReportSilent writes which members of the cluster did not answer.
-func ReportSilent(out io.Writer, silent []string) error {
+// Incomplete returns the error for a list that lacks what some members or the bucket have; nil: all have responded.
+func Incomplete(silent []string) error {
 	if len(silent) == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(out, "%s did not respond, so anything that is only there is not listed\n", Printable(strings.Join(silent, ", ")))
-	return err
+	return Partial(fmt.Errorf("%s did not respond, so anything that is only there is not listed", Printable(strings.Join(silent, ", "))))
 }

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -17,7 +18,7 @@ func deleteCmd() *cobra.Command {
 		Short:      "Delete pushed images, with their signatures and SBOMs",
 		Long: `Delete images that were pushed or imported, with their signatures, attestations and SBOMs. If an image has tags other than those you
 specify, only the specified tags are deleted. An image specified by digest is deleted with all its tags. REPOSITORY:* also deletes
-untagged and overwritten images, which it finds through the admin listener.
+untagged and overwritten images, which it finds through the admin listener. If it cannot, the exit code is 3.
 
 The command shows what it will delete and asks for confirmation, unless you pass --yes. It authenticates with docker's credentials, and needs
 the delete permission.
@@ -43,13 +44,13 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		if err != nil {
 			return err
 		}
-		src, refs, err := findDeletable(cmd, registry, cfg, images)
+		src, found, err := findDeletable(cmd, registry, cfg, images)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = src.Close() }()
 		pins := registry.Pins(cmd.Context(), cfg)
-		cached, refs := registry.SplitCached(cmd.Context(), cfg, refs)
+		cached, refs := registry.SplitCached(cmd.Context(), cfg, found.refs)
 		makePlan := func() *remote.Deletions {
 			plan := remote.DeletionsOf(cmd.Context(), src, refs)
 			plan.AddCached(cached)
@@ -81,7 +82,7 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		} else {
 			err = plan.Show(cmd.OutOrStdout())
 		}
-		return errors.Join(err, plan.Failure(cmd.ErrOrStderr()))
+		return cmp.Or(errors.Join(err, plan.Failure(cmd.ErrOrStderr())), found.incomplete)
 	})
 	return cmd
 }

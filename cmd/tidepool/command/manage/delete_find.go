@@ -2,6 +2,7 @@ package manage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -18,16 +19,24 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/backup"
 )
 
+// deletable is what the arguments of tidepool delete stand for.
+type deletable struct {
+	refs       []content.Ref
+	incomplete error // why some may be missing
+}
+
 // findDeletable returns the images that texts stand for. REPOSITORY:* includes those that the list of tags does not lead to.
-func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded, texts []string) (*remote.Client, []content.Ref, error) {
+func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded, texts []string) (*remote.Client, deletable, error) {
+	var found deletable
 	src, choices, err := registry.FindEach(cmd.Context(), cfg, texts, 0, true)
 	if err != nil {
-		return nil, nil, err
+		return nil, found, err
 	}
 	pushed := sync.OnceValue(func() map[content.Ref][]content.Ref {
 		all, err := listPushed(cmd.Context(), registry, cfg)
 		if err != nil {
-			cli.Warn(cmd, []string{cli.Printable(fmt.Sprintf("untagged and overwritten images may stay, because they cannot be listed: %v", err))})
+			found.incomplete = cli.Partial(fmt.Errorf("untagged and overwritten images may stay, because they cannot be listed: %s",
+				cli.Printable(err.Error())))
 		}
 		byRepo := map[content.Ref][]content.Ref{}
 		for _, m := range all {
@@ -43,16 +52,17 @@ func findDeletable(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded
 		}
 		if c.Err != nil {
 			_ = src.Close()
-			return nil, nil, c.Err
+			return nil, found, errors.Join(c.Err, errors.Unwrap(found.incomplete))
 		}
 		refs = append(refs, c.Refs...)
 	}
 	seen := map[content.Ref]bool{}
-	return src, slices.DeleteFunc(refs, func(ref content.Ref) bool {
+	found.refs = slices.DeleteFunc(refs, func(ref content.Ref) bool {
 		isRepeated := seen[ref]
 		seen[ref] = true
 		return isRepeated
-	}), nil
+	})
+	return src, found, nil
 }
 
 // listPushed returns all pushed manifests of a tidepool, and nothing for another registry.

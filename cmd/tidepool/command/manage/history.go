@@ -23,17 +23,15 @@ func historyCmd() *cobra.Command {
 		Long: `Show the digests that a running server has seen for a tag, newest first, and whether each is stored. If an alias or a virtual
 upstream maps the name to several repositories, the command shows all of them and marks the one that resolved the tag last.
 
-The exit code is 1 if the tag is unknown.`,
+The exit code is 1 if the tag is unknown, and 3 if a member or the bucket did not respond.`,
 		Example: "  tidepool history alpine:3\n  tidepool history ghcr.io/org/app:latest --output json",
 		Args:    cli.OneArgument("specify an image, as in tidepool history alpine:3"),
 	}
 	find, asJSON, here := cli.AdminFlags(cmd), cli.OutputFlags(cmd), cli.HereFlag(cmd, cli.OnlyHere)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path := cli.PathFor("/api/v1/history?image="+url.QueryEscape(args[0]), *here)
-		doc, err := cli.Shown(cmd, find, path, nil, *asJSON, func(out io.Writer, doc images.History) error {
-			return errors.Join(showHistory(out, doc), cli.ReportSilent(cmd.ErrOrStderr(), doc.Silent))
-		})
-		return cmp.Or(err, known(doc))
+		doc, err := cli.Shown(cmd, find, path, nil, *asJSON, showHistory)
+		return cmp.Or(err, cli.Incomplete(doc.Silent), known(doc))
 	}
 	return cmd
 }

@@ -2,6 +2,7 @@ package manage
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -39,7 +40,9 @@ removing the repository does not free it. The total counts shared bytes once, an
 every replica counts.
 
 --since instead lists the images that clients have pulled within that period, by tag or by digest, one per line with its digest. To find the
-images of a Helm chart or an operator, install it once through tidepool and pass this list to tidepool export -f.`,
+images of a Helm chart or an operator, install it once through tidepool and pass this list to tidepool export -f.
+
+The exit code is 3 if the list is truncated, or a member or the bucket did not respond.`,
 		Example: "  tidepool ls\n  tidepool ls ghcr.io/org --output json\n  tidepool ls --repositories\n  tidepool ls --since 2h > images.txt",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -61,22 +64,31 @@ images of a Helm chart or an operator, install it once through tidepool and pass
 		}
 		path := cli.PathFor("/api/v1/images?search="+url.QueryEscape(strings.Join(args, "")), *here)
 		isVerbatim := *asJSON && *by == "name" // the server's own order
-		return cli.Show(cmd, find, path, nil, isVerbatim, func(out io.Writer, list images.Images) error {
+		list, err := cli.Shown(cmd, find, path, nil, isVerbatim, func(out io.Writer, list images.Images) error {
 			slices.SortStableFunc(list.Images, order)
 			if *asJSON {
 				return cli.PrintJSON(out, list)
 			}
 			return showImages(out, cmd.ErrOrStderr(), list)
 		})
+		return cmp.Or(err, incomplete(list.Silent, list.More))
 	}
 	return cmd
+}
+
+// incomplete returns the error for a list that lacks some members' images or is truncated; nil: it is complete.
+func incomplete(silent []string, isTruncated bool) error {
+	if isTruncated {
+		return errors.Join(cli.Incomplete(silent), cli.Partial(errors.New("the list is truncated: narrow it with tidepool ls TEXT")))
+	}
+	return cli.Incomplete(silent)
 }
 
 func showImages(out, notes io.Writer, list images.Images) error {
 	if len(list.Images) == 0 {
 		fmt.Fprintln(out, "no images found")
 		fmt.Fprintln(notes, "images that were imported, pushed or pinned by digest have no tag: tidepool pin lists them")
-		return cli.ReportSilent(out, list.Silent)
+		return nil
 	}
 	table := cli.NewTable(out, "IMAGE", "DIGEST", "STORED", "SIZE", "RETENTION", "LAST PULL", "NOTE").Optional("DIGEST", "RETENTION", "STORED")
 	for _, i := range list.Images {
@@ -107,13 +119,7 @@ func showImages(out, notes io.Writer, list images.Images) error {
 		}
 		table.Row(i.Image, cli.ShortDigest(i.Digest), stored, cli.Size(i.Size), kept, pulled, note)
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	if list.More {
-		fmt.Fprintln(out, "the list is truncated: narrow it with tidepool ls TEXT")
-	}
-	return cli.ReportSilent(out, list.Silent)
+	return table.Flush()
 }
 
 // noteOn explains why a tag does not simply resolve to what its upstream has.

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/url"
@@ -15,7 +16,8 @@ import (
 // listRepositories shows what fills the disk, from the same route as the web UI.
 func listRepositories(cmd *cobra.Command, find cli.AdminFinder, search string, here, asJSON bool) error {
 	query := url.Values{"sort": {"size"}, "untagged": {"true"}, "limit": {strconv.Itoa(images.MaxRepositories)}, "search": {search}}
-	return cli.Show(cmd, find, cli.PathFor("/api/v1/repositories?"+query.Encode(), here), nil, asJSON, showRepositories)
+	list, err := cli.Shown(cmd, find, cli.PathFor("/api/v1/repositories?"+query.Encode(), here), nil, asJSON, showRepositories)
+	return cmp.Or(err, incomplete(list.Silent, list.More))
 }
 
 func showRepositories(out io.Writer, list images.RepositoryList) error {
@@ -43,5 +45,5 @@ func showRepositories(out io.Writer, list images.RepositoryList) error {
 			fmt.Fprintln(out, "of images in the bucket, only the copies on disk count")
 		}
 	}
-	return cli.ReportSilent(out, list.Silent)
+	return nil
 }

@@ -1,10 +1,12 @@
 package manage
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
@@ -22,7 +24,7 @@ func TestShowImages(t *testing.T) {
 	}
 	lines := strings.Split(out.String(), "\n")
 	for i, want := range [][]string{
-		{"IMAGE", "STORED"}, {"nginx:1.29", "complete", "4.8 MiB", "pinned", "2026-03-01 12:50"}, {"linux/amd64, linux/arm64", "pushed"}, {"partial"}, {"the list is truncated"}, {"m2, m3 did not respond"},
+		{"IMAGE", "STORED"}, {"nginx:1.29", "complete", "4.8 MiB", "pinned", "2026-03-01 12:50"}, {"linux/amd64, linux/arm64", "pushed"}, {"partial"},
 	} {
 		for _, part := range want {
 			if !strings.Contains(lines[i], part) {
@@ -32,6 +34,19 @@ func TestShowImages(t *testing.T) {
 	}
 	if strings.Contains(out.String(), "\x1b") {
 		t.Errorf("%q", out.String())
+	}
+}
+
+func TestIncompleteListIsNoSuccess(t *testing.T) {
+	for want, err := range map[string]error{
+		"the list is truncated": incomplete(nil, true), "m2, m3 did not respond": incomplete([]string{"m2", "m3"}, false),
+	} {
+		if !errors.As(err, new(cli.PartialError)) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want a partial success with %q", err, want)
+		}
+	}
+	if err := incomplete(nil, false); err != nil {
+		t.Errorf("a complete list fails: %v", err)
 	}
 }
 

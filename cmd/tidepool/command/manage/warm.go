@@ -97,7 +97,8 @@ func warmLike(cmd *cobra.Command, isPin bool) *cobra.Command {
 		case err != nil:
 			return err
 		case len(o.Images) == 0 && isPin && *files == nil:
-			return cli.Show(cmd, find, cli.PathFor("/api/v1/pins", *here), nil, *asJSON, showPins)
+			list, err := cli.Shown(cmd, find, cli.PathFor("/api/v1/pins", *here), nil, *asJSON, showPins)
+			return errors.Join(err, cli.Incomplete(list.Silent))
 		case len(o.Images) == 0 && *files != nil:
 			return cli.Misuse(fmt.Errorf("--file: %s lists no image: write one per line, such as alpine:3", strings.Join(*files, ", ")))
 		case len(o.Images) == 0:

@@ -53,17 +53,17 @@ did not try again.`,
 			return cli.Misuse(errors.New("--price and --rows must not be negative"))
 		}
 		if *missing {
-			return cli.Show(cmd, find, "/api/v1/clients", nil, *asJSON, func(out io.Writer, doc reports.MissingClients) error {
-				return errors.Join(showMissing(out, doc), cli.ReportSilent(cmd.ErrOrStderr(), doc.Silent))
-			})
+			doc, err := cli.Shown(cmd, find, "/api/v1/clients", nil, *asJSON, showMissing)
+			return errors.Join(err, cli.Incomplete(doc.Silent))
 		}
 		path := cli.PathFor("/api/v1/report?days="+strconv.Itoa(days), *here)
-		return cli.Show(cmd, find, path, nil, *asJSON, func(out io.Writer, r reports.Report) error {
+		report, err := cli.Shown(cmd, find, path, nil, *asJSON, func(out io.Writer, r reports.Report) error {
 			if !cmd.Flags().Changed("price") {
 				*price = r.Price
 			}
-			return errors.Join(showReport(out, r, *price, *rows), cli.ReportSilent(cmd.ErrOrStderr(), r.Silent))
+			return showReport(out, r, *price, *rows)
 		})
+		return errors.Join(err, cli.Incomplete(report.Silent))
 	}
 	return cmd
 }

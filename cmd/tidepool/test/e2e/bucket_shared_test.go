@@ -202,8 +202,8 @@ func TestNewServerShowsBucket(t *testing.T) {
 		t.Errorf("a pull from the bucket counts as one from a registry: %s", out)
 	}
 	s.Kill()
-	if out := say("ls"); !strings.Contains(out, "the bucket did not respond") {
-		t.Errorf("without the bucket, it says %q", out)
+	if code, out := pool.tells(t, "ls"); code != 3 || !strings.Contains(out, "the bucket did not respond") {
+		t.Errorf("without the bucket, it exits with %d and says %q, want 3 and the reason", code, out)
 	}
 }
 

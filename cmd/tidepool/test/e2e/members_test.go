@@ -13,6 +13,11 @@ import (
 // says runs a command until its answer is as expected: on a busy machine, a member that is well may take longer than it is given.
 func (p *tidepool) says(t *testing.T, line string, expected func(out string) bool) {
 	t.Helper()
+	p.saysAndExits(t, line, 0, expected)
+}
+
+func (p *tidepool) saysAndExits(t *testing.T, line string, wantCode int, expected func(out string) bool) {
+	t.Helper()
 	var code int
 	var out string
 	defer func() {
@@ -22,7 +27,7 @@ func (p *tidepool) says(t *testing.T, line string, expected func(out string) boo
 	}()
 	p.await(t, line+" answers as expected", func() bool {
 		code, out = p.tells(t, strings.Fields(line)...)
-		return code == 0 && expected(out)
+		return code == wantCode && expected(out)
 	})
 }
 
@@ -50,10 +55,8 @@ func TestCommandsInCluster(t *testing.T) {
 		hangs.says(t, line, func(out string) bool { return strings.Contains(out, "member "+name) })
 	}
 	defer hangs.stopped(t)()
-	for _, line := range []string{"ls", "pin", "history a:1", "inventory -o -"} {
-		c.members[0].says(t, line, func(out string) bool { // the inventory's wording is part of its file format
-			return strings.Contains(out, name) && (strings.Contains(out, "did not respond") || strings.Contains(out, "did not answer"))
-		})
+	for _, line := range []string{"ls", "ls --json", "ls --repositories", "pin", "history a:1", "inventory -o -"} {
+		c.members[0].saysAndExits(t, line, 3, func(out string) bool { return strings.Contains(out, name+" did not respond") })
 	}
 	if code, out := c.members[0].tells(t, "ls", "--here"); code != 0 || strings.Contains(out, "did not respond") {
 		t.Errorf("%d\n%s", code, out)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
 // overwrite pushes two images to a tag of ciRepo, and returns the digest of the first.
@@ -23,6 +24,7 @@ func (s *hostingSite) overwrite(tag, layer string) string {
 const rulesByTag = "rules: [{on: '**:prod'}, {on: '**:trial', newest: 1, dry_run: true}, {on: '**:release', newest: 1, keep: 40d}, " +
 	"{on: '**:{latest,main}', newest: 2}]"
 
+// Weeks of gossip take too long, so TestReplicasKnowTheTagsOfOverwrittenImages stands in for a cluster.
 func TestOverwrittenImagesFollowTheRulesOfTheirTags(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -78,7 +80,7 @@ func TestReplicasKnowTheTagsOfOverwrittenImages(t *testing.T) {
 	})
 }
 
-// TestImagesFromBeforeTheUpgradeGetTheirWholePeriod has pins as 1.7.0 wrote them, without their tags.
+// TestImagesFromBeforeTheUpgradeGetTheirWholePeriod has pins as 1.7.0 wrote them, without their tags. Its weeks take too long in a cluster.
 func TestImagesFromBeforeTheUpgradeGetTheirWholePeriod(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -118,6 +120,7 @@ func TestImagesFromBeforeTheUpgradeGetTheirWholePeriod(t *testing.T) {
 }
 
 // TestFullDiskKeepsOverwrittenImagesForTheirRulesPeriod has images that a deployment may name by digest. Only push.replaced gives them up.
+// A bucket is never full, and each member of a cluster decides as one server does.
 func TestFullDiskKeepsOverwrittenImagesForTheirRulesPeriod(t *testing.T) {
 	for name, setup := range map[string]fleetSetup{"full disk": {push: rulesByTag, disk: "8MiB"}, "ceiling": {push: "disk: 8MiB, " + rulesByTag}} {
 		bubble(t, name, func(t *testing.T) {
@@ -137,4 +140,27 @@ func TestFullDiskKeepsOverwrittenImagesForTheirRulesPeriod(t *testing.T) {
 // mebibytes returns a layer of a size that begins with a text.
 func mebibytes(n float64, text string) string {
 	return text + strings.Repeat(" ", int(n*(1<<20))-len(text))
+}
+
+func TestHistoryKnowsThatADeletedImageIsNotStored(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	onHostingSites(t, "gaps: false", func(t *testing.T, s *hostingSite) {
+		kept := s.overwrite("latest", "kept")
+		for _, layer := range []string{"after latest", "newest"} {
+			image := s.next().image(ciRepo, "latest", layer)
+			time.Sleep(time.Second)
+			s.next().send(http.MethodDelete, at(ciRepo, digestOfManifest(image)), nil).is(t, http.StatusAccepted)
+		}
+		time.Sleep(3 * time.Second)
+		versions := docOf[images.History](t, s.next(), "/api/v1/history?here=false&image="+ciRepo+":latest").Places[0].Was
+		for _, was := range versions {
+			if was.Held != (was.Digest == kept) {
+				t.Errorf("%s is stored: %t; want only the overwritten %s stored", was.Digest, was.Held, kept)
+			}
+		}
+		if len(versions) == 0 {
+			t.Error("the history is empty")
+		}
+	})
 }

@@ -134,7 +134,9 @@ func (s *service) ask(ctx context.Context, index *tagIndex, q listQuery) listAns
 	isOpened := func(r *row) bool { return r.Repository == q.Repository && r.Tag != "" }
 	if err == nil && index.isRemote && q.Untagged && slices.ContainsFunc(tags, isOpened) {
 		var untagged []*row
-		untagged, err = s.untaggedInBucket(ctx, q.Repository)
+		if err = s.checkBucket(ctx); err == nil { // the index may be older than an outage
+			untagged, err = s.untaggedInBucket(ctx, q.Repository)
+		}
 		tags = slices.Concat(tags, untagged)
 	}
 	if err != nil {

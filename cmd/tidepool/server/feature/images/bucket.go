@@ -18,27 +18,21 @@ import (
 
 // Of a registry in a bucket, the disk has only what was pulled here. Operators are shown what the bucket has.
 
-const (
-	// bucketListTimeout is how long the bucket may take for a list. The commands wait for five seconds.
-	bucketListTimeout = 4 * time.Second
-	// wholeBucketTimeout is for a list of all its tags, for which the commands wait a minute.
-	wholeBucketTimeout = 45 * time.Second
-)
+// bucketListTimeout is how long the bucket may take for one small request.
+const bucketListTimeout = 4 * time.Second
 
-// forWholeBucket returns the context for a list of all tags. That takes thousands of requests, so it gets more time if the bucket responds.
-func (s *service) forWholeBucket(ctx context.Context) (context.Context, context.CancelFunc) {
-	brief, cancel := context.WithTimeout(ctx, bucketListTimeout)
-	if !s.Bucket.Responds(brief) {
-		return brief, cancel
-	}
-	cancel()
-	return context.WithTimeout(ctx, wholeBucketTimeout)
+// checkBucket returns an error unless the bucket responds. A list may then take any time, because it ends if the bucket falls silent.
+func (s *service) checkBucket(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, bucketListTimeout)
+	defer cancel()
+	return s.Bucket.Check(ctx)
 }
 
 // imagesInBucket returns one image more than q asks for, of each registry in the bucket.
 func (s *service) imagesInBucket(ctx context.Context, q imagesQuery) (all []StoredImage, err error) {
-	ctx, cancel := s.forWholeBucket(ctx)
-	defer cancel()
+	if err := s.checkBucket(ctx); err != nil {
+		return nil, err
+	}
 	isListed := func(tag content.Ref) bool {
 		_, attached := content.AttachedTo(tag.Tag)
 		isHidden := attached && !mayBeOwnDigest(tag.Tag) && !strings.Contains(q.search, "sha256-")
@@ -95,12 +89,20 @@ func (s *service) withBucket(ctx context.Context, q imagesQuery, list func() Ima
 }
 
 // historyInBucket adds to the history of a tag what the bucket has. That knows all pushes, and this server the images that are gone since.
-func (s *service) historyInBucket(one *HistoryPlace) error {
-	ctx, cancel := context.WithTimeout(s.Ends, bucketListTimeout)
-	defer cancel()
-	versions, err := s.Bucket.History(ctx, imagename.TagOf(one.Image))
-	if err != nil || len(versions) == 0 {
+func (s *service) historyInBucket(ctx context.Context, one *HistoryPlace) error {
+	if err := s.checkBucket(ctx); err != nil {
 		return err
+	}
+	tag := imagename.TagOf(one.Image)
+	versions, err := s.Bucket.History(ctx, tag)
+	if err != nil {
+		return err
+	}
+	for i, was := range one.Was { // a copy on this disk does not count, unless it is still on its way to the bucket
+		one.Was[i].Held = s.Store.Replica().Has(tag.At(was.digest()))
+	}
+	if len(versions) == 0 {
+		return nil
 	}
 	var was []HistoryVersion
 	for _, v := range versions {
@@ -112,14 +114,7 @@ func (s *service) historyInBucket(one *HistoryPlace) error {
 
 // untaggedInBucket returns the images of a repository that only a digest names. That costs too many requests to do it for all repositories.
 func (s *service) untaggedInBucket(ctx context.Context, name string) (rows []*row, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketListTimeout)
-	defer cancel()
-	repo := (&row{Repository: name}).ref().Repository()
-	tags, err := content.ReadTags(ctx, s.Bucket, repo)
-	if err != nil && !content.IsAbsent(err) {
-		return nil, err
-	}
-	images, err := s.Bucket.Untagged(ctx, repo, tags)
+	images, err := s.Bucket.Untagged(ctx, (&row{Repository: name}).ref().Repository())
 	for d, tag := range images {
 		if _, attached := content.AttachedTo(tag); !attached {
 			rows = append(rows, &row{Repository: name, Digest: d, FormerTag: tag, Stored: 1, Pinned: true, Pushed: true, Retention: cache.RetainedPushed})

@@ -87,6 +87,9 @@ func (s *service) historyHere(ctx context.Context, name names.Name) History {
 		for _, was := range s.Store.History(at) {
 			v := HistoryVersion{Digest: was.Digest.String(), Since: was.Since.UTC(), Held: s.Store.Holds(was.Digest), Served: was.Digest == served,
 				Rejected: s.Store.RejectedButServed(at.At(was.Digest))}
+			if s.Live().Hosted(at.Registry) && !s.InBucket(at.Registry) { // the file of a deleted manifest stays until the next garbage collection
+				v.Held = s.Store.HoldsIn(at.At(was.Digest))
+			}
 			if was.Digest == newest {
 				v.From = until
 			}
@@ -99,7 +102,7 @@ func (s *service) historyHere(ctx context.Context, name names.Name) History {
 		if seen := one.Seen; seen.After(latest) {
 			latest, answered = seen, i
 		}
-		if s.InBucket(at.Registry) && s.historyInBucket(&one) != nil {
+		if s.InBucket(at.Registry) && s.historyInBucket(ctx, &one) != nil {
 			doc.Silent = []string{shared.TheBucket}
 		}
 		if s.Live().Upstream(at.Registry).Callers > 0 {

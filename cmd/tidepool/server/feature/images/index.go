@@ -220,8 +220,9 @@ const bucketRequestsAtOnce = 16
 
 // bucketTags reads the names of the tags in the bucket.
 func (s *service) bucketTags(ctx context.Context) (rows []*row, _ error) {
-	ctx, cancel := s.forWholeBucket(ctx)
-	defer cancel()
+	if err := s.checkBucket(ctx); err != nil {
+		return nil, err
+	}
 	var mu sync.Mutex
 	var lists errgroup.Group
 	lists.SetLimit(bucketRequestsAtOnce)
