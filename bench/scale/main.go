@@ -4,6 +4,7 @@
 //	go run ./bench/scale commands      # what commands and lists cost with 1,000 and 10,000 images
 //	go run ./bench/scale million       # with a million cached blobs
 //	go run ./bench/scale hosted        # with 100,000 pushed tags
+//	go run ./bench/scale stores        # one large repository on a disk, in a bucket and on three members
 //	go run ./bench/scale webui         # the web UI's requests with 100,000 tags
 //	go run ./bench/scale rivals        # export, push and delete beside crane, distribution and skopeo
 package main
@@ -15,11 +16,13 @@ import (
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/hosted"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/million"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/rivals"
+	"github.com/tidepool-oci/tidepool/bench/scale/internal/stores"
 	"github.com/tidepool-oci/tidepool/bench/scale/internal/webui"
 )
 
 func main() {
 	rig.Subcommands{
 		"aged": aged.Main, "commands": commands.Main, "million": million.Main, "hosted": hosted.Main, "webui": webui.Main, "rivals": rivals.Main,
+		"stores": stores.Main,
 	}.Main()
 }
