@@ -422,7 +422,7 @@ func (m *removalModel) removeEverything() {
 		m.collect(func() {})
 	}
 	m.settle()
-	if used, keys := m.diskUse(), m.bucket.contentKeys(); used > 0 || len(keys) > 0 {
+	if used, keys := m.diskUse(), m.contentKeys(); used > 0 || len(keys) > 0 {
 		m.failf("not complete: the disks have %d bytes, the bucket %v, and the lists show %v; in none: %v", used, keys, m.repositorySizes(w), m.orphans())
 	}
 }

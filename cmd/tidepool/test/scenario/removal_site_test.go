@@ -5,22 +5,19 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"net/http"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -41,7 +38,7 @@ type removalSite struct {
 	*wholeSite
 	removalSetup
 	members []*pool
-	bucket  *datedObjects
+	bucket  *deployed.MemoryBucket
 	isLayer map[content.Digest]bool
 	builds  int
 }
@@ -59,7 +56,7 @@ const (
 
 func startRemovalSite(t *testing.T, setup removalSetup) *removalSite {
 	s := &removalSite{wholeSite: &wholeSite{t: t, hub: origintest.New(), gossip: clustertest.New(1)}, removalSetup: setup,
-		bucket: &datedObjects{all: map[string]datedObject{}}, isLayer: map[content.Digest]bool{}}
+		bucket: &deployed.MemoryBucket{}, isLayer: map[content.Digest]bool{}}
 	network := new(origintest.Net)
 	origintest.ServeIn(t, network, "hub.test:80", s.hub)
 	secret := s.write("a secret of this test, of more than 16 bytes")
@@ -80,10 +77,7 @@ push: {untagged: 16m, replaced: 30m, rules: [{on: "apps.test/**:ci-*", keep: 30m
 		p := plan{net: network, file: file, fromLoopback: true, flags: map[string][]string{
 			"listen": {host + ":5000"}, "admin": {host + ":5001"}, "drain": {"0s"}, "disk": {fmt.Sprint(removalDisk>>20, "MiB")}}}
 		if setup.inBucket {
-			p.features = []feature.New{func(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
-				h.Bucket = bucket.New(bucket.Options{Objects: s.bucket})
-				return feature.Base{}, nil
-			}}
+			p.features = []feature.New{s.bucket.Feature}
 		}
 		if setup.members > 1 {
 			maps.Copy(p.flags, map[string][]string{"cluster-bind": {host + ":7946"}, "peer-listen": {host + ":5002"},
@@ -333,68 +327,9 @@ func (s *removalSite) evict() {
 	}
 }
 
-// datedObjects is an object store in memory that knows when each object was written, as garbage collection requires.
-type datedObjects struct {
-	objects
-	lock sync.Mutex
-	all  map[string]datedObject
-}
-
-type datedObject struct {
-	bucket.Object
-	data []byte
-}
-
-func (o *datedObjects) Get(_ context.Context, key string, off, n int64) (bucket.Object, error) {
-	o.lock.Lock()
-	defer o.lock.Unlock()
-	x, ok := o.all[key]
-	if !ok {
-		return bucket.Object{}, content.ErrNotFound
-	}
-	if n < 0 {
-		n = x.Size
-	}
-	x.Body = io.NopCloser(io.NewSectionReader(bytes.NewReader(x.data), off, n))
-	return x.Object, nil
-}
-
-func (o *datedObjects) Stat(ctx context.Context, key string) (bucket.Object, error) {
-	return o.Get(ctx, key, 0, 0)
-}
-
-func (o *datedObjects) Put(_ context.Context, key string, body io.ReaderAt, size int64, _ bucket.Writing) error {
-	data, err := io.ReadAll(io.NewSectionReader(body, 0, size))
-	if err != nil {
-		return err
-	}
-	o.lock.Lock()
-	defer o.lock.Unlock()
-	o.all[key] = datedObject{bucket.Object{Key: key, ETag: content.Sum(data).Hex(), Size: size, Since: time.Now()}, data}
-	return nil
-}
-
-func (o *datedObjects) Delete(_ context.Context, key string) error {
-	o.lock.Lock()
-	defer o.lock.Unlock()
-	delete(o.all, key)
-	return nil
-}
-
-func (o *datedObjects) List(_ context.Context, prefix, after string, _ int) (list []bucket.Object, more bool, err error) {
-	o.lock.Lock()
-	defer o.lock.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(o.all)) {
-		if strings.HasPrefix(key, prefix) && key > after {
-			list = append(list, o.all[key].Object)
-		}
-	}
-	return list, false, nil
-}
-
-// contentKeys returns the keys of all blobs and manifests.
-func (o *datedObjects) contentKeys() (keys []string) {
-	all, _, _ := o.List(context.Background(), "", "", 0)
+// contentKeys returns the keys of all blobs and manifests in the bucket.
+func (s *removalSite) contentKeys() (keys []string) {
+	all, _, _ := s.bucket.List(context.Background(), "", "", 0)
 	for _, x := range all {
 		if strings.HasPrefix(x.Key, "blobs/") || strings.Contains(x.Key, "/-/manifests/") {
 			keys = append(keys, x.Key)

@@ -120,8 +120,8 @@ func TestGarbageCollectionKeepsAStandInAsLongAsItsTag(t *testing.T) {
 		s.serves(pushedA+":1", standIn)
 		s.delete(s.members[0], pushedA+":1").is(t, http.StatusAccepted)
 		s.collect(func() {})
-		if rows := s.rows(s.members[0], pushedA); len(rows) > 0 || len(s.bucket.contentKeys()) > 0 {
-			t.Errorf("after the tag was deleted, %v and %v are left, want nothing", rows, s.bucket.contentKeys())
+		if rows := s.rows(s.members[0], pushedA); len(rows) > 0 || len(s.contentKeys()) > 0 {
+			t.Errorf("after the tag was deleted, %v and %v are left, want nothing", rows, s.contentKeys())
 		}
 	}, "disk", "bucket", "cluster")
 }
@@ -140,8 +140,8 @@ func TestServerThatNeverSawATagKeepsItsStandInInTheBucket(t *testing.T) {
 		first.open()
 		s.serves(pushedA+":1", standIn)
 		_, digest := splitName(standIn)
-		if !slices.ContainsFunc(s.bucket.contentKeys(), func(key string) bool { return strings.HasSuffix(key, digest[7:]) }) {
-			t.Errorf("the bucket has %v, want %s among them", s.bucket.contentKeys(), standIn)
+		if !slices.ContainsFunc(s.contentKeys(), func(key string) bool { return strings.HasSuffix(key, digest[7:]) }) {
+			t.Errorf("the bucket has %v, want %s among them", s.contentKeys(), standIn)
 		}
 	}, "bucket")
 }
