@@ -11,7 +11,7 @@ import (
 const tokenLife = 5 * time.Minute
 
 func (p accountPair) isExempt() bool {
-	return p.hasAccount && p.incident != nil && p.needsAFreshToken()
+	return p.hasAccount && p.incident != nil && (p.needsAFreshToken() || p.wasFirstFetchedByTheAccount())
 }
 
 // needsAFreshToken exempts something new while there are no anonymous tokens. The reference run can still use an earlier token, but that is
@@ -32,4 +32,14 @@ func (p accountPair) gaveTheSameAs(later accountPair) bool {
 		return p.twin.version == later.reference.version
 	}
 	return p.operation == later.operation && slices.Equal(p.twin.tags, later.reference.tags)
+}
+
+// wasFirstFetchedByTheAccount exempts a repository that is new to the servers, and that a user or the operator has fetched while only
+// anonymous requests fail. The reference run gets it from the mirror, but the twin's copy waits for proof that it is public.
+func (p accountPair) wasFirstFetchedByTheAccount() bool {
+	if !p.hasMirror || !p.incident.sparesAccount() || p.isPrivileged() || len(p.earlier) == 0 {
+		return false
+	}
+	first := p.earlier[0]
+	return first.isPrivileged() && first.incident == p.incident && first.at >= p.at-p.sinceBegan
 }

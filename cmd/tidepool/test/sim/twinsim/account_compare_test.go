@@ -17,6 +17,7 @@ type accountComparison struct {
 // accountPair is one step, with its last attempt in both runs.
 type accountPair struct {
 	event
+	hasMirror       bool
 	reference, twin attempt
 	needsRetry      bool          // only in the twin
 	earlier         []accountPair // the steps before it in the same repository
@@ -57,7 +58,7 @@ func (c accountComparison) violations() (all []string) {
 			continue
 		}
 		reference, twin := c.reference.outcomes[i], c.twin.outcomes[i]
-		p := accountPair{e, reference.last(), twin.last(), len(twin) > len(reference), byRepo[e.image.repo]}
+		p := accountPair{e, c.setup.mirror != noMirror, reference.last(), twin.last(), len(twin) > len(reference), byRepo[e.image.repo]}
 		byRepo[e.image.repo] = append(p.earlier, p)
 		if p.reference.result() == served {
 			compared++
@@ -82,6 +83,7 @@ func (p accountPair) violation() string {
 	}
 	want, got := p.reference.result(), p.twin.result()
 	switch {
+	case p.isUser && p.isDeleted && got == missing: // The registry has told the account so, whatever others get.
 	case want == served && got != served:
 		return fmt.Sprintf("the twin %v, want it to work as without an account", p.twin)
 	case want == served && p.twin.version < p.reference.version:
@@ -90,12 +92,12 @@ func (p accountPair) violation() string {
 		return "the twin needs a retry, want it to work immediately as without an account"
 	case want == served && p.lacksTags():
 		return fmt.Sprintf("the twin lists %v, want %v as without an account", p.twin.tags, p.reference.tags)
-	case p.isUser: // The registry itself may tell the account something else.
+	case p.isUser: // Only anonymous clients have to fail in the same way.
 	case want == unavailable && got == denied && slices.ContainsFunc(p.earlier, accountPair.wasServedAnonymously):
 		return fmt.Sprintf("the twin %v, want no denial for a mere outage", p.twin)
 	case p.incident == nil && want == missing && got != missing:
 		return fmt.Sprintf("the twin was %v, want 404 as without an account", p.twin)
-	case p.incident == nil && want == denied && got == served && p.operation != listReferrers: // An empty list stands for 404.
+	case p.incident == nil && want == denied && got == served && !p.succeedsWith404():
 		return "the twin serves it, want a denial as without an account"
 	}
 	return ""
@@ -120,6 +122,10 @@ func (p accountPair) privateViolation() string {
 func (p accountPair) wasServedAnonymously() bool { return !p.isPrivileged() && p.twin.err == nil }
 
 func (e event) isPrivileged() bool { return e.isUser || e.operation == warm || e.operation == pin }
+
+func (e event) succeedsWith404() bool {
+	return e.operation == listReferrers || e.operation == missAttestation
+}
 
 func (e event) String() string {
 	if e.change != nil {

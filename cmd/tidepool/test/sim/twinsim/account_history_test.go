@@ -50,6 +50,7 @@ type event struct {
 	incident   *incident     // that goes on, or that a server may not have recovered from yet
 	sinceBegan time.Duration // of the incident
 	hasAccount bool          // in the twin
+	isDeleted  bool          // the registry has deleted something in the step's repository
 }
 
 const (
@@ -125,6 +126,7 @@ func (a *accountAuthor) addChange(description string, change func(*accountWorld)
 func (a *accountAuthor) addStep(op *operation, m image) *event {
 	e := a.present
 	e.operation, e.image, e.entry, e.client = op, m, a.IntN(clusterSize), anyOf(a.dice, patientContainerd, currentContainerd)
+	e.isDeleted = a.isDeleted(m)
 	a.events = append(a.events, e)
 	a.wait(anyOf(a.dice, 7*time.Second, 13*time.Second, 23*time.Second))
 	return &a.events[len(a.events)-1]

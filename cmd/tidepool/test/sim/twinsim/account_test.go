@@ -18,7 +18,8 @@ import (
 //   - account_compare_test.go has the promises, and account_allowances_test.go their only exceptions.
 func TestAnAccountOnlyAdds(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 200, 0, 1, 2, 3, 4, 5) {
+	// A plain go test runs the first three, which have each topology. All have found bugs.
+	for i, seed := range tunetest.Seeds(t, 200, 9, 7, 2, 1, 6, 8, 10, 12, 13, 16, 17, 21, 34) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i < 3)
 			t.Parallel()
