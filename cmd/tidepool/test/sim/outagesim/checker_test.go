@@ -25,7 +25,7 @@ var outageSeeds = flag.String("outage.seeds", "", "run the outage checker with t
 
 // quickOutageSeeds select a 404 for everything, a 503, silence, a dead CDN, offline mode, and a 401 for everything in a cluster. Odd seeds
 // start on full, old disks. 35 and 76 found wrong promises about artifacts, and 46, 69, 71 and 95 bugs after all members were replaced.
-// 7 and 12 tell public from private repositories.
+// 12 tells public from private repositories.
 var quickOutageSeeds = []uint64{4, 5, 7, 9, 12, 13, 35, 46, 69, 71, 76, 95}
 
 // incident is one way in which registries have failed.
@@ -125,7 +125,7 @@ func checkOutage(t *testing.T, seed int) {
 	c := &checker{t: t, random: random, origin: origintest.New(), incident: incidents[seed%len(incidents)], isTight: random.IntN(2) == 0}
 	s := setup{members: []int{1, 3, 1, 2, 1, 5, 1, 4}[seed/len(incidents)%8],
 		credentials: random.IntN(2) == 0, prefetch: random.IntN(4) == 0, disk: 1 << 30}
-	if seed%5 == 2 { // a team's server
+	if seed%10 == 2 { // A team's server. It is never aged, because with credentials all of that past is private.
 		s.credentials, s.visibility = true, &visibility{c.origin}
 	}
 	isAged := seed%2 == 1

@@ -19,7 +19,7 @@ import (
 func TestAnAccountOnlyAdds(t *testing.T) {
 	testenv.Slow(t)
 	// A plain go test runs the first three, which have each topology. All have found bugs.
-	for i, seed := range tunetest.Seeds(t, 200, 9, 7, 2, 1, 6, 8, 10, 12, 13, 16, 17, 21, 34) {
+	for i, seed := range tunetest.Seeds(t, 200, 9, 7, 2, 1, 6, 8, 10, 12, 13, 16, 17, 21, 27, 29, 34) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i < 3)
 			t.Parallel()
