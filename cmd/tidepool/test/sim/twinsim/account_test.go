@@ -18,10 +18,10 @@ import (
 //   - account_compare_test.go has the promises, and account_allowances_test.go their only exceptions.
 func TestAnAccountOnlyAdds(t *testing.T) {
 	testenv.Slow(t)
-	// A plain go test runs the first three, which have each topology. All have found bugs.
-	for i, seed := range tunetest.Seeds(t, 200, 9, 7, 2, 1, 6, 8, 10, 12, 13, 16, 17, 21, 27, 29, 34) {
+	// A plain go test runs the first two, because a cluster costs more than both. All have found bugs.
+	for i, seed := range tunetest.Seeds(t, 200, 9, 2, 1, 6, 7, 8, 10, 12, 13, 16, 17, 21, 27, 29, 34) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			testenv.ExtendedUnless(t, i < 3)
+			testenv.ExtendedUnless(t, i < 2)
 			t.Parallel()
 			c := accountComparison{accountHistory: newAccountHistory(seed)}
 			synctest.Test(t, func(t *testing.T) { c.reference = c.play(t, false) })
