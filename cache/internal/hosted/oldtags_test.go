@@ -13,6 +13,8 @@ type overtakenClaims struct {
 	first func()
 }
 
+func (overtakenClaims) Missing() []string { return nil }
+
 func (c overtakenClaims) Change(_ context.Context, _ content.Ref, decide func(Change) error) error {
 	c.first()
 	return decide(Change{})

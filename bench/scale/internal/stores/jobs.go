@@ -107,6 +107,9 @@ func (s *site) collect(ctx context.Context) error {
 	return errors.Join(err, s.servers[0].Registry.Send(ctx, http.MethodDelete, pathByDigest(oldest), http.StatusNotFound))
 }
 
+// longestRestart is a little longer than a member waits for the replicas of pushed images.
+const longestRestart = 12 * time.Minute
+
 // restartHolder kills the server that answers for the repository, and starts it again.
 func (s *site) restartHolder(ctx context.Context) error {
 	holder := s.servers[s.holder]
@@ -121,8 +124,12 @@ func (s *site) restartHolder(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := holder.Await(ctx, "readiness", func() bool { _, err := holder.API.Get(ctx, "/readyz"); return err == nil }); err != nil {
-		return err
+	ctx, cancel := context.WithTimeout(ctx, longestRestart)
+	defer cancel()
+	for _, err := holder.API.Get(ctx, "/readyz"); err != nil; _, err = holder.API.Get(ctx, "/readyz") {
+		if system.Sleep(ctx, 100*time.Millisecond) != nil || !holder.Running() {
+			return fmt.Errorf("the server has not become ready: %w", err)
+		}
 	}
 	if s.kind == inCluster && s.tags > minTags {
 		return system.Sleep(ctx, 30*time.Second) // until the repository has moved back
