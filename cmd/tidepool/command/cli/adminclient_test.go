@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 func TestOnlyAServerNeedsAHomeDirectory(t *testing.T) {
@@ -28,8 +30,10 @@ func TestOnlyAServerNeedsAHomeDirectory(t *testing.T) {
 type slowServer struct{}
 
 func (slowServer) RoundTrip(r *http.Request) (*http.Response, error) {
-	time.Sleep(30 * time.Second)
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(make([]byte, MaxResponse+1)))}, r.Context().Err()
+	if err := system.Sleep(r.Context(), 30*time.Second); err != nil {
+		return nil, err
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(make([]byte, MaxResponse+1)))}, nil
 }
 
 func TestListsMayBeSlowAndLong(t *testing.T) {
