@@ -224,7 +224,7 @@ func (h *Handler) closedEntries(a *response, ref content.Ref, list []byte) (map[
 	if err := json.Unmarshal(list, &doc); err != nil {
 		return nil, unreadable(err)
 	}
-	if slices.Contains(doc.Closed, content.AllClosed) {
+	if slices.Contains(doc.Closed, content.AllClosed) || len(doc.Closed) > 0 && h.wantsLoginForList(a, ref) {
 		return nil, h.needsLogin(a, ref)
 	}
 	closed := map[string]bool{}
@@ -232,6 +232,17 @@ func (h *Handler) closedEntries(a *response, ref content.Ref, list []byte) (map[
 		closed[entry] = true
 	}
 	return closed, nil
+}
+
+// wantsLoginForList reports whether a's client gets a challenge rather than a list with omissions. Many clients send their login only after a
+// challenge, and would take that list for the whole one. Those without a login return with an anonymous session, and then get it.
+func (h *Handler) wantsLoginForList(a *response, ref content.Ref) bool {
+	if field(a.r, content.ImportHeader) != "" { // tidepool delete decides by the list what else goes with an image
+		return true
+	}
+	isAnonymous, isCommand := a.identity == nil || a.identity.Anonymous(), a.clientKind().has(chained) && !a.isSite()
+	return isAnonymous && canChallenge(h.guarded(a, access.Pull)) && h.Guard.AllowsLogins(access.Pull, ref.Registry, ref.Repo) &&
+		(isCommand || h.Guard.OffersSession(a.r))
 }
 
 // openReferrers returns a list of referrers without the field Closed, and without the entries that a's client must not see.

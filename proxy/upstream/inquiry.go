@@ -23,7 +23,9 @@ const publicMirror = "mirror.gcr.io"
 type deniedKey struct{}
 
 // WithKnownDenial returns ctx for an inquiry into a repository that the registry has last denied to the credentials too.
-func WithKnownDenial(ctx context.Context) context.Context { return context.WithValue(ctx, deniedKey{}, true) }
+func WithKnownDenial(ctx context.Context) context.Context {
+	return context.WithValue(ctx, deniedKey{}, true)
+}
 
 // fetchKind says what an askFunc does.
 type fetchKind bool

@@ -89,6 +89,35 @@ func TestPushesLeaveTheirRepositoryOpen(t *testing.T) {
 	})
 }
 
+// Helm, ORAS, containerd, a site and tidepool's commands send their login only after a challenge.
+func TestListsWithOmissionsAskForALoginFirst(t *testing.T) {
+	onOne(t, acceptPushes, func(s *mixedSite) {
+		r, m := s.repos[0], s.Members[0]
+		expect := func(want int, header http.Header) {
+			for _, list := range []string{"/tags/list", "/referrers/" + r.images[0].Top.Digest.String()} {
+				req, err := http.NewRequestWithContext(s.T.Context(), "GET", "https://"+Name+"/v2/"+r.name+list, nil)
+				s.Must(err)
+				req.Header = header
+				res, err := s.clients[m.Server].RoundTrip(req)
+				s.Must(err)
+				s.Must(res.Body.Close())
+				challenge := res.Header.Get("WWW-Authenticate")
+				if res.StatusCode != want || want == http.StatusUnauthorized && !strings.HasPrefix(challenge, "Bearer ") {
+					s.T.Errorf("%s with %v: got %d and the challenge %q, want %d", list, header, res.StatusCode, challenge, want)
+				}
+			}
+		}
+		const noLogin = "Basic Og=="
+		s.pullAnonymously(r.name, r.images[0], http.StatusOK)
+		expect(http.StatusOK, http.Header{"User-Agent": {"Helm/4.0.0"}})
+		s.push(m, r, s.newSecret(), true)
+		s.push(m, r, origintest.BuildArtifact(r.images[0].Top.Descriptor, "application/vnd.example.sbom", origintest.Bytes([]byte("secret"))), false)
+		expect(http.StatusUnauthorized, http.Header{"User-Agent": {"Helm/4.0.0"}})
+		expect(http.StatusOK, http.Header{"User-Agent": {"Helm/4.0.0"}, "Authorization": {noLogin}})
+		expect(http.StatusUnauthorized, http.Header{content.ImportHeader: {"1"}, "Authorization": {noLogin}})
+	})
+}
+
 func TestPushesStayPrivateWithoutAnAccountAndWithoutThePushSetting(t *testing.T) {
 	onOneAndThree(t, func(m *Instance) { acceptPushes(m); withoutAccount(m) }, func(s *mixedSite) {
 		r, absent := s.repos[0], s.Members[1:][max(0, len(s.Members)-2):]
