@@ -292,6 +292,8 @@ func (c *Cached) find(ctx context.Context, ref content.Ref, want content.Want) (
 		c.copies.Remove(copyOf(ref))
 		return content.Answer{}, err
 	}
+	c.copies.Add(copyOf(ref), &record{})
+	c.notePublic(ref, r, audience)
 	return content.Answer{Digest: ref.Digest, Size: o.Size, Off: want.Off, Body: o.Body, Audience: audience}, nil
 }
 
@@ -307,6 +309,7 @@ func (c *Cached) findManifest(ctx context.Context, ref content.Ref) (a content.A
 	if !ref.Digest.Names(found.data) {
 		return a, content.Corrupt(ref, "the bucket returned %d bytes with a different digest", len(found.data))
 	}
+	c.notePublic(ref, found.record, audience)
 	doc, err := manifest.Parse(content.KindManifest, found.data)
 	doc.Digest = ref.Digest
 	a = answer(doc.Desc, doc.Data)

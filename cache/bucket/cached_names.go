@@ -17,6 +17,14 @@ func (c *Cached) needsLogin(ref content.Ref, audience content.Audience) bool {
 	return c.Access(ref.Registry) == WithLogin && !audience.IsPublic()
 }
 
+// notePublic gives the plain name to content that was read under the name for a login and has proven to be public, so that an empty disk can
+// serve it to anyone in an outage. Upload writes the name.
+func (c *Cached) notePublic(ref content.Ref, r record, audience content.Audience) {
+	if r.needsLogin && audience.IsPublic() {
+		c.fetched.Add(ref, &record{})
+	}
+}
+
 func named(ref content.Ref, needsLogin bool) content.Ref {
 	if needsLogin {
 		ref.Registry += "!login"

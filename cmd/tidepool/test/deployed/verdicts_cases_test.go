@@ -278,6 +278,27 @@ func TestBucketKeepsPublicContentWhenAnAccountIsAdded(t *testing.T) {
 	})
 }
 
+// The same names hold all that 1.8.0 has cached with an account.
+func TestBucketLearnsThatContentOfTheAccountIsPublic(t *testing.T) {
+	onOne(t, withBucket(new(MemoryBucket)), func(s *mixedSite) {
+		r := s.repos[1]
+		kept, deleted := r.images[0], s.publish(r, false)
+		s.fetch(s.Members[0], r, kept, byPull)
+		s.fetch(s.Members[0], r, deleted, byPull)
+		s.deleteUpstream(r, deleted)
+		s.setPrivate(r, false)
+		s.replaceDisks()
+		s.pause(25 * time.Hour) // within a day, the bucket keeps the private verdict
+		s.pullAnonymously(r.name, kept, http.StatusOK)
+		s.expectDenied(r.name, deleted)
+		time.Sleep(time.Minute)
+		s.Hub.When().Status(http.StatusServiceUnavailable)
+		s.replaceDisks()
+		s.pullAnonymously(r.name, kept, http.StatusOK)
+		s.expectDenied(r.name, deleted)
+	})
+}
+
 func TestAccountThatDoesNotCoverAPublicRepository(t *testing.T) {
 	isOfAccount := origintest.Where(func(r *origintest.Request) bool { return r.Authorized() })
 	for name, limit := range map[string]func(*mixedSite){
