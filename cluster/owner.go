@@ -8,7 +8,7 @@ func (r *Router) OwnerOf(ref content.Ref) string {
 	if v == nil || r.alone(ref) {
 		return ""
 	}
-	order := r.order(v, ref)
+	order := r.downloaders(v, ref)
 	if isFirst(v, order) {
 		return ""
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -62,12 +63,12 @@ var errFetchItself = errors.New("no other member fetches it")
 // shareForCaller gets a blob that no member has yet. The first member that asks for it fetches it, with the login of its
 // client, and the others get it from this one. The registry is asked whether each of their clients may have it.
 func (r *Router) shareForCaller(ctx context.Context, v *membership.View, q peerRequest) (content.Answer, error) {
-	order := r.order(v, q.ref)
+	order := r.downloaders(v, q.ref)
 	if !r.shares(ctx, q) || len(order) == 0 {
 		return r.askRegistry(ctx, q)
 	}
 	owner := order[0]
-	plan, err := r.tellReceivers(ctx, owner, q.ref, receiverReport{Join: true})
+	plan, err := r.joinReceivers(ctx, v, owner, q.ref)
 	if err != nil { // sharing is optional
 		return r.askRegistry(ctx, q)
 	}
@@ -92,6 +93,27 @@ func (r *Router) shareForCaller(ctx context.Context, v *membership.View, q peerR
 	}
 	a.Body, a.Off, a.Via, a.Checked = r.receive(ctx, v, owner, q, a.Size, plan), q.want.Off, owner.Name, true
 	return a, nil
+}
+
+// joinReceivers asks the owner of a blob who fetches it. All members must ask the same one, so the owner gets its grace.
+func (r *Router) joinReceivers(ctx context.Context, v *membership.View, owner Member, ref content.Ref) (receiverPlan, error) {
+	join := receiverReport{Join: true}
+	if owner.Name == v.Self {
+		return r.tellReceivers(ctx, owner, ref, join)
+	}
+	x, sent := r.Remotes.clientOf(owner), time.Now()
+	timeout := x.Timeout(max(x.Health.Timeout(), x.Health.Grace(sent)))
+	limited, cancel := context.WithTimeout(transport.WithGrace(ctx, timeout), timeout)
+	defer cancel()
+	plan, err := r.tellReceivers(limited, owner, ref, join)
+	switch {
+	case err == nil:
+		x.Health.RecordDelivery(true)
+	case errors.Is(err, transport.ErrMember) && ctx.Err() == nil:
+		x.Health.RecordDelivery(false)
+		x.TimedOut(ctx, sent)
+	}
+	return plan, err
 }
 
 // leadingBody is a blob that this member fetches for others too.

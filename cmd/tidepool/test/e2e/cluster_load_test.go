@@ -144,9 +144,9 @@ func TestClusterStandsStill(t *testing.T) {
 		f.at(p, 2, 5*time.Millisecond)
 		cold.at(p, 2, 5*time.Millisecond)
 	}
-	// A member is given three seconds at most, of a busy machine five are made. Who waits for one that stands still until
-	// it goes on waits for longer.
-	const still, longest = 10 * time.Second, 6 * time.Second
+	// The owner of a blob gets five seconds, and a busy host adds up to three. A request that waited until the member continues would
+	// take longer.
+	const still, longest = 12 * time.Second, 8 * time.Second
 	lasting(still)
 	goOn()
 	c.settle(3)
