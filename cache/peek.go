@@ -51,6 +51,11 @@ func (c *Cache) HoldsIn(ref Ref) bool {
 	return c.store.Holds(ref.Digest) && c.permissions.MayInspect(ref)
 }
 
+// HoldsFor reports whether a blob is stored, and its registry is known to have it. A copy from another registry is not served in an outage.
+func (c *Cache) HoldsFor(blob Ref) bool {
+	return c.store.Holds(blob.Digest) && (c.permissions.Access.IsProven(blob.Registry, blob.Digest) || c.permissions.MayInspect(blob))
+}
+
 // EachImage calls fn for every known tag, and then for the stored images that only a digest names. A tag with a stand-in has that one's
 // digest, and its own image counts as untagged. Unlike Images it measures nothing and makes no dry runs, so Whole, Platforms, Bytes,
 // Missing, Reason and Err are not set, and a tag's manifest may not be stored.
@@ -125,7 +130,7 @@ func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func
 			return false
 		}
 		doc := c.store.PeekManifest(i.Digest)
-		return doc == nil || c.HoldsIn(i.Ref.At(doc.Subject()))
+		return doc == nil || !doc.Subject().IsZero() // a cached signature is no image, even if its own is gone
 	}
 	for ref, i := range images {
 		if !i.Pinned && (tagged[ref] || isPart(i)) || !c.HoldsIn(ref) {

@@ -34,6 +34,8 @@ type Exchange struct {
 	Torn      bool          // the connection was cut during the response
 	Panicked  bool          // the handler panicked; Err has the recovered value
 
+	MayFallBack bool // set for a failure: the client is a runtime, a builder or a site, and may go to the registry without telling anyone
+
 	Request  *http.Request // as the client sent it. It may have a password, so it must not be logged
 	OwnLogin bool          // the upstream was shown the login in Request
 

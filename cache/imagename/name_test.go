@@ -116,3 +116,13 @@ func FuzzParse(f *testing.F) {
 		_ = content.CompareTags(s, tag)
 	})
 }
+
+func TestRangeMatchesChartsWithBuildMetadata(t *testing.T) {
+	for text, want := range map[string]string{"^1": "1.2.0_up3.1", "^21": "21.0.1", "^21-jre": "21.0.2-jre"} {
+		i, err := Parse("app:" + text)
+		got := i.Choose([]string{"1.0.0", "1.2.0_up3.1", "21.0.1", "21.0.2-jre", "21.0.4_7-jre"}, 1)
+		if err != nil || len(got) != 1 || got[0] != want {
+			t.Errorf("%s: got %q, %v; want %s", text, got, err, want)
+		}
+	}
+}

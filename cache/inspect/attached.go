@@ -70,6 +70,7 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 		}
 		all = append(all, more...)
 	}
+	inIndex := slices.Clone(all)
 	subjects := []string{i.Digest}
 	for _, p := range i.Platforms {
 		if p.Digest != i.Digest && !p.NotStored {
@@ -93,6 +94,9 @@ func (r reader) attached(ctx context.Context, i Image, manifests []content.Descr
 		if err != nil {
 			return nil, err
 		}
+		referrers = slices.DeleteFunc(referrers, func(a Attached) bool { // BuildKit's attestations are referrers too
+			return slices.ContainsFunc(inIndex, func(other Attached) bool { return other.Digest == a.Digest })
+		})
 		all = append(append(all, referrers...), tagged...)
 	}
 	return all, nil

@@ -18,6 +18,14 @@ func (r *reporter) reported() []*Record {
 	}))
 }
 
+// retired returns this member's share of the ordinary images that were given up.
+func (r *reporter) retired() []*Record {
+	now := r.now()
+	return r.withoutTwins(slices.DeleteFunc(r.records.All(), func(x *Record) bool {
+		return !x.IsLive(now) || x.isActive(now) || !r.isTracked(x) || x.isOnlyObserved(now) || x.obstacle() != "" || !r.isFirstOnRing(x.Ref())
+	}))
+}
+
 // assess makes a dry run of a new node's first attempt to pull each image in an outage.
 func (r *reporter) assess(ctx context.Context, records []*Record) Report {
 	report := Report{Reasons: map[Reason]int{}, ImportantAtRisk: map[Reason]int{}}
@@ -25,7 +33,9 @@ func (r *reporter) assess(ctx context.Context, records []*Record) Report {
 	for _, x := range records {
 		if d, problem := r.resolveInOutage(ctx, x); problem.Reason == "" {
 			subjects = append(subjects, subject{target{x.Ref().At(d), r.audienceOf(x)}, x, true})
-		} else if !r.isEvicted(x) {
+		} else if r.isEvicted(x) {
+			report.countEvicted(x, r.now())
+		} else {
 			report.count(x, x.class(r.now()), r.refine(x, problem))
 		}
 	}
@@ -35,6 +45,7 @@ func (r *reporter) assess(ctx context.Context, records []*Record) Report {
 		var problem Problem
 		switch {
 		case r.wasEvicted(x, s): // it is about to be retired
+			report.countEvicted(x, r.now())
 			continue
 		case !s.isComplete():
 			problem = r.whyIncomplete(x, subjects[i].image.Digest, s)

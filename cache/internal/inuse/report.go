@@ -93,6 +93,9 @@ type Report struct {
 	ImportantAtRisk map[Reason]int `json:"important_at_risk,omitempty"`
 
 	Redundant int `json:"redundant,omitempty"` // how many of the safe images also survive the loss of any one member
+	// Evicted counts the occasional images that were used within evictionReportedFor, but have had to make room. InUse does not include them,
+	// because nothing is done about them.
+	Evicted int `json:"evicted,omitempty"`
 }
 
 // Risk is an image in use that a new node could not pull during an outage.
@@ -106,6 +109,8 @@ type Risk struct {
 
 const maxRisks = 100
 
+const evictionReportedFor = 24 * time.Hour
+
 // Add adds the report of another member.
 func (r *Report) Add(other Report) {
 	importance := map[string]int{listed.String(): 2, regular.String(): 1}
@@ -117,6 +122,7 @@ func (r *Report) Add(other Report) {
 	r.InUse += other.InUse
 	r.Safe += other.Safe
 	r.Redundant += other.Redundant
+	r.Evicted += other.Evicted
 	r.Reasons = sumOf(r.Reasons, other.Reasons)
 	r.Important += other.Important
 	r.ImportantAtRisk = sumOf(r.ImportantAtRisk, other.ImportantAtRisk)
@@ -130,6 +136,12 @@ func sumOf(all ...map[Reason]int) map[Reason]int {
 		}
 	}
 	return sum
+}
+
+func (r *Report) countEvicted(x *Record, now time.Time) {
+	if now.Sub(x.Used) <= evictionReportedFor {
+		r.Evicted++
+	}
 }
 
 func (r *Report) count(x *Record, c class, problem Problem) {
@@ -190,6 +202,9 @@ func (r *reporter) report(ctx context.Context, maxAge time.Duration) (report Rep
 	}
 	report, _, err := r.making.Do(ctx, ring, quickReport, func(ctx context.Context) (all Report, _ error) {
 		began := time.Now()
+		for _, x := range r.retired() {
+			all.countEvicted(x, r.now())
+		}
 		for records := range slices.Chunk(r.reported(), imagesAtOnce) {
 			all.Add(r.assess(ctx, records))
 			if ctx.Err() != nil {

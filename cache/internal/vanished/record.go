@@ -31,7 +31,9 @@ type Record struct {
 	Pull     Pull             `json:"pull,omitzero"`    // the last one
 	Denied   []Pull           `json:"denied,omitempty"` // the last failed pulls of runtimes; see LatestDenials
 	Pinned   bool             `json:"pinned,omitempty"`
-	PinnedAt time.Time        `json:"pinned_at,omitzero"` // when Pinned last changed
+	PinnedAt time.Time        `json:"pinned_at,omitzero"` // when Pinned or PinsOther last changed
+	// PinsOther says that the tag had moved since it was pinned, so that its pin does not protect Digest.
+	PinsOther bool `json:"pins_other,omitempty"`
 }
 
 // Pull says who has pulled a tag, and when.
@@ -108,8 +110,11 @@ func (r Record) Merge(o Record) Record {
 	}
 	r.Stored, r.Pull, r.Regular = sorted(r.Stored, o.Stored), r.Pull.Later(o.Pull), r.Regular || o.Regular
 	r.Denied = LatestDenials(r.Denied, o.Denied)
-	if o.PinnedAt.After(r.PinnedAt) || o.PinnedAt.Equal(r.PinnedAt) && o.Pinned {
-		r.Pinned, r.PinnedAt = o.Pinned, o.PinnedAt
+	switch order := o.PinnedAt.Compare(r.PinnedAt); {
+	case order > 0:
+		r.Pinned, r.PinsOther, r.PinnedAt = o.Pinned, o.PinsOther, o.PinnedAt
+	case order == 0:
+		r.Pinned, r.PinsOther = r.Pinned || o.Pinned, r.PinsOther || o.PinsOther
 	}
 	return r
 }

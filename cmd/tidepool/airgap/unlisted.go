@@ -56,6 +56,9 @@ func (x *Import) Refresh(ctx context.Context) error {
 	return err
 }
 
+// OwnRepository has tidepool's own image, which export --self adds to a bundle. Nobody has put it on a list, so it never leaves one.
+var OwnRepository = content.Ref{Registry: "docker.io", Repo: "library/tidepool"}.Repository()
+
 // Unlisted finds what is on no list. It does not request the digests for which isRetained returns true: the site keeps those as replaced
 // images, and would take a request for a pull.
 func (x *Import) Unlisted(ctx context.Context, isRetained func(content.Ref) bool) (u Unlisted, err error) {
@@ -79,7 +82,7 @@ func (x *Import) Unlisted(ctx context.Context, isRetained func(content.Ref) bool
 			switch {
 			case !isThere:
 				u.absent = append(u.absent, name)
-			case v == nil || !v.Brought:
+			case v == nil || !v.Brought, refOf(name).Repository() == OwnRepository:
 			case v.Listed && !r.isNewerThanLists(v):
 				u.Gone = append(u.Gone, bundle.Image{Name: name, Digest: d})
 			default:

@@ -16,7 +16,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -57,7 +57,7 @@ push: {rules: [{on: apps.test/fixed, immutable: true}]}
 	pushed(t, s, repo, "", sbom)
 	pushed(t, s, "apps.test/fixed", "1", one)
 	from := "--from=http://" + s.Addr.String()
-	run := func(want int, line ...string) (doc remote.Deletions, errs string) {
+	run := func(want int, line ...string) (doc deletion.Plan, errs string) {
 		t.Helper()
 		code, out, errs := says(t.Context(), append([]string{"delete", from, "--output", "json"}, line...)...)
 		if code != want {

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/transfer"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -100,7 +100,7 @@ func (g *airGap) load(want int, line ...string) (doc transfer.Imported) {
 }
 
 // deletedTags returns the tags that an import has deleted or would delete, with their repositories.
-func deletedTags(d *remote.Deletions) (all []string) {
+func deletedTags(d *deletion.Plan) (all []string) {
 	if d == nil {
 		return nil
 	}
@@ -397,4 +397,19 @@ func TestListOfRecalled(t *testing.T) {
 		t.Errorf("%+v", doc)
 	}
 	g.has(false, app+":1") // the older list does not bring it back
+}
+
+// export --self delivers an image of this repository, and later bundles lack it.
+func TestListNeverDeletesOwnImage(t *testing.T) {
+	testenv.Slow(t)
+	g := newAirGap(t)
+	g.versions("library/tidepool", "1")
+	g.versions("library/app", "1", "2")
+	g.export("1.tar", "plant", "app:1", "tidepool:1")
+	g.load(0, "1.tar")
+	g.export("2.tar", "plant", "app:2")
+	if doc := g.load(0, "2.tar", "--remove", "--yes"); !slices.Equal(deletedTags(doc.Unlisted), []string{app + ":1"}) {
+		t.Errorf("%+v", doc.Unlisted)
+	}
+	g.has(true, "docker.io/library/tidepool:1")
 }

@@ -31,7 +31,6 @@ next='%[6]s'
 const scriptLocate = `
 locate
 [ "$home" ] || [ "$(id -u)" = 0 ] || stop "only root can write the files of $client: end the line with | sudo sh"
-[ "$undo" ] || warn_of_logins
 `
 
 const scriptEnd = `
@@ -65,6 +64,9 @@ func Script(name string, to deploy.Server, authority string) (string, error) {
 		s.Write(text)
 	}
 	s.WriteString(scriptLocate)
+	if !to.Fallback {
+		s.WriteString(`[ "$undo" ] || warn_of_logins` + "\n")
+	}
 	if authority != "" {
 		to.CA = deploy.CAFile(name, to)
 		s.WriteString(putFile("put", to.CA, authority))

@@ -3,7 +3,7 @@
 import {use} from "./api.js";
 import {useFailures} from "./documents.js";
 import {h} from "./dom.js";
-import {count, duration, short, size} from "./format.js";
+import {count, duration, readable, short, size} from "./format.js";
 import {hrefWith} from "./route.js";
 import {badge, bar, card, empty, heading, imageLink, incomplete, loaded, pageNumber, pager, segments, table, time} from "./widgets.js";
 
@@ -39,7 +39,7 @@ function failures(doc, params) {
       "Errors are failures of this server or an upstream. Rejected requests are typos and denials.")
       : table(["Image|name", "Status", "Reason|text", "Client", "Time|number"], shown.map(f => [short(f.image ?? ""),
         badge(f.status, isServerError(f) ? "warning" : ""),
-          [short(f.reason.replace(`${f.image}: `, "")), h("p.muted", {}, "Request ", h("code", {}, f.request_id))], client(f), time(f.time)])),
+          [readable(f.reason.replace(`${f.image}: `, "")), h("p.muted", {}, "Request ", h("code", {}, f.request_id))], client(f), time(f.time)])),
     all.length > pageSize && pager(page, offset + pageSize < all.length,
       `${count(offset + 1)}–${count(offset + shown.length)} of ${count(all.length)}`),
   ];

@@ -62,6 +62,9 @@ export const dateTime = time => dateFormat.format(new Date(time)).replace(/\s/g,
 /** @param {string} text Shortens the digests in it. */
 export const short = text => text.replace(/(sha(?:256|512):[0-9a-f]{12})[0-9a-f]{52,}/g, "$1");
 
+/** @param {string} text of the server. Shortens its digests, and converts its times to the reader's time zone. */
+export const readable = text => short(text).replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, time => Date.parse(time) ? dateTime(time) : time);
+
 /** @param {string} text Quotes it for a shell. */
 export const shellWord = text => /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 

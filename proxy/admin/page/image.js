@@ -69,7 +69,7 @@ function summary(i, shown) {
       : badge("An error: pulls fail", "warning")],
     ["Kept by", keptBy(i)],
     ["Pinned at", i.pinned_digest && [h("a", {href: href("image", `${i.repository}@${i.pinned_digest}`)}, digest(i.pinned_digest)),
-      " The tag has moved since, and its current image is not pinned."]],
+      " The image that clients get is not pinned."]],
   ]), served !== i.digest && h("p.note.warning", {}, state === "unresolved" ? "The tag last pointed to " : "Clients do not get ", digest(i.digest),
     shown === i ? [", which this page describes.", lastCopyAdvice(i)] : [", so this page describes the image that they get. ",
       h("a", {href: href("image", `${i.repository}@${i.digest}`)}, "Show the newer image")]));

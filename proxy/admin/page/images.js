@@ -175,15 +175,15 @@ function space(repository) {
 export function tags(route, isAdmin) {
   const {name} = route, {buttons, sizes} = name && isAdmin ? space(name) : {};
   /** @param {Api.Tag} t */
-  const former = ({image, former_tag: tag, pushed}) =>
-    h("p.muted", {}, "Formerly ", pushed ? tag : h("a", {href: href("image", `${repositoryOf(image)}:${tag}`)}, tag));
+  const former = ({image, former_tag: tag, is_newest: isNewest, pushed}) =>
+    h("p.muted", {}, isNewest ? "Newest image of " : "Formerly ", pushed ? tag : h("a", {href: href("image", `${repositoryOf(image)}:${tag}`)}, tag));
   /** @param {Api.Tag} t */
   const row = t => [
     [h("a", {href: href("image", t.image)}, short(t.image.slice(name ? name.length + 1 : 0))), retentionBadge(t), tagBadge(t),
-      t.rejected && badge("Rejected but served", "warning"), t.former_tag && former(t),
+      t.rejected && badge("Rejected but served", "warning"), t.immutable && badge("Immutable"), t.former_tag && former(t),
       t.pinned_digest && h("p.muted", {}, "Pinned at ", digest(t.pinned_digest))],
     !t.image.includes("@") && digest(t.digest), storedParts(t), size(t.size_bytes), time(t.last_pull),
-    ...isAdmin ? [h("div.controls", {"data-key": t.image}, offered(t.image, t, ["release", "pin", "unpin", "purge", "delete"]))] : [],
+    ...isAdmin ? [h("div.controls", {"data-key": t.image}, offered(t.image, t, ["admit", "release", "pin", "unpin", "purge", "delete"]))] : [],
   ];
   return [
     name ? h("div", {}, h("nav.crumbs", {"aria-label": "Breadcrumb"}, h("a", {href: href("images")}, "Images")), heading(name, "", buttons))
@@ -223,7 +223,7 @@ export function recalledImages(route) {
 export function deletedImages(route) {
   /** @param {Api.Vanished} x */
   const row = x => [imageLink(x.image), time(x.since), lastPullOf(x), x.served ? "this copy" : badge("an error", "warning"),
-    x.state === "evictable" ? badge("may be evicted", "warning") : x.until ? `expires ${relative(x.until)}` : "pinned",
+    x.state === "evictable" ? badge("may be evicted", "warning") : x.until ? `expires ${relative(x.until)}` : x.state,
     x.state !== "pinned" && pin(x.image)];
   return [listsHeading(route, true), h("section.card", {}, loaded(useStatus(), ({vanished}) => !vanished
     ? empty("No cached image was deleted upstream", "If that happens, it is listed here, because you may have the last copy.")

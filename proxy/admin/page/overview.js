@@ -4,7 +4,7 @@ import {use} from "./api.js";
 import {barChart, quantile, scales} from "./chart.js";
 import {useReport, useStatus} from "./documents.js";
 import {h} from "./dom.js";
-import {count, duration, percent, plural, size, sum} from "./format.js";
+import {count, duration, percent, plural, readable, size, sum} from "./format.js";
 import {diskTotal, repositoryLink, sharingColumns, sharingOf} from "./images.js";
 import {problem} from "./problems.js";
 import {href, hrefWith} from "./route.js";
@@ -23,20 +23,21 @@ const useDays = () => use("/api/v1/days?here=false", 30);
  * @param {boolean} showsRisks
  */
 export function readiness({outage, cluster}, showsRisks = false) {
-  if (!outage?.in_use) {
+  if (!outage?.in_use && !outage?.evicted) {
     return empty("No images are in use yet", "Once clients pull, this shows which of their images would survive an outage. ",
       h("a", {href: href("setup")}, "Set up a client"));
   }
-  const risks = outage.at_risk ?? [], unsafe = outage.in_use - outage.safe;
+  const risks = outage.at_risk ?? [], unsafe = outage.in_use - outage.safe, all = outage.in_use + (outage.evicted ?? 0);
   return [
-    h("p", {}, h("strong.figure", {}, `${count(outage.safe)} of ${count(outage.in_use)}`),
+    h("p", {}, h("strong.figure", {}, `${count(outage.safe)} of ${count(all)}`),
       " images in use would survive an outage of their upstreams", cluster && `, and ${count(outage.redundant ?? 0)} with one member down`),
-    bar(outage.safe, outage.in_use, "Images that would survive an outage", unsafe > outage.in_use / 10 ? "warning" : ""),
+    bar(outage.safe, all, "Images that would survive an outage", unsafe > outage.in_use / 10 ? "warning" : ""),
+    all > outage.in_use && h("p.muted", {}, `${plural(all - outage.in_use, "recent one-off")} had to make room for other images.`),
     incomplete(outage.silent),
     risks.length > 0 && h("details", {open: showsRisks, "data-key": String(showsRisks)},
       h("summary", {}, `${plural(unsafe, "image")} at risk`),
       table(["Image|name", "Reason|text", "What to do|text", "Last use"],
-        risks.map(r => [imageLink(r.image), [r.reason, r.detail].filter(Boolean).join(": "), r.advice, time(r.last_use)])),
+        risks.map(r => [imageLink(r.image), readable([r.reason, r.detail].filter(Boolean).join(": ")), readable(r.advice), time(r.last_use)])),
       unsafe > risks.length && h("p.muted", {}, `These are the ${risks.length} most important ones.`)),
   ];
 }
@@ -158,7 +159,7 @@ export function overview({params}, isAdmin) {
   /** @type {import("./api.js").Resource<Api.Traffic>} */
   const traffic = use("/api/v1/traffic?period=" + period, 15);
   return [
-    heading("Overview"),
+    heading("Overview", status.data?.cluster && "The figures cover all members, unless they name one."),
     h("ul.stack", {id: "problems"}, problems.map(problem)),
     h("div", {id: "readiness"}, card("Outage readiness", "", loaded(status, data => readiness(data, params.get("at") === "readiness")))),
     h("div.heading", {}, h("h2", {}, "Pulls"),
@@ -166,7 +167,7 @@ export function overview({params}, isAdmin) {
     loaded(traffic, metrics),
     h("div.grid.two", {},
       h("div.stack", {}, card("Savings", "30 days", loaded(days, data => [incomplete(data.silent), savings(data.days, report)])),
-        card("Rate limits", "", loaded(status, data => rateLimits(data.upstreams)))),
+        card("Rate limits", status.data?.cluster && `at ${status.data.cluster.self}`, loaded(status, data => rateLimits(data.upstreams)))),
       card("Storage", "", loaded(status, storage), loaded(use("/api/v1/repositories?sort=size&limit=7", 60), largest))),
   ];
 }

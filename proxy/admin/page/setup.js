@@ -22,7 +22,7 @@ export function setup({params}) {
   return [
     heading("Set up a client", ["Developers find instructions on the ", h("a", {href: url + "/"}, "start page"),
       " too, without the admin permission."]),
-    card("Pull by a prefixed name", "", pullExample(url)),
+    card("Pull by a prefixed name", "", loaded(configs, doc => pullExample(url, doc))),
     card("Configure a mirror", "so that image names stay as they are", loaded(configs, doc => clientGuide(doc, params.get("client"), script)),
       scripts?.why && h("p.muted", {}, `There is no one-line installer${scripts.lines.length > 0 ? " for most clients" : ""}: `,
         sentence(scripts.why))),

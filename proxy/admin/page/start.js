@@ -82,6 +82,9 @@ function logIn(event) {
   invalidate();
 }
 
+/** @param {string} title A reload forgets the credentials, and all that was read with them. */
+const forgetLogin = title => h("button.small", {type: "button", onclick: () => location.reload()}, title);
+
 const loginForm = () => h("form.toolbar", {onsubmit: logIn},
   h("input", {name: "username", placeholder: "Username", "aria-label": "Username", autocomplete: "username"}),
   h("input", {name: "password", type: "password", placeholder: "Password or token", "aria-label": "Password or token",
@@ -110,7 +113,7 @@ function images({view, name, params}) {
   const catalog = useNames("/v2/_catalog", "repositories"), {error} = catalog;
   if (error?.status === 401 || error?.status === 403) {
     return card("Images", "", h("p", {}, headers.Authorization ? sentence(error.message) : "Log in to see the images that you may pull."),
-      loginForm());
+      loginForm(), headers.Authorization && h("div.controls", {}, forgetLogin("Continue without a login")));
   }
   // Only repositories in the catalog are opened: listing the tags of any other one would send a request upstream.
   if (view === "tags" && catalog.data?.includes(name)) {
@@ -152,11 +155,11 @@ function why(image) {
       answer && loaded(answer, text => text.split("\n").map(line => h("p", {}, line)))));
 }
 
-/** Returns who is logged in. A reload forgets the credentials, and all that was read with them. */
+/** Returns who is logged in. */
 function identity() {
   const {data, error} = useNames("/v2/_catalog", "repositories");
   return headers.Authorization && data && !error && h("div.identity", {}, h("span.muted.user", {}, username || "Logged in with a token"),
-    h("button.small", {type: "button", onclick: () => location.reload()}, "Log out"));
+    forgetLogin("Log out"));
 }
 
 start(() => {
@@ -167,7 +170,7 @@ start(() => {
   render(byId("main"), h("div.stack", {},
     heading(location.host, "A pull-through cache and registry for container images."),
     h("div.grid.two", {},
-      card("Pull an image", "", pullExample(location.origin)),
+      card("Pull an image", "", loaded(configs, doc => pullExample(location.origin, doc))),
       why(image)),
     images(route),
     card("Configure a mirror", "so that image names stay as they are", loaded(configs, doc => clientGuide(doc, route.params.get("client"))),

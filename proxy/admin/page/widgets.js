@@ -6,21 +6,27 @@ import {href, hrefWith} from "./route.js";
 
 /** @typedef {"" | "good" | "warning" | "critical" | "info"} Tone */
 
-let toastTimer = 0, message = "";
+let toastTimer = 0, message = "", isLasting = false;
 /** @type {Map<object, [title: string, progress: string]>} */
 const running = new Map();
 
 function drawToast() {
   const lines = [...running.values()].map(([title, progress]) => h("p", {}, title, h("span", {"aria-hidden": "true"}, progress)));
-  render(byId("toast"), [lines, message && h("p", {}, message)]);
+  render(byId("toast"), [lines, message && h("p", {}, message),
+    isLasting && h("button.small", {type: "button", onclick: () => toast("")}, "Dismiss")]);
 }
 
-/** @param {string} text Shows it for a while, and has screen readers announce it. */
-export function toast(text) {
+/**
+ * Shows a text for a while, and has screen readers announce it.
+ * @param {string} text
+ * @param {boolean} lasts until it is dismissed
+ */
+export function toast(text, lasts = false) {
   message = text;
+  isLasting = lasts;
   drawToast();
   clearTimeout(toastTimer);
-  if (text) toastTimer = setTimeout(() => toast(""), Math.max(4000, 80 * text.length));
+  if (text && !lasts) toastTimer = setTimeout(() => toast(""), Math.max(4000, 80 * text.length));
 }
 
 /**

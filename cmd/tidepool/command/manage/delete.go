@@ -9,6 +9,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 )
 
 func deleteCmd() *cobra.Command {
@@ -51,8 +52,8 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		defer func() { _ = src.Close() }()
 		pins := registry.Pins(cmd.Context(), cfg)
 		cached, refs := registry.SplitCached(cmd.Context(), cfg, found.refs)
-		makePlan := func() *remote.Deletions {
-			plan := remote.DeletionsOf(cmd.Context(), src, refs)
+		makePlan := func() *deletion.Plan {
+			plan := deletion.NewPlan(cmd.Context(), src, refs)
 			plan.AddCached(cached)
 			plan.MarkPinned(pins)
 			return plan
@@ -62,7 +63,7 @@ To remove cached copies of upstream images, use tidepool purge.`,
 			if !cli.CanAnswer(cmd.InOrStdin()) {
 				return cli.Misuse(errors.New("stdin is not a terminal: pass --yes to confirm, or --dry-run to see what would be removed"))
 			}
-			if err := plan.Show(cmd.ErrOrStderr()); err != nil {
+			if err := remote.ShowDeletions(cmd.ErrOrStderr(), plan); err != nil {
 				return err
 			}
 			if sure, err := cli.Agrees(cmd, "Delete this?"); err != nil || !sure {
@@ -80,9 +81,9 @@ To remove cached copies of upstream images, use tidepool purge.`,
 		if *asJSON {
 			err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 		} else {
-			err = plan.Show(cmd.OutOrStdout())
+			err = remote.ShowDeletions(cmd.OutOrStdout(), plan)
 		}
-		return cmp.Or(errors.Join(err, plan.Failure(cmd.ErrOrStderr())), found.incomplete)
+		return cmp.Or(errors.Join(err, remote.FailedDeletions(cmd.ErrOrStderr(), plan)), found.incomplete)
 	})
 	return cmd
 }

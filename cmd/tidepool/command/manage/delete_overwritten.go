@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
 
@@ -22,7 +23,7 @@ const rowsPerPage = 100
 
 // countOverwritten returns how many earlier images of the tags in a plan stay, by repository. They may take far more space than what is
 // deleted. It is only a hint, so without an admin listener it returns nothing.
-func countOverwritten(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded, plan *remote.Deletions) map[string]int {
+func countOverwritten(cmd *cobra.Command, registry *remote.Flags, cfg config.Loaded, plan *deletion.Plan) map[string]int {
 	isDeleted, counts := map[string]bool{}, map[string]int{}
 	for _, x := range plan.Images {
 		isDeleted[x.Image+"@"+x.Digest] = true

@@ -192,6 +192,7 @@ func sayWarmed(out io.Writer, w Warmed, asJSON bool) error {
 	if asJSON {
 		return cli.PrintJSON(out, w)
 	}
+	cli.ShowEffect(out, w.Effect)
 	_, err := fmt.Fprintf(out, "%s: %d fetched (%s), %d unchanged, %d failed\n", cli.Count(w.Images, "image"), w.Fetched,
 		cli.Size(w.Bytes), w.Unchanged, w.Failed)
 	return err

@@ -32,7 +32,8 @@ with --registry. Other registries are not affected.
 The client then pulls these registries' images only from this server, so it never contacts a registry that is rate limiting or must not be
 reached. k3s cannot be configured that way; the command prints what to do instead. Docker can, with --no-fallback, if it uses the containerd
 image store. BuildKit needs a source policy, which --no-fallback prints. With --fallback, clients contact the registry directly after an error
-from this server.
+from this server. For Podman, CRI-O, containerd and nerdctl, --write keeps that fallback for registries at which this host has a login, unless
+you pass --no-fallback or an earlier run has removed it.
 
 --write installs the configuration in the client's own files, ahead of other mirrors, and preserves all other settings. A hosts.toml that
 somebody else wrote for one of these registries is replaced. The previous content of a file is saved next to it as FILE.before-tidepool. A file
@@ -64,7 +65,8 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 	f.BoolVar(&t.anyUpstream, "any-upstream", false, "the server accepts any upstream: use it for all other registries too")
 	f.StringVar(&t.ca, "ca", "", "PEM `FILE` of the CA that signed the server's certificate, to install for the client")
 	f.BoolVar(&t.fallback, "fallback", false, "let the client fall back to the registry after an error from the server")
-	f.BoolVar(&t.noFallback, "no-fallback", false, "for docker with the containerd image store, and for buildkit: never fall back to the registry")
+	f.BoolVar(&t.noFallback, "no-fallback", false, "never fall back to the registry, even where this host has a login; docker needs the "+
+		"containerd image store for it")
 	var a setupAction
 	f.BoolVar(&a.write, "write", false, "install the configuration in the client's files")
 	f.BoolVar(&a.undo, "undo", false, "remove what --write installed")
@@ -74,7 +76,7 @@ images come from the cache. Give it the address of a load balancer: a cluster IP
 	f.StringVar(&a.root, "root", "/", "root `DIR` under which to look for the client's files")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.client, t.anySaid = args[0], f.Changed("any-upstream")
-		t.root = a.root
+		t.root, t.isForThisHost = a.root, a.write && !a.keep
 		if err := a.misuse(t); err != nil {
 			return cli.Misuse(err)
 		}
@@ -132,9 +134,8 @@ func (a setupAction) misuse(t setupTarget) error {
 		return errors.New("--until-stopped sets how long to keep what --write installs: add --write")
 	case t.fallback && t.noFallback:
 		return errors.New("use either --fallback or --no-fallback")
-	case t.noFallback && t.client != "docker" && t.client != "buildkit":
-		return fmt.Errorf("--no-fallback is for docker and buildkit: the output of `tidepool setup %s` already prevents the fallback, or explains "+
-			"how to", t.client)
+	case t.noFallback && !slices.Contains([]string{"docker", "buildkit", "podman", "crio", "containerd", "nerdctl"}, t.client):
+		return fmt.Errorf("%s has no file for --no-fallback: the output of `tidepool setup %[1]s` explains what to do instead", t.client)
 	case a.root == "":
 		return errors.New("--root needs a directory")
 	}
@@ -174,8 +175,8 @@ func (a setupAction) run(cmd *cobra.Command, t setupTarget) error {
 	}
 	hints, snippet := deploy.Client(t.client, to)
 	fmt.Fprint(cmd.ErrOrStderr(), hints)
-	t.sayLine(cmd)
 	_, err = fmt.Fprint(cmd.OutOrStdout(), snippet)
+	t.sayLine(cmd)
 	return err
 }
 

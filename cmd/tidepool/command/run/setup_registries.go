@@ -80,7 +80,29 @@ func (t setupTarget) chooseRegistries(ctx context.Context, to *deploy.Server, cf
 			to.Hosted = append(to.Hosted, name)
 		}
 	}
+	if t.isForThisHost {
+		warnings = append(warnings, t.keepLogins(to)...)
+	}
 	return append(warnings, to.Warnings(t.client)...), nil
+}
+
+// keepLogins keeps the fallback for the registries at which the host has a login, because its private images could not be pulled otherwise.
+// It never adds one to a registry that has none, since only that enforces a recall.
+func (t setupTarget) keepLogins(to *deploy.Server) (notes []string) {
+	if t.fallback || !slices.Contains([]string{"podman", "crio", "containerd", "nerdctl"}, t.client) {
+		return nil
+	}
+	logins := slices.DeleteFunc(setup.Logins(t.root, to.Registries), func(name string) bool { return slices.Contains(to.Hosted, name) })
+	if !t.noFallback {
+		to.FallbackFor = setup.Direct(t.root, t.client, logins)
+	}
+	isForPods := t.client == "crio" || t.client == "containerd" // pull secrets are not on the host
+	to.HasNoLogins = !isForPods && len(logins) == len(to.FallbackFor)
+	if len(to.FallbackFor) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("this host has a login at %s, so %s still falls back there for images that tidepool does not serve, even recalled "+
+		"ones: --no-fallback prevents that", strings.Join(to.FallbackFor, ", "), t.client)}
 }
 
 // keepHostTables leaves out the registries for which the host has Podman or CRI-O settings of its own, unless they were requested by name

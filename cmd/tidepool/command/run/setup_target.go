@@ -30,6 +30,7 @@ type setupTarget struct {
 	registries, hosted   []string
 	anyUpstream, anySaid bool
 	fallback, noFallback bool
+	isForThisHost        bool // its files are written once, so its logins count
 }
 
 // withRunningServer loads the configuration, and returns a replacement for load whose result has the running server's addresses.
@@ -47,7 +48,8 @@ func withRunningServer(cmd *cobra.Command, load func() (config.Loaded, error)) f
 
 // server returns the server, by the flags or else by this machine's configuration.
 func (t setupTarget) server(ctx context.Context) (to deploy.Server, warnings []string, err error) {
-	to = deploy.Server{Fallback: t.fallback, NoFallback: t.noFallback, AnyUpstream: t.anyUpstream, CA: t.ca}
+	needsOtherFiles := t.noFallback && (t.client == "docker" || t.client == "buildkit")
+	to = deploy.Server{Fallback: t.fallback, NoFallback: needsOtherFiles, AnyUpstream: t.anyUpstream, CA: t.ca}
 	scheme, address, complete := strings.Cut(strings.TrimSuffix(t.address, "/"), "://")
 	if !complete {
 		scheme, address = "", scheme
@@ -135,12 +137,12 @@ func (t setupTarget) sayLine(cmd *cobra.Command) {
 		return
 	}
 	running, _ := askRunningServer(cmd.Context(), cfg.Config) // it may not run yet
-	installer, err := about.NewClientsSetup(cfg.Config, t.client, running.Imported)
+	installer, err := about.NewClientsSetup(cfg.Config, t.client, t.fallback, running.Imported)
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "# There is no one-line installer for other hosts: %v\n", err)
 		return
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "# On other hosts, this command does all of it:\n#   %s\n", installer.Line)
+	fmt.Fprintf(cmd.ErrOrStderr(), "\nOn other hosts, this one command does all of it:\n\n  %s\n\n", installer.Line)
 	if installer.Warning != "" {
 		cli.Warn(cmd, []string{installer.Warning})
 	}

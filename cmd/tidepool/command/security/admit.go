@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/imagelist"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
 )
 
@@ -92,5 +93,8 @@ func showAdmitted(out io.Writer, doc newimages.Admitted) error {
 		lines = append(lines, cli.Printable(reason))
 	}
 	_, err := fmt.Fprintln(out, strings.Join(lines, "\n  "))
+	if slices.ContainsFunc(doc.Effect.Tags, func(tag feature.TagEffect) bool { return tag.Image != doc.Image }) {
+		cli.ShowEffect(out, doc.Effect)
+	}
 	return err
 }

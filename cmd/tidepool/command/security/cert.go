@@ -86,6 +86,9 @@ have handed out keep working. --new-key replaces the key too.`,
 				"does not start, and every client must trust a new CA: keep them with the configuration, using --dir", at)})
 		}
 		guide := newCertGuide(issued, hosts, string(cfg.Listen))
+		if loaded, err := load(); err == nil && cli.IsOfService(loaded) {
+			guide.service = loaded.File
+		}
 		if *asJSON {
 			return cli.PrintJSON(cmd.OutOrStdout(), guide)
 		}

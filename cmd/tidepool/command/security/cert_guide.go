@@ -21,6 +21,7 @@ type certGuide struct {
 	host    string              // by which clients reach the server
 	address string              // HOST:PORT of the server
 	listen  string              // where it must listen for them; "": where it listens already
+	service string              // the configuration file of the packaged service; "": this host has none
 }
 
 // setupClients are the clients of `tidepool setup` that the output names, with the programs that read the same files.
@@ -74,7 +75,11 @@ func (g certGuide) print(w io.Writer) error {
 	fmt.Fprintf(table, "CA\t%s\t%s\n", g.Authority.Cert, state(g.Authority))
 	fmt.Fprintf(table, "certificate\t%s\t%s, for %s\n", g.Server.Cert, state(g.Server), strings.Join(g.Hosts, ", "))
 
-	fmt.Fprintf(table, "\nStart the server with the certificate:\n  %s\nor add this to its configuration file:\n", shellLine(g.Serve))
+	if g.service != "" {
+		fmt.Fprintf(table, "\nLet the group tidepool read the certificate and its key, add this to %s, and restart the service:\n", g.service)
+	} else {
+		fmt.Fprintf(table, "\nStart the server with the certificate:\n  %s\nor add this to its configuration file:\n", shellLine(g.Serve))
+	}
 	if g.listen != "" {
 		fmt.Fprintf(table, "  listen: %q\n", g.listen)
 	}

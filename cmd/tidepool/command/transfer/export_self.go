@@ -15,6 +15,7 @@ import (
 	"slices"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/deploy"
@@ -117,7 +118,7 @@ func newOwnImage(program []byte) (*ownImage, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &ownImage{name: content.Ref{Registry: "docker.io", Repo: "library/tidepool", Kind: content.KindManifest, Tag: cli.Build().Version}}
+	o := &ownImage{name: airgap.OwnRepository.Tagged(cli.Build().Version)}
 	o.own, err = bundle.NewImage(o.name, config, layer)
 	return o, err
 }

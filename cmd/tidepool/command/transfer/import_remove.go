@@ -15,6 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 )
@@ -86,10 +87,10 @@ func manifestRefs(i images.ReplacedImage) (refs []content.Ref) {
 // removal is what --remove deletes.
 type removal struct {
 	found    airgap.Unlisted
-	unlisted *remote.Deletions // images that are on no list any more
-	replaced *remote.Deletions // images that imports replaced longer ago than push.replaced
-	unknown  error             // why replaced images are not known
-	spared   []string          // unlisted tags that keep a needed image alive in another registry
+	unlisted *deletion.Plan // images that are on no list any more
+	replaced *deletion.Plan // images that imports replaced longer ago than push.replaced
+	unknown  error          // why replaced images are not known
+	spared   []string       // unlisted tags that keep a needed image alive in another registry
 }
 
 func (r removal) isEmpty() bool { return r.unlisted.IsEmpty() && r.replaced.IsEmpty() }
@@ -110,12 +111,12 @@ func (x *importing) planRemoval(ctx context.Context) (r removal, err error) {
 	}
 	r.unlisted.MarkPinned(x.registry.Pins(ctx, x.cfg))
 
-	r.replaced = &remote.Deletions{Schema: feature.Schema, Images: []remote.Deletion{}}
+	r.replaced = &deletion.Plan{Schema: feature.Schema, Images: []deletion.Deletion{}}
 	wanted := x.lists.WantedDigests()
 	for _, i := range replaced.all {
 		ref, err := bundle.Image{Name: i.Image}.Ref()
 		if err == nil && i.Imported && !i.InUse && !replaced.notDue[ref] && !wanted[ref] && !slices.ContainsFunc(manifestRefs(i), x.lists.Names) {
-			due := remote.Deletion{Image: ref.Registry + "/" + ref.Repo, Digest: ref.Digest.String(), Tags: []string{}, Ref: ref}
+			due := deletion.Deletion{Image: ref.Registry + "/" + ref.Repo, Digest: ref.Digest.String(), Tags: []string{}, Ref: ref}
 			r.replaced.Images = append(r.replaced.Images, due)
 		}
 	}
@@ -139,8 +140,8 @@ func (x *importing) planUnlisted(ctx context.Context, r *removal, staysByDigest 
 			return err
 		}
 	}
-	plan := remote.DeletionsOf(ctx, x.to, refs)
-	plan.Images = slices.DeleteFunc(plan.Images, func(d remote.Deletion) bool { return d.Error == remote.NoSuchImage }) // a member had only cached it
+	plan := deletion.NewPlan(ctx, x.to, refs)
+	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion.Deletion) bool { return d.Error == deletion.NoSuchImage }) // a member had only cached it
 	for i := range plan.Images {
 		d := &plan.Images[i]
 		if d.Error != "" || d.Recalled {
@@ -169,7 +170,7 @@ func (x *importing) planUnlisted(ctx context.Context, r *removal, staysByDigest 
 			d.Kept, d.Attached = append(d.Kept, d.Digest), 0
 		}
 	}
-	plan.Images = slices.DeleteFunc(plan.Images, func(d remote.Deletion) bool { return d.Error == "" && len(d.Tags) == 0 && len(d.Kept) > 0 })
+	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion.Deletion) bool { return d.Error == "" && len(d.Tags) == 0 && len(d.Kept) > 0 })
 	r.unlisted = plan
 	return nil
 }
@@ -199,7 +200,8 @@ func (x *importing) follow(cmd *cobra.Command, r *Imported) error {
 	}
 	deletes := x.remove && !x.dryRun
 	if deletes && !x.yes && !plan.isEmpty() {
-		if err := errors.Join(plan.unlisted.Show(cmd.ErrOrStderr()), plan.replaced.Show(cmd.ErrOrStderr())); err != nil {
+		out := cmd.ErrOrStderr()
+		if err := errors.Join(remote.ShowDeletions(out, plan.unlisted), remote.ShowDeletions(out, plan.replaced)); err != nil {
 			return err
 		}
 		if deletes, err = cli.Agrees(cmd, "Delete this?"); err == nil && deletes { // an image may have got another tag meanwhile, or be on a new list
@@ -213,7 +215,7 @@ func (x *importing) follow(cmd *cobra.Command, r *Imported) error {
 	}
 	if deletes {
 		err = x.carryOut(ctx, plan)
-		plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d remote.Deletion) bool {
+		plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d deletion.Deletion) bool {
 			// distribution 2 takes the tag in a DELETE request for a malformed digest.
 			isUnsupported := strings.Contains(d.Error, "UNSUPPORTED") || strings.Contains(d.Error, "DIGEST_INVALID")
 			keepsTags := len(d.Kept) > 0 && isUnsupported
@@ -224,7 +226,7 @@ func (x *importing) follow(cmd *cobra.Command, r *Imported) error {
 		})
 	}
 	r.setRemoval(plan, !deletes)
-	failure := errors.Join(plan.unlisted.Failure(cmd.ErrOrStderr()), plan.replaced.Failure(cmd.ErrOrStderr()))
+	failure := errors.Join(remote.FailedDeletions(cmd.ErrOrStderr(), plan.unlisted), remote.FailedDeletions(cmd.ErrOrStderr(), plan.replaced))
 	if failure != nil && !deletes {
 		cli.Warn(cmd, []string{failure.Error()})
 		return nil
@@ -244,12 +246,12 @@ func (x *importing) carryOut(ctx context.Context, plan removal) error {
 	if ctx.Err() != nil {
 		return errInterrupted
 	}
-	plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d remote.Deletion) bool { // another index needs this leftover
+	plan.unlisted.Images = slices.DeleteFunc(plan.unlisted.Images, func(d deletion.Deletion) bool { // another index needs this leftover
 		return d.Error != "" && len(d.Tags) == 0 && slices.ContainsFunc(plan.found.Leftovers, func(i bundle.Image) bool { return i.Name == d.Ref.String() })
 	})
 	deleted := slices.DeleteFunc(plan.found.Gone, func(i bundle.Image) bool {
 		ref, _ := i.Ref()
-		return !slices.ContainsFunc(plan.unlisted.Images, func(d remote.Deletion) bool {
+		return !slices.ContainsFunc(plan.unlisted.Images, func(d deletion.Deletion) bool {
 			return d.Error == "" && d.Ref == ref.At(i.Digest) && (ref.Tag != "" || len(d.Kept) == 0)
 		})
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
@@ -26,15 +27,15 @@ type Imported struct {
 	Saved   int64         `json:"saved_bytes,omitempty"` // of these, what deltas have kept out of the files
 	Results []importEvent `json:"results"`
 
-	DryRun   bool              `json:"dry_run"` // nothing was imported or deleted
-	Lists    []listEvent       `json:"lists"`
-	Unlisted *remote.Deletions `json:"unlisted,omitempty"` // images that are on no list any more
-	Recalls  []recallEvent     `json:"recalls,omitempty"`
+	DryRun   bool           `json:"dry_run"` // nothing was imported or deleted
+	Lists    []listEvent    `json:"lists"`
+	Unlisted *deletion.Plan `json:"unlisted,omitempty"` // images that are on no list any more
+	Recalls  []recallEvent  `json:"recalls,omitempty"`
 
-	Superseded  []airgap.Skipped  `json:"superseded,omitempty"`   // images that are not imported because the site has or gets newer ones
-	Replaced    *remote.Deletions `json:"replaced,omitempty"`     // images whose tags imports moved longer ago than push.replaced
-	Evicted     []string          `json:"evicted,omitempty"`      // replaced images that a full disk has given up
-	NeverListed []string          `json:"never_listed,omitempty"` // what the signer has brought without a list
+	Superseded  []airgap.Skipped `json:"superseded,omitempty"`   // images that are not imported because the site has or gets newer ones
+	Replaced    *deletion.Plan   `json:"replaced,omitempty"`     // images whose tags imports moved longer ago than push.replaced
+	Evicted     []string         `json:"evicted,omitempty"`      // replaced images that a full disk has given up
+	NeverListed []string         `json:"never_listed,omitempty"` // what the signer has brought without a list
 
 	done []airgap.Outcome
 
@@ -194,7 +195,7 @@ func (r *Imported) sayLists(out io.Writer) error {
 			"deleted, because they were replaced longer ago than push.replaced:"))
 }
 
-func sayDeleted(out io.Writer, d *remote.Deletions, planned, done string) error {
+func sayDeleted(out io.Writer, d *deletion.Plan, planned, done string) error {
 	switch {
 	case d == nil || d.IsEmpty():
 		return nil
@@ -203,5 +204,5 @@ func sayDeleted(out io.Writer, d *remote.Deletions, planned, done string) error 
 	default:
 		fmt.Fprintln(out, done)
 	}
-	return d.Show(out)
+	return remote.ShowDeletions(out, d)
 }

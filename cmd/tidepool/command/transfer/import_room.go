@@ -15,7 +15,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/airgap/bundle"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli/remote"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/deletion"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/images"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 )
@@ -153,7 +153,7 @@ func (x *importing) reusedBytes(users map[content.Digest][]string) (n int64) {
 
 // keepsATag reports whether an image has a tag at the site that the archives do not move.
 func (x *importing) keepsATag(ctx context.Context, image content.Ref) bool {
-	tags, err := remote.DigestsOfTags(ctx, x.to, image.Repository())
+	tags, err := deletion.DigestsOfTags(ctx, x.to, image.Repository())
 	if err != nil {
 		return true
 	}
@@ -237,7 +237,7 @@ func (x *importing) sayEvicted(cmd *cobra.Command, atRisk []string, r *Imported)
 	kept := x.replacedImages(context.WithoutCancel(cmd.Context()), "")
 	for _, name := range atRisk {
 		ref, _ := bundle.Image{Name: name}.Ref()
-		if _, isKept := kept.only[ref]; kept.unknown == nil && !isKept && !remote.Exists(context.WithoutCancel(cmd.Context()), x.to, ref) {
+		if _, isKept := kept.only[ref]; kept.unknown == nil && !isKept && !deletion.Exists(context.WithoutCancel(cmd.Context()), x.to, ref) {
 			r.Evicted = append(r.Evicted, name)
 			cli.Warn(cmd, []string{cli.Printable("the disk was full, so the replaced image " + name + " was deleted")})
 		}

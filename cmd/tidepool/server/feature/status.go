@@ -20,3 +20,11 @@ func WithStatusAnswers(ctx context.Context, b *shared.Batch) context.Context {
 func StatusAnswers[A any](ctx context.Context, path string) (answers map[string]A, silent []string) {
 	return ctx.Value(statusAnswersKey{}).(*shared.Batch).Answers[A](path)
 }
+
+// SilentForStatus returns the members that have not answered the StatusQuestions, so that a feature does not wait for them again.
+func SilentForStatus(ctx context.Context) []string {
+	if b, ok := ctx.Value(statusAnswersKey{}).(*shared.Batch); ok {
+		return b.Silent()
+	}
+	return nil
+}

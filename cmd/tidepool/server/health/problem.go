@@ -40,11 +40,11 @@ type symptom struct {
 	failed          []string // the image of each request that it has made fail
 }
 
-// The other sections of the status list what exceeds these.
-const maxNamed, maxDetails = 3, 10
+// The other sections of the status list what exceeds this.
+const maxDetails = 10
 
 // group merges symptoms into problems, the most urgent first.
-func group(all []symptom) []Problem {
+func group(all []symptom, members int) []Problem {
 	slices.SortStableFunc(all, func(a, b symptom) int { return cmp.Or(a.kind.rank()-b.kind.rank(), cmp.Compare(a.remedy, b.remedy)) })
 	problems := []Problem{}
 	for len(all) > 0 {
@@ -52,13 +52,13 @@ func group(all []symptom) []Problem {
 		for n < len(all) && all[n].kind == all[0].kind && all[n].remedy == all[0].remedy {
 			n++
 		}
-		problems = append(problems, describe(all[:n]))
+		problems = append(problems, describe(all[:n], members))
 		all = all[n:]
 	}
 	return problems
 }
 
-func describe(symptoms []symptom) Problem {
+func describe(symptoms []symptom, members int) Problem {
 	first := symptoms[0]
 	k := first.kind.Definition()
 	p := Problem{Kind: string(k.Kind), Level: k.Level, Alert: k.Alert, Command: strings.ReplaceAll(k.Command, "%s", feature.ShellWord(first.subject))}
@@ -79,7 +79,7 @@ func describe(symptoms []symptom) Problem {
 	}
 	p.Remedy = cmp.Or(first.remedy, expand(k.Remedy, p.Subjects))
 	p.Title = expand(k.Title, p.Subjects)
-	if first.seenBy != "" {
+	if first.seenBy != "" && len(seenBy) != members {
 		p.Title += expand(", as seen by %s", seenBy)
 	}
 	return p
@@ -90,7 +90,7 @@ var singularOrPlural = regexp.MustCompile(`\{(.*?)\|(.*?)\}`)
 // expand fills in a text of a Definition.
 func expand(text string, subjects []string) string {
 	text = singularOrPlural.ReplaceAllString(text, english.PluralWord(len(subjects), "$1", "$2"))
-	return strings.ReplaceAll(text, "%s", english.WordSeries(shorten(subjects, maxNamed), "and"))
+	return strings.ReplaceAll(text, "%s", feature.Series(subjects))
 }
 
 func shorten(all []string, limit int) []string {

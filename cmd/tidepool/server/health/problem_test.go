@@ -112,7 +112,7 @@ func TestOneProblemForEachCause(t *testing.T) {
 		"a message that quotes another": {`{"checks": [{"name": "disk", "state": "/mnt/disk is full: read-only"}]}`, []string{"disk-failed"}, ""},
 		"rejected reloads": {`{"cluster": {"self": "a", "members": [{"name": "a", "state": "ready"}, {"name": "b", "state": "ready"}]},
 			"rejections": {"a": "x", "b": "y"}, "checks": [{"name": "configuration", "isMild": true}]}`,
-			[]string{"config-rejected"}, "seen by a and b"},
+			[]string{"config-rejected"}, "b: y"},
 		"problems of other members": {`{"cluster": {"self": "a"}, "upstreams": [{"name": "r", "endpoints": [{"state": "down"}]}],
 			"reports": {"b": [{"kind": "upstream-down", "subject": "r"}], "c": [{"kind": "of-a-later-version"}]}}`,
 			[]string{"upstream-down", "check-failed"}, "r is down, as seen by a and b"},

@@ -26,6 +26,13 @@ func Reports(facts Facts, further ...Kind) (all []Report) {
 	return all
 }
 
+// Reporters returns the other members that have reported a symptom.
+func (f Facts) Reporters(kind Kind, subject string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Reports)), func(member string) bool {
+		return !slices.ContainsFunc(f.Reports[member], func(x Report) bool { return x.Kind == kind && x.Subject == subject })
+	})
+}
+
 // reportsOfOthers adds the symptoms that the other members have reported.
 func (f *finder) reportsOfOthers() {
 	for _, member := range slices.Sorted(maps.Keys(f.Reports)) {

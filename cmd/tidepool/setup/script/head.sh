@@ -119,8 +119,21 @@ locate() { [ "$(uname)" != Darwin ] || stop "$client runs in a virtual machine h
 check() { :; }
 can_create() { :; }
 can_replace() { :; }
+# The pull secrets of pods are not on the host, so for containerd and CRI-O it always warns.
 warn_of_logins() {
-  case $client in containerd | podman | crio)
-    warn "private images that $client pulls with its own credentials will get 403, unless their upstream has credentials or access: caller" ;;
-  esac
+  case $client in containerd | crio) ;; podman) has_login || return 0 ;; *) return 0 ;; esac
+  warn "private images that $client pulls with its own credentials will get 403, unless their upstream has access: caller." \
+    "To keep pulling them, use the installer that tidepool setup $client --fallback prints on the server"
+}
+
+has_login() {
+  caller=$(getent passwd "${SUDO_USER:-}" 2>/dev/null | cut -d: -f6) || caller=
+  for registry in $registries; do
+    for auth in "${REGISTRY_AUTH_FILE:-}" /run/containers/*/auth.json /run/user/*/containers/auth.json \
+      "${HOME:-/root}/.config/containers/auth.json" "${HOME:-/root}/.docker/config.json" \
+      "$caller/.config/containers/auth.json" "$caller/.docker/config.json"; do
+      if grep -qsF "$registry" "$auth"; then return 0; fi
+    done
+  done
+  return 1
 }

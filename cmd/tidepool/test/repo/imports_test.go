@@ -57,6 +57,7 @@ var layers = []string{
 	"cmd/tidepool/{setup,setup/localca,workloads,airgap/scratch,config/hostname}",
 	"cmd/tidepool/{config,airgap/bundle}",
 	"cmd/tidepool/{config/convert,airgap}",
+	"cmd/tidepool/deletion",
 
 	// The server.
 	"cmd/tidepool/server/{logwriter,names,openapi,shared,webhook}",

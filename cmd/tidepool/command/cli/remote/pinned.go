@@ -3,7 +3,6 @@ package remote
 import (
 	"context"
 	"net/http"
-	"slices"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -28,12 +27,4 @@ func (r *Flags) Pins(ctx context.Context, cfg config.Loaded) map[string]bool {
 		all[p.Image] = all[p.Image] || p.Owner == "operator" || p.Owner == "rules"
 	}
 	return all
-}
-
-// MarkPinned marks images that are served after they were deleted, because they are pinned.
-func (p *Deletions) MarkPinned(pins map[string]bool) {
-	for i := range p.Images {
-		x := &p.Images[i]
-		x.Pinned = pins[x.Image+"@"+x.Digest] || slices.ContainsFunc(x.Tags, func(tag string) bool { return pins[x.Image+":"+tag] })
-	}
 }

@@ -48,3 +48,6 @@ components:
       x-type: about.clientConfigs
       x-fields:
         clients[].hints: Instructions, as comment lines.
+        clients[].ca_file: Where the configuration expects the CA certificate.
+        ca: The CA certificate in PEM. Absent if the server's certificate is not for that URL, or clients are expected to trust it.
+        example: An image that this server can serve.

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -125,7 +126,7 @@ func (s *service) page(ctx context.Context, q listQuery, offset int) (rows []*ro
 	}
 	// One member stores a tag and another one has served it, and each of these rows may have been cut off.
 	rows, _, p.Silent = s.gather(ctx, q, p.Silent)
-	return slices.DeleteFunc(rows, func(x *row) bool { return x.Stored == 0 }), p
+	return slices.DeleteFunc(rows, func(x *row) bool { return x.Stored == 0 && !x.HasBytes }), p
 }
 
 // ask runs a query on an index. After an error the total is negative.
@@ -143,7 +144,25 @@ func (s *service) ask(ctx context.Context, index *tagIndex, q listQuery) listAns
 		s.Log.Warn("cannot list the tags in the bucket", zap.Error(err))
 		return listAnswer{Total: -1}
 	}
+	if q.ByRepository && q.Untagged && q.Filter == "" && !index.isRemote {
+		tags = s.withBareRepositories(tags)
+	}
 	return q.run(tags, matcher(q.Search, s.Store.ParentsOf), func(ref content.Ref) bool { return guard.MayRead(ctx, ref) })
+}
+
+// withBareRepositories adds a row for each repository that takes space without having an image, such as one with only layers left.
+func (s *service) withBareRepositories(tags []*row) []*row {
+	var bare []*row
+	for name := range s.sizes.get(s.Store).Repositories {
+		i, _ := slices.BinarySearchFunc(tags, name, func(r *row, name string) int { return cmp.Compare(r.Repository, name) })
+		if i == len(tags) || tags[i].Repository != name {
+			bare = append(bare, &row{Repository: name, HasBytes: true})
+		}
+	}
+	if bare == nil {
+		return tags
+	}
+	return append(slices.Clip(tags), bare...)
 }
 
 func (s *service) answerList(ctx context.Context, q listQuery) (listAnswer, error) {

@@ -33,6 +33,8 @@ type row struct {
 
 	PinnedDigest content.Digest `json:"pinned_digest,omitzero"` // see cache.Image
 	PinnedAs     string         `json:"pinned_as,omitempty"`    // only if an operator has pinned that tag
+
+	HasBytes bool `json:"has_bytes,omitempty"` // of a repository that has no image here, but takes space
 }
 
 func (r *row) isUntagged() bool { return r.Tag == "" && !r.Digest.IsZero() }
@@ -60,8 +62,11 @@ func (r *row) ref() content.Ref {
 func (r *row) include(other *row) {
 	r.Pinned, r.Pushed, r.ByHand = r.Pinned || other.Pinned, r.Pushed || other.Pushed, r.ByHand || other.ByHand
 	r.Retention, r.FormerTag = max(r.Retention, other.Retention), cmp.Or(r.FormerTag, other.FormerTag)
-	r.PinnedDigest, r.PinnedAs = cmp.Or(r.PinnedDigest, other.PinnedDigest), cmp.Or(r.PinnedAs, other.PinnedAs)
-	r.Pulled = system.Later(r.Pulled, other.Pulled)
+	if r.PinnedDigest.IsZero() || !other.PinnedDigest.IsZero() && other.PinnedDigest == other.Digest { // a replica may still have an earlier pin
+		r.PinnedDigest = other.PinnedDigest
+	}
+	r.PinnedAs = cmp.Or(r.PinnedAs, other.PinnedAs)
+	r.Pulled, r.HasBytes = system.Later(r.Pulled, other.Pulled), r.HasBytes || other.HasBytes
 }
 
 // byName puts the untagged images of a repository after its tags.
@@ -167,7 +172,7 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	names := map[[2]string]string{} // so that the tags of a repository share its name
 	pulled := s.pulls.byDigest()
 	s.Store.EachImage(func(i cache.Image) {
-		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(i.Ref.Tagged(cmp.Or(i.Ref.Tag, i.FormerTag)), i.Digest) {
+		if i.Ref.Registry == content.ListsRegistry || s.isAttachment(i) {
 			return
 		}
 		key := [2]string{i.Ref.Registry, i.Ref.Repo}
@@ -195,12 +200,15 @@ func (s *service) localTags(context.Context) (rows []*row, _ error) {
 	return rows, nil
 }
 
-func (s *service) isAttachment(tag content.Ref, digest content.Digest) bool {
+// isAttachment reports whether a tag is a signature's or the like. One that is pinned or pushed counts as an image once its own is gone,
+// because it stays until somebody removes it.
+func (s *service) isAttachment(i cache.Image) bool {
+	tag := i.Ref.Tagged(cmp.Or(i.Ref.Tag, i.FormerTag))
 	if !strings.HasPrefix(tag.Tag, "sha") { // parsing every tag would be a noticeable part of building the index
 		return false
 	}
 	image, attached := content.AttachedTo(tag.Tag)
-	return attached && image != digest && s.Store.HoldsIn(tag.At(image))
+	return attached && image != i.Digest && (!i.Pinned && !i.Pushed || s.Store.HoldsIn(tag.At(image)))
 }
 
 // forgetAfterChanges discards the indexes after each admin request that may have changed something, so that operators see the result.

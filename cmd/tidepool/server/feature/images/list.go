@@ -39,6 +39,11 @@ type StoredImage struct {
 
 	PinnedDigest content.Digest `json:"pinned_digest,omitzero"` // of a tag that has moved since it was pinned: the image that is pinned
 	PinnedAs     string         `json:"pinned_as,omitempty"`    // of that image: the tag to unpin
+
+	// Only for the web UI.
+	IsNewest  bool   `json:"is_newest,omitempty"` // FormerTag has had no later image
+	PinAs     string `json:"pin_as,omitempty"`    // that tag, if it was deleted upstream
+	Immutable bool   `json:"immutable,omitempty"`
 }
 
 // settlePin makes Pinned and Retention describe Digest, once that is final. Until then they describe the tag, and so does PinnedDigest,
@@ -80,16 +85,16 @@ func mayBeOwnDigest(tag string) bool { return !strings.Contains(tag, ".") }
 // listImages returns the first images that are stored here. Signatures and the like belong to their images, and are listed only if
 // the text is a part of their tags.
 func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberImages) {
-	isHidden := func(tag content.Ref, digest content.Digest) bool {
-		return !strings.Contains(q.search, "sha256-") && s.isAttachment(tag, digest)
-	}
+	isHidden := func(i cache.Image) bool { return !strings.Contains(q.search, "sha256-") && s.isAttachment(i) }
+	// Many tags need not be read: whatever is hidden even if it is pinned is hidden in any case.
+	isSurelyHidden := func(ref cache.Ref) bool { return !mayBeOwnDigest(ref.Tag) && isHidden(cache.Image{Ref: ref, Pinned: true}) }
 	isListed := func(ref cache.Ref) bool {
 		name := ref.String()
 		isWanted := strings.Contains(name, q.search) && name > q.after && ref.Registry != content.ListsRegistry
-		return isWanted && (mayBeOwnDigest(ref.Tag) || !isHidden(ref, content.Digest{})) && (q.mayRead == nil || q.mayRead(ref))
+		return isWanted && !isSurelyHidden(ref) && (q.mayRead == nil || q.mayRead(ref))
 	}
 	s.Store.Images(ctx, isListed, func(i cache.Image) bool {
-		if isHidden(i.Ref, i.Digest) {
+		if isHidden(i) {
 			return true
 		}
 		if list.More = len(list.Images) == q.most; list.More {

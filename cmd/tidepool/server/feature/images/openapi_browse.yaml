@@ -63,7 +63,7 @@ paths:
   /api/v1/delete:
     post:
       operationId: delete
-      summary: Delete a pushed tag or digest, as a DELETE request to the registry API with the same credentials would
+      summary: Delete a pushed tag or digest as `tidepool delete` does, so that an image goes with its last tag
       requestBody:
         required: true
         content:
@@ -71,7 +71,7 @@ paths:
             schema: {x-type: images.deleteOrder}
       responses:
         "200":
-          description: It was deleted.
+          description: It was deleted, unless this is a dry run. `deletion` is an entry of the JSON that the command prints.
           content:
             application/json:
               schema: {x-type: images.deleted}
@@ -106,7 +106,7 @@ components:
     ImageActions:
       type: array
       description: The admin requests that apply to the image in its present state. Requires the admin permission.
-      items: {type: string, enum: [release, refresh, pin, unpin, purge, tag, delete]}
+      items: {type: string, enum: [admit, release, refresh, pin, unpin, purge, tag, delete]}
     TextMap: {type: object, additionalProperties: {type: string}}
     RepositoryPage:
       x-type: images.RepositoryList
@@ -133,6 +133,9 @@ components:
         tags[].actions: {$ref: "#/components/schemas/ImageActions"}
         tags[].pinned_digest: If the tag has moved since it was pinned, the image that is pinned instead of this one.
         tags[].pinned_as: The tag under which an operator has pinned this digest.
+        tags[].is_newest: The image is the last one that `former_tag` has had, but its clients do not get it.
+        tags[].pin_as: The tag to pin, which was deleted upstream, so that clients get this image under it again.
+        tags[].immutable: A rule keeps the tag from being moved or deleted.
         tags[].former_tag: A tag that has pointed to this untagged image.
         tags[].state: {$ref: "#/components/schemas/ImageState"}
         tags[].fails: Pulls of the tag fail. Otherwise, digest is what a new node gets.

@@ -128,6 +128,8 @@ func (s *service) answerUse(_ context.Context, q useQuery) (imageUse, error) {
 			use.PinnedDigest, retention = p.Manifest(), cache.RetainedCached
 		case isTagsPin && name.Tag == "" && isThisImage && p.Owner == feature.ManualOwner:
 			use.PinnedAs = p.Ref.String()
+		case retention == cache.RetainedHeld && name.Tag == "": // only a tag is held
+			retention = cache.RetainedPinned
 		}
 		use.Retention = max(use.Retention, retention)
 		switch {
@@ -156,6 +158,9 @@ func (v *viewer) useOf(ctx context.Context, name content.Ref, d content.Digest) 
 		all.PinnedDigest, all.PinnedAs = cmp.Or(all.PinnedDigest, other.PinnedDigest), cmp.Or(all.PinnedAs, other.PinnedAs)
 	}
 	all.Pins, all.KeptBy = append([]string{}, shared.Union(all.Pins)...), shared.Union(all.KeptBy)
+	if all.Retention == cache.RetainedPinned { // a replica may still have an earlier pin
+		all.PinnedDigest = content.Digest{}
+	}
 	all.ByHand = slices.Contains(all.Pins, feature.ManualOwner)
 	if all.ByHand { // Unpin removes its own pin first
 		all.PinnedAs = ""

@@ -118,7 +118,7 @@ func matcher(search string, parentsOf func(content.Digest) []content.Digest) fun
 	}
 }
 
-// run answers the query from tags that are sorted by name. It leaves out the repositories for which mayRead is false.
+// run answers the query from tags that are grouped by repository. It leaves out the repositories for which mayRead is false.
 func (q listQuery) run(tags []*row, matches func(*row) bool, mayRead func(content.Ref) bool) listAnswer {
 	passes, only := filters[q.Filter], map[string]bool{}
 	for _, name := range q.Only {
@@ -133,7 +133,8 @@ func (q listQuery) run(tags []*row, matches func(*row) bool, mayRead func(conten
 			repository = t.Repository
 			isWanted = (q.Repository == "" || q.Repository == repository) && mayRead(t.ref()) && (q.Only == nil || !q.ByRepository || only[repository])
 		}
-		if !isWanted || t.Tag == "" && !q.Untagged || t.Stored == 0 && !wantsPulls || t.Stored > 0 && !passes(t) || !matches(t) {
+		isOnlyPulled := t.Stored == 0 && !t.HasBytes
+		if !isWanted || t.Tag == "" && !q.Untagged || isOnlyPulled && !wantsPulls || t.Stored > 0 && !passes(t) || !matches(t) {
 			continue
 		}
 		switch last := len(rows) - 1; {

@@ -230,7 +230,7 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		children = append(children, v.children(image)...)
 	}
 	v.load(ctx, children...)
-	keptBy := v.tagsKeeping(ctx, rows)
+	former := v.formerTags(ctx, rows)
 	for n, r := range rows {
 		if !v.found[tags[n]].exists() && v.budget > 0 {
 			continue
@@ -238,7 +238,10 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		i := memberImage{Image: r.name(), Pinned: r.Pinned, Pushed: r.Pushed, Pulled: r.Pulled,
 			Retention: r.Retention, FormerTag: r.FormerTag, PinnedDigest: r.PinnedDigest, PinnedAs: r.PinnedAs}
 		i.show(outcomes[n])
-		i.Actions = v.actions(ctx, tags[n], outcomes[n], keeping{Retention: r.Retention, KeptBy: keptBy[r], PinnedAs: r.PinnedAs, ByHand: r.ByHand})
+		k := keeping{Retention: r.Retention, KeptBy: former[r].keptBy, PinnedAs: r.PinnedAs, ByHand: r.ByHand}
+		if i.Actions = v.actions(ctx, tags[n], outcomes[n], k); i.Actions != nil || r.Pushed {
+			i.IsNewest, i.PinAs, i.Immutable = former[r].isNewest, former[r].pinAs, r.Pushed && r.Tag != "" && v.Store.IsImmutable(tags[n])
+		}
 		i.settlePin()
 		v.measure(&i, served[n])
 		images = append(images, i)
@@ -249,26 +252,37 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 	return images
 }
 
-// tagsKeeping finds the untagged rows that their former tags still keep: as a stand-in, or as the pushed image that is withheld.
-func (v *viewer) tagsKeeping(ctx context.Context, rows []*row) map[*row][]string {
+// formerTag says what an untagged image still is to a tag that has had it.
+type formerTag struct {
+	keptBy   []string // the tag, if the image is its stand-in, or its pushed image that is withheld
+	isNewest bool     // see StoredImage
+	pinAs    string
+}
+
+func (v *viewer) formerTags(ctx context.Context, rows []*row) map[*row]formerTag {
+	all := map[*row]formerTag{}
 	q := feature.DryRun{Mode: content.AsLastSeen}
 	var asked []*row
 	for _, r := range rows {
-		if r.FormerTag != "" && v.Store.Restricts(r.ref()) {
-			asked, q.Names = append(asked, r), append(q.Names, r.ref().Tagged(r.FormerTag))
+		if r.FormerTag == "" {
+			continue
+		}
+		tag := r.ref().Tagged(r.FormerTag)
+		if gone, ok := v.Store.VanishedList().Get(tag.String()); ok && !gone.Ended && gone.Digest == r.Digest {
+			all[r] = formerTag{isNewest: true, pinAs: tag.String()}
+		} else if v.Store.Restricts(r.ref()) {
+			asked, q.Names = append(asked, r), append(q.Names, tag)
 		}
 	}
-	if asked == nil {
-		return nil
-	}
-	keptBy := map[*row][]string{}
 	for n, o := range v.DryRun(ctx, q, v.Timing.MemberTimeout, v.silent) {
 		r := asked[n]
-		if o.Reason != nil && !o.Fails() && (o.Digest == r.Digest || r.Pushed && o.Reason.Newest == r.Digest) {
-			keptBy[r] = []string{q.Names[n].String()}
+		x := formerTag{isNewest: o.Reason != nil && o.Reason.Newest == r.Digest || o.IsBlocked() && o.Digest == r.Digest}
+		if o.Reason != nil && !o.Fails() && (o.Digest == r.Digest || r.Pushed && x.isNewest) {
+			x.keptBy = []string{q.Names[n].String()}
 		}
+		all[r] = x
 	}
-	return keptBy
+	return all
 }
 
 // measure adds up the parts of an image that this server has, and lists the others as missing.
@@ -282,7 +296,7 @@ func (v *viewer) measure(i *memberImage, tag content.Ref) {
 		}
 		i.Size += v.found[ref].Size
 		for _, blob := range m.AllBlobs() {
-			if !v.InBucket(ref.Registry) && !v.Store.Holds(blob.Digest) {
+			if !v.InBucket(ref.Registry) && !v.Store.HoldsFor(ref.Blob(blob.Digest)) {
 				i.Missing = append(i.Missing, missingPart{Digest: blob.DigestText, Size: blob.Size, Platform: platform})
 			} else if !counted[blob.Digest] {
 				counted[blob.Digest] = true

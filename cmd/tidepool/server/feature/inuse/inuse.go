@@ -105,7 +105,7 @@ func (s *service) Status(ctx context.Context) any {
 		}
 		report.Silent = shared.Union(slices.DeleteFunc(silent, func(member string) bool { return !s.Cluster.IsThere(member) }))
 	}
-	if report.InUse == 0 && len(report.Silent) == 0 {
+	if report.InUse+report.Evicted == 0 && len(report.Silent) == 0 {
 		return nil
 	}
 	report.AtRisk = slices.Clone(report.AtRisk) // the cache reuses its report

@@ -55,6 +55,7 @@ components:
         outage: How many images in use would survive an outage of their registries, in the whole cluster.
         outage.safe: Images that a new node could pull on its first attempt.
         outage.reasons: The number of other images, by reason.
+        outage.evicted: Occasional images that were used in the last 24 hours, but have been evicted. They are not part of in_use.
         outage.redundant: Safe images that would also survive the loss of any one cluster member.
         outage.important: Images that are listed or in regular use.
         outage.important_at_risk: How many of those are at risk, by reason.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/imagename"
 	"github.com/tidepool-oci/tidepool/cache/warm"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/config"
@@ -40,6 +41,8 @@ type WarmSummary struct {
 	Failed    int    `json:"failed"`
 	Partly    int    `json:"partly"` // of fetched and unchanged, those of which something is missing
 	Bytes     int64  `json:"fetched_bytes"`
+
+	Effect feature.Effect `json:"effect,omitzero"` // of pinning
 }
 
 // StateOver is the state of a WarmSummary.
@@ -63,6 +66,9 @@ func (s *service) Warm(ctx context.Context, o admin.WarmOrder, tell func(event a
 	if o.DryRun {
 		tell(WarmSummary{Schema: feature.Schema, State: StateOver})
 		return nil
+	}
+	if o.Pin && !o.Here {
+		tell = s.withEffect(ctx, o.Images, tell)
 	}
 	if s.Cluster != nil && o.Pin && !o.Here {
 		return s.pinAtOwners(ctx, o, tell)
@@ -88,6 +94,24 @@ func (s *service) Warm(ctx context.Context, o admin.WarmOrder, tell func(event a
 		Failed: sum.Failed, Partly: sum.Partly, Bytes: sum.Bytes,
 	})
 	return nil
+}
+
+// withEffect returns tell for an order that pins images. A pin changes what clients get if the tag has moved or was deleted upstream.
+func (s *service) withEffect(ctx context.Context, images []string, tell func(event any)) func(event any) {
+	var subjects []content.Ref
+	for _, text := range images {
+		if item, name, err := s.resolveItem(text); err == nil && item.One() {
+			subjects = append(subjects, name.Places...)
+		}
+	}
+	watch := s.Watch(ctx, nil, subjects...)
+	return func(event any) {
+		if sum, isLast := event.(WarmSummary); isLast {
+			sum.Effect = watch.Effect(ctx)
+			event = sum
+		}
+		tell(event)
+	}
 }
 
 // readOrder checks an order.

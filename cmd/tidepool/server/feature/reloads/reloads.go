@@ -7,6 +7,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -62,9 +63,13 @@ func (s *service) reload(ctx context.Context, _ struct{}) (Reloaded, error) {
 	if s.Reload == nil {
 		return Reloaded{}, errors.New("this server was not started with tidepool serve, so it has no configuration to reload")
 	}
+	wereOffline := s.offlineUpstreams()
 	restart, warnings, err := s.Reload(ctx)
 	if err != nil {
 		return Reloaded{}, fmt.Errorf("the previous configuration stays in effect: %w", err)
+	}
+	if again := slices.DeleteFunc(s.offlineUpstreams(), func(name string) bool { return slices.Contains(wereOffline, name) }); len(again) > 0 {
+		warnings = append(warnings, "the configuration has put "+feature.Series(again)+" into offline mode")
 	}
 	doc := Reloaded{Schema: feature.Schema, Members: []ReloadResult{{Member: s.Cluster.Self(), Restart: restart, Warnings: warnings}}}
 	if !s.IsAboutAll(ctx, feature.AllMembers) {
@@ -77,6 +82,11 @@ func (s *service) reload(ctx context.Context, _ struct{}) (Reloaded, error) {
 	doc.Silent = silent
 	slices.SortFunc(doc.Members, func(a, b ReloadResult) int { return cmp.Compare(a.Member, b.Member) })
 	return doc, nil
+}
+
+func (s *service) offlineUpstreams() []string {
+	l := s.Live()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l.Config.Upstreams)), func(name string) bool { return !l.Registries.IsOffline(name) })
 }
 
 func (s *service) reloadMember(ctx context.Context, member string, doc *Reloaded) error {

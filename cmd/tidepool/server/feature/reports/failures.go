@@ -52,6 +52,9 @@ type failures struct {
 // add records a request if it failed. Two answers are a part of each push, and no failures: that a login is needed, and that a blob is
 // not there yet.
 func (f *failures) add(named config.Networks, x *feature.Use) {
+	if x.Method == http.MethodPut && x.Status == http.StatusCreated && x.Ref.Kind == content.KindManifest {
+		f.forgetProbes(x)
+	}
 	missing := x.Status == http.StatusNotFound && x.Method == http.MethodHead && x.Ref.Kind == content.KindBlob
 	if x.Err == nil || missing || x.Status == http.StatusUnauthorized && !x.Login {
 		return
@@ -70,6 +73,17 @@ func (f *failures) add(named config.Networks, x *feature.Use) {
 	defer f.mu.Unlock()
 	f.last = append(f.last, one)
 	f.last = f.last[max(0, len(f.last)-maxFailures):]
+}
+
+// forgetProbes removes the requests by which a client has found out that the manifest it has now pushed was not there yet.
+func (f *failures) forgetProbes(push *feature.Use) {
+	byTag, byDigest, network := push.Ref.String(), push.Ref.Registry+"/"+push.Ref.Repo+"@"+push.Digest, metrics.Network(push.Client)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.last = slices.DeleteFunc(f.last, func(x Failure) bool {
+		isOfPusher := x.Network == network && x.UserAgent == feature.Shorten(push.UserAgent)
+		return x.Status == http.StatusNotFound && x.Method == http.MethodHead && isOfPusher && (x.Image == byTag || x.Image == byDigest)
+	})
 }
 
 // report returns the failures, or only that of one request.

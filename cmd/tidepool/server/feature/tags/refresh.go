@@ -32,6 +32,8 @@ type Refreshed struct {
 	Reason   string    `json:"reason,omitempty"` // why that is not Digest, or why Digest may be outdated
 	Checked  time.Time `json:"checked"`
 	Silent   []string  `json:"silent,omitempty"` // members that may serve the previous digest until its TTL expires
+
+	Effect feature.Effect `json:"effect,omitzero"`
 }
 
 // attempt is the result of a refresh at one member.
@@ -54,6 +56,7 @@ func (s *service) refresh(ctx context.Context, image string) (Refreshed, error) 
 		return Refreshed{}, fmt.Errorf("%q is a digest, and a digest never changes: specify a tag, such as alpine:3", image)
 	}
 	var result attempt
+	watch := s.Watch(ctx, nil, name.Places...)
 	_, err = s.Store.Route(ctx, name.Places).First(content.WithAsking(ctx), func(tag content.Ref) error {
 		switch result = s.refreshAtOwner(ctx, tag); {
 		case result.Missing:
@@ -67,7 +70,8 @@ func (s *service) refresh(ctx context.Context, image string) (Refreshed, error) 
 		return Refreshed{}, fmt.Errorf("cannot refresh %s: %s", ref, strings.TrimPrefix(result.Error, ref.String()+": "))
 	}
 	_, _ = s.adopt(ctx, result.Refreshed) // it never fails
-	_, result.Silent = shared.AskAll[struct{}](ctx, s.Cluster, s.Timing.MemberTimeout, memberAdoptPath, result.Refreshed)
+	_, result.Silent = shared.AskAll[struct{}](ctx, s.Cluster, s.Timing.MemberTimeout, feature.AdoptTagPath, result.Refreshed)
+	result.Effect = watch.Effect(ctx)
 	return result.Refreshed, nil
 }
 
