@@ -101,8 +101,9 @@ func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) 
 func withoutRepeats(reported, own []Finding) []Finding {
 	for i, r := range reported {
 		if r.kind == health.UpstreamDown && slices.Contains(own, well(r.Part)) { // the server finds out only when a pull needs it
-			reported[i] = mild(problem(r.Part, "the server notices with the next pull; if that fails, compare its proxy settings and network with "+
-				"this command's", "it responds again, although the server's last request to it failed"))
+			reported[i].Problem += "; it responds to this command, but the server has not succeeded since"
+			reported[i].Remedy = "pull an image, so that the server tries again. If that fails, its CAs, proxy settings or permissions differ from " +
+				"this command's: restart it if you have installed a CA since it started"
 		}
 	}
 	var list []Finding

@@ -36,7 +36,8 @@ func TestServerErrorIsAnOutage(t *testing.T) {
 	}
 }
 
-func TestRegistryThatRespondsAgainIsNotCalledDown(t *testing.T) {
+// The command may have other CAs, proxy settings and permissions than the server.
+func TestOwnProbeDoesNotOverruleTheServer(t *testing.T) {
 	t.Parallel()
 	testenv.Slow(t)
 	p := newPatient(t)
@@ -46,8 +47,8 @@ func TestRegistryThatRespondsAgainIsNotCalledDown(t *testing.T) {
 		outage.End()
 	}
 	found := slices.DeleteFunc(p.examine(""), func(f doctor.Finding) bool { return f.Part != "upstream corp.test" })
-	if len(found) != 1 || !found[0].Mild || !strings.HasPrefix(found[0].Problem, "it responds again") || strings.Contains(found[0].Problem, "down") {
-		t.Errorf("want one note that it responds again, got %+v", found)
+	if len(found) != 1 || found[0].Mild || !strings.Contains(found[0].Problem, "has not succeeded since") || !strings.Contains(found[0].Remedy, "restart") {
+		t.Errorf("want one problem that says what may differ, got %+v", found)
 	}
 }
 

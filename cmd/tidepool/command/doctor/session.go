@@ -28,11 +28,18 @@ func (e Examination) clientAddress(ctx context.Context) Finding {
 	if err := s.logIn(ctx, ""); err != nil {
 		return err.finding(part)
 	}
-	if s.untrusted != "" {
+	if s.untrusted != "" && !e.hasOwnCA() {
 		return mild(problem(part, "install the CA on each client, as with tidepool setup CLIENT --write --ca FILE",
 			"the certificate of %s is signed by a CA that this host does not trust", s.untrusted))
 	}
 	return well(part)
+}
+
+// hasOwnCA reports whether tidepool cert has made this host's certificate. Only the clients need that CA, and setup gives it to them.
+func (e Examination) hasOwnCA() bool {
+	cert := e.Config.Access.TLSCert
+	_, err := os.Stat(filepath.Join(filepath.Dir(filepath.Dir(cert)), "ca.crt"))
+	return cert != "" && e.adminURL == "" && err == nil
 }
 
 // session makes requests as an anonymous client does: at the announced address, with its certificate checked, and with a token from the

@@ -29,8 +29,8 @@ func statusCmd() *cobra.Command {
 		Short:      "Show hit rates, savings, disk usage, upstreams and rate limits",
 		Long: "Show the status of a running server: where responses came from, what the cache has saved at upstreams, disk and memory usage, the " +
 			"health of upstreams, what remains of their rate limits, and who has spent them. The command queries the admin listener.\n\n" +
-			"On a terminal, it begins with the server's health, the hit rate and the outage readiness, followed by what needs attention. A pipe gets " +
-			"plain tables with exact times.",
+			"It begins with the server's health and its problems. A terminal gets a summary above the details, and a pipe gets plain tables with " +
+			"exact times.",
 		Example: "  tidepool status\n  tidepool status --watch --server http://tidepool.corp:5001\n  tidepool status --output json",
 		Args:    cobra.NoArgs,
 	}

@@ -20,7 +20,12 @@ func (p page) outage(s health.Status) {
 }
 
 func survivors(s health.Status) string {
-	return fmt.Sprintf("%d of %s in use would survive an outage", s.Outage.Safe, cli.Count(s.Outage.InUse, "image"))
+	o := s.Outage
+	text := fmt.Sprintf("%d of %s in use would survive an outage", o.Safe, cli.Count(o.InUse+o.Evicted, "image"))
+	if o.Evicted > 0 {
+		text += " (" + cli.Count(o.Evicted, "recent one-off") + " evicted)"
+	}
+	return text
 }
 
 func outageSummary(s health.Status) string {

@@ -53,10 +53,24 @@ func (p page) spenders(s health.Status) {
 	if slices.ContainsFunc(s.Upstreams, func(u upstreams.UpstreamStatus) bool { return u.Denial != nil }) {
 		return // the largest spender is probably the one being denied, so a cap is the wrong advice
 	}
-	if i := slices.IndexFunc(all, func(x upstream.Spender) bool { return isWorthLimiting(x, all) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(x upstream.Spender) bool { return isWorthLimiting(x, all) && !hasSpentLittle(x, s) }); i >= 0 {
 		p.row(plainly, fmt.Sprintf("To limit a client, add it to upstreams.%s.shares: {who: %q, share: 10%%}; 0%% stops it.",
 			all[i].Registry, all[i].Client))
 	}
+}
+
+// hasSpentLittle reports whether a client is known to be within the share that the advice would give it.
+func hasSpentLittle(x upstream.Spender, s health.Status) bool {
+	for _, u := range s.Upstreams {
+		for _, e := range u.Endpoints {
+			for _, a := range e.Accounts {
+				if u.Name == x.Registry && a.Account == x.Account && a.Limit != nil {
+					return x.Pulls <= *a.Limit/10
+				}
+			}
+		}
+	}
+	return false
 }
 
 // isWorthLimiting reports whether a client can be given a share, and somebody else would gain from that.

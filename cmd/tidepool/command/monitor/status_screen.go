@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/command/cli"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/buckets"
@@ -23,16 +24,18 @@ import (
 	"github.com/tidepool-oci/tidepool/metrics"
 )
 
-// screen writes a status as text for a pipe or a file. Scripts may read it, so its order and formats do not change.
+// screen writes a status as text for a pipe or a file. Scripts may read its tables, so their order and formats do not change.
 func screen(out io.Writer, s health.Status, colour bool) error {
 	p := newPage(out)
 	p.row(plainly, fmt.Sprintf("tidepool %s, up %s, %s in progress", s.Version, lasting(s.Now.Sub(s.Started)), cli.Count(s.Downloads, "download")))
 	p.scope(s.Cluster)
+	p.gap()
+	p.health(s)
+	p.problems(s.Problems)
 	p.hits(s.Hits, s.Cluster != nil)
 	p.saved(s.Saved)
 	p.deltas(s.Deltas)
 	p.tables(s, p.outage)
-	p.problems(s.Problems)
 	return p.write(out, colour)
 }
 
@@ -187,18 +190,7 @@ func (p page) tiers(s health.Status) {
 		} else if t.Pushed > 0 {
 			state += ", " + cli.Size(t.Pushed) + " pushed"
 		}
-		if t.Replaced > 0 {
-			state += ", of which " + cli.Size(t.Replaced) + " are images whose tags were pushed again"
-		}
-		if t.Deleted > 0 {
-			state += ", of which " + cli.Size(t.Deleted) + " are deleted images"
-		}
-		if t.Abandoned > 0 {
-			state += ", of which " + cli.Size(t.Abandoned) + " are abandoned pushes"
-		}
-		if t.ByDigest > 0 {
-			state += ", of which " + cli.Size(t.ByDigest) + " are images pushed only by digest"
-		}
+		state += partsOfPushed(t)
 		p.row(m, name, cli.Size(t.Used), cli.Size(t.Budget), percent(float64(t.Used), float64(t.Budget)), state)
 	}
 	tier("on disk", s.Disk)
@@ -206,6 +198,24 @@ func (p page) tiers(s health.Status) {
 	if b := s.Bucket; b != nil {
 		p.bucket(*b)
 	}
+}
+
+// partsOfPushed returns the end of a sentence about the pushed bytes, with those that no tag needs.
+func partsOfPushed(t health.TierStatus) string {
+	var parts []string
+	add := func(n int64, what string) {
+		if n > 0 {
+			parts = append(parts, cli.Size(n)+" are "+what)
+		}
+	}
+	add(t.Replaced, "images whose tags were pushed again")
+	add(t.Deleted, "deleted images")
+	add(t.Abandoned, "abandoned pushes")
+	add(t.ByDigest, "images pushed only by digest")
+	if parts == nil {
+		return ""
+	}
+	return ", of which " + english.WordSeries(parts, "and")
 }
 
 func (p page) bucket(b buckets.BucketStatus) {

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +25,7 @@ type overview struct {
 func (o overview) write(out cli.Terminal, colour bool) error {
 	out.Now = o.Now // the server's clock made the times
 	p, attention, details := newPage(out), newPage(out), newPage(out)
-	o.health(p)
+	p.health(o.Status)
 	o.hitRate(p)
 	o.readiness(p)
 
@@ -38,9 +39,13 @@ func (o overview) write(out cli.Terminal, colour bool) error {
 	return p.write(out, colour)
 }
 
-func (o overview) health(p page) {
+func (p page) health(s health.Status) {
+	width := math.MaxInt
+	if p.terminal != nil {
+		width = p.terminal.Width
+	}
 	var parts []string
-	for _, x := range o.Problems {
+	for _, x := range s.Problems {
 		for _, part := range x.Parts {
 			if x.Level != health.Info && !slices.Contains(parts, part) {
 				parts = append(parts, part)
@@ -48,11 +53,11 @@ func (o overview) health(p page) {
 		}
 	}
 	switch {
-	case len(parts) > 0 && o.Problems[0].Level == health.Critical:
-		p.row(bad, "Health", "failing: "+fitting(parts, p.terminal.Width))
+	case len(parts) > 0 && s.Problems[0].Level == health.Critical:
+		p.row(bad, "Health", "failing: "+fitting(parts, width))
 	case len(parts) > 0:
-		p.row(fair, "Health", "degraded: "+fitting(parts, p.terminal.Width))
-	case slices.ContainsFunc(o.Upstreams, func(u upstreams.UpstreamStatus) bool { return u.Offline }):
+		p.row(fair, "Health", "degraded: "+fitting(parts, width))
+	case slices.ContainsFunc(s.Upstreams, func(u upstreams.UpstreamStatus) bool { return u.Offline }):
 		p.row(good, "Health", "ok, in offline mode")
 	default:
 		p.row(good, "Health", "ok")
@@ -80,7 +85,7 @@ func responses(h metrics.Hits) uint64 { return h.Memory + h.Disk + h.Flight + h.
 
 func (o overview) readiness(p page) {
 	r := o.Outage
-	if r == nil || r.InUse == 0 && len(r.Silent) == 0 {
+	if r == nil || r.InUse+r.Evicted == 0 && len(r.Silent) == 0 {
 		p.row(plainly, "Outage", "no images are known to be in use")
 		return
 	}
