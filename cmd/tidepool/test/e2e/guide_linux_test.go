@@ -41,6 +41,9 @@ const anotherCommit = `IMAGE=tidepool.corp:5000/apps.corp/team/app
 podman rmi --all --force
 podman build --layers --cache-from tidepool.corp:5000/apps.corp/cache/app --label commit=2 -t $IMAGE:unsigned app
 podman push $IMAGE:unsigned
+podman push $IMAGE:unsigned tidepool.corp:5000/apps.corp/tema/app:1
+skopeo copy docker://$IMAGE:3f2c1ab docker://$IMAGE:vendor-update
+podman push $IMAGE:unsigned $IMAGE:vendor-update
 if podman push $IMAGE:unsigned $IMAGE:v1.0.0; then false; fi`
 
 func TestGuideCIRegistry(t *testing.T) {
@@ -61,7 +64,8 @@ func TestGuideCIRegistry(t *testing.T) {
 	g.shows(`\tci\tpush\tteam/app\t3f2c1ab$`, `\tci\tpush\tteam/app\tv1.0.0$`, `\tnodes\tpull\tteam/app\tv1.0.0$`)
 
 	g.on(runner, anotherCommit)
-	g.on(node, "if podman pull tidepool.corp:5000/apps.corp/team/app:unsigned; then false; fi")
+	g.on(node, "for image in team/app:unsigned tema/app:1; do if podman pull tidepool.corp:5000/apps.corp/$image; then false; fi; done")
+	g.on(g.machines["the server"][0], "if tidepool show apps.corp/team/app:v1.0.0; then false; fi; tidepool status | grep '^Health  *ok'")
 	g.shows(`Cache pulled from remote`, `v1.0.0 exists and cannot be changed`, `not signed`)
 	g.fetchedOnce("library/alpine")
 }

@@ -47,11 +47,24 @@ func problemsAreGroupedByCause(t *testing.T, ctx context.Context) {
 			b.isSound(c.name + "-details")
 		})
 	}
-	t.Run("of one member", func(t *testing.T) {
-		member := gather(t, 1, origintest.Serve(t, origintest.New()).URL, "--cluster-name", "north-1", "--offline").members[0]
+	t.Run("of all members", func(t *testing.T) {
+		member := gather(t, 1, origintest.Serve(t, origintest.New()).URL, "--offline").members[0]
 		b := tab{t, ctx}
 		b.open("http://" + member.admin + "/")
-		b.sees("#problems", "Offline mode is on, as seen by north-1")
+		b.sees("#problems", "Offline mode is on")
+		b.lacks("as seen by")
+	})
+	t.Run("upstream of another member", func(t *testing.T) {
+		at := origintest.Serve(t, origintest.New())
+		c := gather(t, 2, at.URL)
+		at.Close()
+		answers("http://" + c.members[0].addr + "/v2/library/app/manifests/1") // only the tag's owner may have tried
+		b := tab{t, ctx}
+		for _, member := range c.members {
+			b.open("http://" + member.admin + "/#/upstreams")
+			b.sees("tr", "docker.io", "Down")
+		}
+		b.isSound("upstream-down-elsewhere")
 	})
 	t.Run("of another member", func(t *testing.T) {
 		conf := mustWrite(t, filepath.Join(t.TempDir(), "config.yaml"), "scrub: off\n")

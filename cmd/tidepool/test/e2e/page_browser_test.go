@@ -29,6 +29,19 @@ const recordErrors = `window.pageErrors = [];
 		addEventListener(kind, e => pageErrors.push(kind + ": " + (e.message ?? e.reason ?? e.violatedDirective)));
 	}`
 
+// recordEffects keeps the sentences of the last response to an action; null while it is on its way.
+const recordEffects = `window.lastEffect = [];
+	window.fetch = (send => async (url, options) => {
+		if (options?.method !== "POST") return send(url, options);
+		lastEffect = null;
+		const response = await send(url, options);
+		response.clone().text().then(text => {
+			const last = String(url).endsWith("/warm") ? text.trim().split("\n").at(-1) : text;
+			lastEffect = JSON.parse(last).effect?.text ?? [];
+		});
+		return response;
+	})(fetch);`
+
 // browser starts chromium. It resolves no names, so it reaches only this machine.
 func browser(t *testing.T) context.Context {
 	needs(t, "chromium")
@@ -45,7 +58,8 @@ func browser(t *testing.T) context.Context {
 	ctx, cancel = context.WithTimeout(ctx, 15*time.Minute) // only a failing test waits so long
 	t.Cleanup(cancel)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank"), chromedp.EmulateViewport(1280, 700)))
-	_, err = chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: recordErrors})
+	_, err = chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument,
+		page.AddScriptToEvaluateOnNewDocumentParams{Source: recordErrors + recordEffects})
 	must(t, err)
 	return ctx
 }
@@ -127,13 +141,23 @@ func (b tab) enter(selector, keys string) {
 // confirm presses the button of an action, confirms it in the dialog, and waits for the result. reason is empty if none is asked for.
 func (b tab) confirm(action, reason, result string) {
 	b.t.Helper()
+	b.eval(`lastEffect = [], ""`)
 	b.press(action + " ")
 	b.sees("dialog[open]", action)
+	b.showsEffect("dialog[open]")
 	if reason != "" {
 		b.keys(reason)
 	}
 	b.press(action)
 	b.sees("#toast", result)
+	b.showsEffect("#toast")
+}
+
+// showsEffect checks that an element has the server's text about the last action or dry run.
+func (b tab) showsEffect(selector string) {
+	b.t.Helper()
+	b.eval(`import("/page/format.js").then(m => (window.readable = m.readable, ""))`)
+	b.until(`lastEffect?.every(text => document.querySelector(` + quoted(selector) + `).textContent.includes(readable(text)))`)
 }
 
 // isSound checks what must hold for every view: no script has failed, no text has become markup, and nothing is wider than a laptop or a

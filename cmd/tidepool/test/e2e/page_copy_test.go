@@ -99,3 +99,44 @@ func copiedTextWorks(t *testing.T, ctx context.Context) {
 		t.Errorf("got %q, want a host that Docker does not take for a user of Docker Hub", got)
 	}
 }
+
+// copiedFilesTrustOwnCA configures containerd and Podman from the start page of a server that has the certificate of tidepool cert.
+func copiedFilesTrustOwnCA(t *testing.T, ctx context.Context) {
+	needs(t, "containerd", "ctr", "skopeo")
+	needsRoot(t)
+	const ref = "docker.io/library/app:1"
+	registry, _ := app(t, "library/app", 0)
+	dir, b := t.TempDir(), tab{t, ctx}
+	binary, err := program()
+	must(t, err)
+	run(t, nil, binary, "cert", "--dir", dir, "127.0.0.1")
+	pool := serve(t, "--upstream", "docker.io=http://"+registry,
+		"--tls-cert", filepath.Join(dir, "127.0.0.1/tls.crt"), "--tls-key", filepath.Join(dir, "127.0.0.1/tls.key"))
+	root, in := freshMachine(t)
+	save := func(what, path string) {
+		must(t, os.MkdirAll(filepath.Dir(root+path), 0o755))
+		mustWrite(t, root+path, b.copies(what))
+	}
+	b.open("http://" + pool.admin + "/#/setup?client=containerd")
+	b.sees("main", "hosts.toml", "BEGIN CERTIFICATE")
+	b.isSound("setup-with-ca")
+	for path := range strings.SplitSeq(b.eval(textsOf(".file > code")), ",") {
+		if strings.HasSuffix(path, "/ca.crt") {
+			save("the CA certificate", path)
+		} else {
+			save(path, path)
+		}
+	}
+	c := startContainerd(t, "127.0.0.1:1").(containerd)
+	if _, err := in("ctr", "-a", c.socket, "content", "fetch", "--hosts-dir", "/"+certsDir, ref); err != nil {
+		t.Errorf("containerd: %v", err)
+	}
+
+	ca := "/etc/containers/certs.d/" + pool.addr + "/ca.crt"
+	b.goTo("#/setup?client=podman", ca)
+	save("the CA certificate", ca)
+	save("the configuration", "/"+conf)
+	if _, err := in("skopeo", "--insecure-policy", "copy", "-q", "docker://"+ref, "dir:"+t.TempDir()); err != nil {
+		t.Errorf("podman's files: %v", err)
+	}
+}

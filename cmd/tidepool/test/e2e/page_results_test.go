@@ -25,7 +25,7 @@ func resultsAreWhatClientsGet(t *testing.T, ctx context.Context) {
 	x.recalled(x.publish(true))
 	b.goTo("#/image/" + x.cached() + ":1")
 	b.press("Refresh ")
-	b.sees("#toast", "A pull of "+x.cached()+":1 gets "+good[:19], "recalled")
+	b.sees("#toast", "Clients of "+x.cached()+":1 still get "+good[:19], "recalled")
 	b.press("Recall ")
 	b.sees("dialog[open]", "Reason")
 	b.until(`(e => (e.value = "é".repeat(513), e.dispatchEvent(new Event("input")), e.form.requestSubmit(), e.closest("dialog").open))

@@ -88,7 +88,7 @@ var imageStates = []struct {
 	{"released", "", "Refresh,Pin,Recall,Purge,Roll back", func(x specimen) string { return x.after(x.held(), "tag", "--release") }},
 	{"new", "Quarantined", "Admit,Refresh,Recall,Purge", specimen.tagged},
 	{"recalled", "Recalled", "Undo recall,Purge", func(x specimen) string { return x.recalled(x.publish(false)) }},
-	{"fallback", "Newer image recalled", "Refresh,Pin,Undo recall,Recall,Purge", func(x specimen) string {
+	{"fallback", "Newer image recalled", "Refresh,Pin,Undo recall,Recall", func(x specimen) string {
 		x.publish(true)
 		x.recalled(x.publish(true))
 		return x.cached() + ":1"
@@ -111,10 +111,10 @@ var imageStates = []struct {
 
 // outcomes has the message after each action, and the button that must undo it then.
 var outcomes = map[string]struct{ message, undo string }{
-	"Refresh": {"is up to date", ""}, "Pin": {"is pinned", "Unpin"}, "Unpin": {"no longer pinned", "Pin"},
-	"Release": {"follows its upstream again.", ""}, "Roll back": {"now points to", "Release"}, "Admit": {"is admitted", ""},
+	"Refresh": {"has not moved", ""}, "Pin": {"is pinned", "Unpin"}, "Unpin": {"no longer pinned", "Pin"},
+	"Release": {"is no longer held", ""}, "Roll back": {"now points to", "Release"}, "Admit": {"is admitted", ""},
 	"Recall": {"is recalled", "Undo recall"}, "Undo recall": {"no longer recalled", "Recall"},
-	"Purge": {"was purged", ""}, "Delete": {"was deleted", ""},
+	"Purge": {"were freed", ""}, "Delete": {"was deleted", ""},
 }
 
 // textsOf is a JavaScript expression for the distinct texts of some elements, joined by commas.
@@ -199,7 +199,7 @@ func carriesOut(b tab, action, image string) {
 	if action == "Refresh" {
 		switch b.eval(textsOf("h1 .badge")) {
 		case "Quarantined":
-			want.message = "gets an error"
+			want.message = "still fail"
 		case "Newer image recalled":
 			want.message = "Clients get an earlier image"
 		}
@@ -208,6 +208,7 @@ func carriesOut(b tab, action, image string) {
 	case "Refresh", "Pin", "Unpin":
 		b.press(action + " ")
 		b.sees("#toast", want.message)
+		b.showsEffect("#toast")
 	case "Recall", "Admit":
 		b.confirm(action, "a test", want.message)
 	default:
@@ -236,7 +237,7 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	pastes(b, s, "the command", x.cached()+":1")
 	b.goTo("#/image/"+x.cached()+":1", "Tag history")
 	b.press("Recall ")
-	b.sees("dialog[open]", "This is the earlier image", good, "No image would be left for "+x.cached()+":1")
+	b.sees("dialog[open]", "This is the earlier image", good, "Pulls of "+x.cached()+":1 would fail")
 	b.isSound("recall-dialog")
 	b.eval(`history.back(), ""`)
 	b.until(`location.hash === "#/recalled" && !document.querySelector("dialog").open`)
@@ -248,7 +249,7 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	x.request("GET", "/v2/"+x.repo+"/manifests/"+arm, "", nil)
 	b.goTo("#/image/"+x.cached()+"@"+arm, "What clients get")
 	b.press("Recall ")
-	b.sees("dialog[open]", "No image would be left for "+x.cached()+":1", index.Top.Digest.String()[:19]+" would fail on all platforms")
+	b.sees("dialog[open]", "Pulls of "+x.cached()+":1 would fail", "would be recalled too", index.Top.Digest.String()[:19])
 	b.eval(`history.back(), ""`)
 	b.until(`location.hash === "#/recalled" && !document.querySelector("dialog").open`)
 
@@ -265,7 +266,7 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	b.goTo("#/image/"+image, "Tag history")
 	b.until(`[...document.querySelectorAll("td .badge")].filter(e => e.textContent === "Current").length === 1`)
 	x.does("offline", "on")
-	b.confirm("Release", "", "but pulls fail until")
+	b.confirm("Release", "", "now fail")
 	b.sees("main", "An error: pulls fail", "has no digest until its upstream responds")
 	b.isSound("released-offline")
 	s.serves(x.repo, "1", "")
@@ -277,7 +278,7 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	b.goTo("#/tags/"+x.cached(), "Formerly 1", "1–2 of 2")
 	b.sees(".card", "On disk", "Cached", "KiB")
 	b.isSound("repository-cached")
-	b.confirm("Purge repository", "", "was purged")
+	b.confirm("Purge repository", "", "were freed")
 	b.lacks("On disk")
 
 	x = specimen{s, t, "team/space", &seed}
@@ -288,7 +289,7 @@ func operatorIsToldWhatHappens(t *testing.T, ctx context.Context) {
 	b.lacks("Delete")
 	x.request("DELETE", "/v2/"+x.pushed()+"/manifests/3", "", nil)
 	b.goTo("#/image/"+x.pushed()+":2", "To record pulls permanently")
-	b.confirm("Delete", "", "is freed after 24 h")
+	b.confirm("Delete", "", "is freed after")
 	b.sees(".card", "On disk", "Pushed", "Replaced", "Freed 24 h after the deletion")
 	b.lacks("Purge repository")
 	b.isSound("repository-pushed")

@@ -37,6 +37,7 @@ func TestWebUI(t *testing.T) {
 		{"dialogs and space", operatorIsToldWhatHappens},
 		{"purges", purgesDoWhatTheDialogSays},
 		{"copying", copiedTextWorks},
+		{"own CA", copiedFilesTrustOwnCA},
 		{"results", resultsAreWhatClientsGet},
 		{"offline members", differingMembersAreNamed},
 		{"figures", figuresAgree},
@@ -230,7 +231,7 @@ func showsEveryView(s *uiSite, b tab) {
 	b.goTo("#/setup?client=containerd", "hosts.toml", "http://"+s.addr)
 	b.isSound("setup")
 	if got := b.eval(`import("/page/clients.js").then(m => ["http://cache.corp:5000", "https://cache.corp", "http://localhost:5000"]
-		.filter(url => m.pullExample(url).some(p => p.textContent?.includes("insecure-registries"))).join())`); got != "http://cache.corp:5000" {
+		.filter(url => m.pullExample(url).some(p => p?.textContent?.includes("insecure-registries"))).join())`); got != "http://cache.corp:5000" {
 		b.t.Errorf("insecure-registries is mentioned for %q, want it only for a remote server without TLS", got)
 	}
 	b.goTo("#/no-such-view", "Page not found")
@@ -303,7 +304,7 @@ func carriesOutActions(s *uiSite, b tab) {
 	b.goTo("#/image/docker.io/library/app:1")
 	b.confirm("Roll back", "", "now points to")
 	s.serves(app, "1", old)
-	b.confirm("Release", "", "follows its upstream again")
+	b.confirm("Release", "", "is no longer held")
 	s.serves(app, "1", moved)
 
 	waiting := s.registry.PutImage("library/new", "1", origintest.Spec{Seed: 10}).Top.Digest.String()
@@ -411,7 +412,7 @@ func demoServes(t *testing.T, ctx context.Context) {
 	b.isSound("demo-image")
 	b.goTo("#/image/docker.io/library/node:22-alpine", "Newer image quarantined", "Clients do not get", "describes the image that they get")
 	b.until(`["suggested", "danger"].map(kind => [...document.querySelectorAll(".heading button." + kind)].map(b => b.textContent))
-		.join(" ") === "Admit Recall,Purge"`)
+		.join(" ") === "Admit Recall"`)
 	b.isSound("demo-quarantined")
 	if code := demo.stop(t); code != 0 || len(glob(t, filepath.Join(dir, "tidepool-demo-*"))) > 0 {
 		t.Errorf("the demo has exited with %d, want 0 and no files left", code)

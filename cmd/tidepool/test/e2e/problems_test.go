@@ -16,7 +16,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -85,12 +84,13 @@ func viewsAgree(t *testing.T, ctx context.Context) {
 				run(t, []string{"BINARY=" + binary}, "sh", "-c", `tidepool() { "$BINARY" "$@" --help; }; `+b.copies("the command"))
 			}
 			place := b.eval(`document.querySelector(".problem-head a")?.hash ?? ""`)
-			isAboutRequests := k.Kind == health.RequestsFailed || k.Kind == health.VisibilityUnknown
-			hasNoView := slices.Contains([]string{"certificate", "credentials", "users and tokens", "configuration", "settings", "nodes %s",
-				"pull secrets", "%s"}, k.Part)
-			if (place == "") != hasNoView || strings.Contains(place, "show=errors") != isAboutRequests {
-				t.Errorf("it links to %q, want the view that shows it, or no link if none does", place)
+			if place != "" && (len(p.Subjects) != 1 || !strings.HasPrefix(place, "#/image/")) {
+				t.Errorf("it links to %q, but may link only to its one image", place)
 			}
+			if len(p.Details) == 0 && len(p.Subjects) == 0 && p.Level != health.Info {
+				t.Errorf("%+v has no evidence", p)
+			}
+			b.until(fmt.Sprintf(`document.querySelectorAll("#problems li > p").length === %d`, len(p.Details)))
 			if place != "" && !tried[place] {
 				b.goTo(place)
 				b.lacks("Page not found")

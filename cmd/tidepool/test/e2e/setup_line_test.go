@@ -112,3 +112,41 @@ func TestInstallerHasAPrivateCAThatTheServerTrusts(t *testing.T) {
 		}
 	}
 }
+
+// The certificate is of a company's CA, and its chain lacks the root.
+func TestInstallerChangesNothingUnlessTheHostTrustsTheServer(t *testing.T) {
+	testenv.Extended(t)
+	needs(t, "curl", "skopeo")
+	needsRoot(t)
+	registry, _ := app(t, "library/app", 0)
+	dir := t.TempDir()
+	bin, err := program()
+	must(t, err)
+	run(t, nil, bin, "cert", "--dir", dir, "127.0.0.1")
+	ca := filepath.Join(dir, "ca.crt")
+	leaf := mustWrite(t, filepath.Join(dir, "leaf.crt"), strings.Replace(read(t, filepath.Join(dir, "127.0.0.1/tls.crt")), read(t, ca), "", 1))
+	at := address(t)
+	p := prepare(t, "--upstream", "docker.io=http://"+registry, "--listen", at, "--tls-cert", leaf, "--tls-key", filepath.Join(dir, "127.0.0.1/tls.key"),
+		"--config", mustWrite(t, filepath.Join(dir, "config.yaml"), "access: {url: 'https://"+at+"'}\n"))
+	p.env = []string{"SSL_CERT_FILE=" + ca}
+	p.restart()
+	root, in := freshMachine(t)
+	line := "curl -sSfk --noproxy '*' https://" + at + "/setup/podman/fallback | sh"
+	if out, err := in("sh", "-c", line); err == nil || !strings.Contains(out+err.Error(), "install the root certificate") ||
+		len(glob(t, filepath.Join(root, conf))) > 0 {
+		t.Fatalf("on a host that does not trust the server: %s %v", out, err)
+	}
+
+	own := filepath.Join(root, "etc/containers/certs.d", at, "ca.crt")
+	must(t, os.MkdirAll(filepath.Dir(own), 0o755))
+	mustWrite(t, own, read(t, ca))
+	if out, err := in("sh", "-c", line); err != nil || strings.Contains(out, "403") {
+		t.Fatalf("with the CA in Podman's directory: %s %v", out, err)
+	}
+	if _, err := in("skopeo", "--insecure-policy", "copy", "-q", "docker://docker.io/library/app:1", "dir:"+t.TempDir()); err != nil {
+		t.Error(err)
+	}
+	if text := read(t, filepath.Join(root, conf)); !strings.Contains(text, `location = "ghcr.io"`) {
+		t.Errorf("Podman does not fall back:\n%s", text)
+	}
+}

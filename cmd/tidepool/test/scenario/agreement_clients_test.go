@@ -139,8 +139,13 @@ func putDocument(o *origintest.Origin, name, tag string, fields, layerFields des
 	return descOf(imageType, m)
 }
 
-// publishAttested moves the tag 1 to a new index as BuildKit writes it, in which a signed attestation follows each platform.
+// publishAttested moves the tag 1 to a new attestedIndex.
 func publishAttested(o *origintest.Origin, name, version string) content.Digest {
+	return o.PutManifest(name, "1", indexType, origintest.Bytes(attestedIndex(o, name, version))).Digest()
+}
+
+// attestedIndex publishes the entries of an index as BuildKit writes it, in which a signed attestation follows each platform.
+func attestedIndex(o *origintest.Origin, name, version string) []byte {
 	const bundle = "application/vnd.dev.sigstore.bundle.v0.3+json"
 	var entries []desc
 	for _, platform := range []string{"windows/amd64", "linux/amd64", "linux/arm/v6"} {
@@ -153,7 +158,7 @@ func publishAttested(o *origintest.Origin, name, version string) content.Digest 
 		attestation["annotations"] = desc{"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": image["digest"]}
 		entries = append(entries, image, attestation)
 	}
-	return o.PutManifest(name, "1", indexType, origintest.Bytes(indexOf(nil, entries...))).Digest()
+	return indexOf(nil, entries...)
 }
 
 // signIn signs an image of any repository, under cosign's tag.

@@ -17,7 +17,7 @@ type siteImage struct {
 	origin         *origintest.Origin
 	registry, repo string
 	called         string // its repository as clients name it
-	reference      string // the tag 1, or a digest
+	reference      string // a tag or a digest
 	client         clientModel
 	platform       string
 	isPrivate      bool
@@ -28,9 +28,11 @@ type siteImage struct {
 	isRolledBack   bool
 }
 
+func (x *siteImage) isTag() bool { return content.ValidTag(x.reference) }
+
 func (x *siteImage) suffix() string {
-	if x.reference == "1" {
-		return ":1"
+	if x.isTag() {
+		return ":" + x.reference
 	}
 	return "@" + x.reference
 }

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -28,7 +29,8 @@ type siteSetup struct {
 	pushes   bool // anybody may push under the name of docker.io
 	full     bool // the disks are full of old one-offs
 
-	allowlist bool // only admitted images are served, as with a scanner
+	allowlist bool   // only admitted images are served, as with a scanner
+	ifNone    string // of the admit rule; "": refuse with an allowlist, and otherwise the default
 }
 
 func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
@@ -138,7 +140,10 @@ func (s *wholeSite) configuration() string {
 		rule += ", age: 3d"
 	}
 	if s.setup.allowlist {
-		rule += ", age: forever, if_none: refuse"
+		rule += ", age: forever"
+	}
+	if s.setup.allowlist || s.setup.ifNone != "" {
+		rule += ", if_none: " + cmp.Or(s.setup.ifNone, "refuse")
 	}
 	if s.setup.signed {
 		rule += ", signed_by: [{key_file: " + s.signer.file + "}]"

@@ -36,7 +36,7 @@ type agreement struct {
 }
 
 // TestViewsAgreeWithPulls searches for a history after which status, why, /why, ls or the web UI say something else than a real pull gets
-// at some member, a prediction of admit or recall does not come true, or a client gets what it was denied.
+// at some member, an action's effect is not what it has reported, or a client gets what it was denied.
 func TestViewsAgreeWithPulls(t *testing.T) {
 	testenv.Slow(t)
 	for i, seed := range tunetest.Seeds(t, 40, agreementRegressions...) {
@@ -53,6 +53,14 @@ func TestViewsAgreeWithPulls(t *testing.T) {
 				testenv.Extended(t)
 			}
 			checkBlocking(t, rand.New(rand.NewPCG(seed, 1)))
+		})
+	}
+	for i, seed := range tunetest.Seeds(t, 100, actionRegressions...) {
+		bubble(t, fmt.Sprint("actions=", seed), func(t *testing.T) {
+			if i > 1 {
+				testenv.Extended(t)
+			}
+			checkActions(t, rand.New(rand.NewPCG(seed, 2)))
 		})
 	}
 }
@@ -137,6 +145,10 @@ func (c *agreement) compare(x *siteImage, w *pool) string {
 	}
 	resolved, pulled, err := c.pull(x, c.node(x, w))
 	c.logf("a node pulls %s through %s: %.19s, %v", x.name(), w.Addr, resolved, err)
+	// A platform that was recalled while its index was unknown blocks only itself.
+	if strings.Contains(strings.Join(why.Reasons, " "), "its platform "+x.platform+" was recalled") && why.Digest == resolved && pulled == "" {
+		return ""
+	}
 	if why.Digest != pulled {
 		c.failf("a pull of %s gets %q (%v), but why says %+v", x.name(), pulled, err, why)
 	}
@@ -145,7 +157,8 @@ func (c *agreement) compare(x *siteImage, w *pool) string {
 		_, text, _ := strings.Cut(string(page.body), "</form>")
 		c.failf("a pull of %s gets %q (%v), but /why says %q", x.name(), pulled, err, text)
 	}
-	if x.reference == "1" && (resolved != "" || x.called == x.registry+"/"+x.repo || !c.setup.asksCallers()) {
+	isOnlyNamed := err != nil && strings.Contains(err.Error(), "GET manifests/"+resolved[:min(len(resolved), 19)]) // lists have stored images
+	if x.isTag() && !(isOnlyNamed && resolved != "") && (resolved != "" || x.called == x.registry+"/"+x.repo || !c.setup.asksCallers()) {
 		c.compareLists(x, w, resolved)
 	}
 	return pulled

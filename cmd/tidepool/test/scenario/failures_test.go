@@ -45,3 +45,17 @@ func TestFailures(t *testing.T) {
 		}
 	})
 }
+
+// crane and BuildKit ask for a tag before they push it.
+func TestProbeBeforeAPushIsNoFailure(t *testing.T) {
+	testenv.Slow(t)
+	bubble(t, "push", func(t *testing.T) {
+		w := startRemovalSite(t, removalSetups["disk"]).members[0]
+		w.head(at(pushedA, "1")).is(t, 404)
+		w.head(at(pushedA, "never")).is(t, 404)
+		w.image(pushedA, "1", "layer")
+		if got := docOf[reports.Failures](t, w, "/api/v1/failures").Failures; len(got) != 1 || got[0].Image != pushedA+":never" {
+			t.Errorf("the failures are %+v, want only the tag that was not pushed", got)
+		}
+	})
+}

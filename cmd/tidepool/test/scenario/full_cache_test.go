@@ -320,3 +320,18 @@ func TestPlatformCountsByItsLayers(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageFigureCountsEvictedOneOffs(t *testing.T) {
+	testenv.Extended(t)
+	onFullCache(t, "", "", func(t *testing.T, c fullCache) {
+		time.Sleep(2 * day)
+		const oneOffs = 30
+		c.Pull(c.Publish("team/ci", oneOffs, 4)...)
+		for _, pause := range []time.Duration{time.Minute, time.Hour} { // before and after their records are retired
+			time.Sleep(pause)
+			if r, _ := c.store.InUse().Report(t.Context(), 0); r.Evicted == 0 || r.InUse+r.Evicted < oneOffs || len(r.ImportantAtRisk) > 0 {
+				t.Errorf("after %v, the report is %+v, want all %d images in it, and no alert", pause, r, oneOffs)
+			}
+		}
+	})
+}

@@ -200,3 +200,24 @@ func TestRefreshAndReloadReachAllMembers(t *testing.T) {
 	}
 	all[2].order(http.MethodPost, reloads.Path, "{}").is(t, http.StatusBadRequest)
 }
+
+func TestReloadNamesUpstreamsThatGoOfflineAgain(t *testing.T) {
+	testenv.Slow(t)
+	bubble(t, "reload", func(t *testing.T) {
+		var w *pool
+		w = fill(t, plan{net: new(origintest.Net), file: "upstreams: {docker.io: {offline: true}}", features: []feature.New{
+			func(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
+				h.Reload = func(context.Context) (restart, warnings []string, err error) {
+					restart, err = w.Reload(w.configuration())
+					return restart, nil, err
+				}
+				return feature.Base{}, nil
+			}}})
+		w.order(http.MethodPut, "/api/v1/offline/docker.io", `{"offline":false}`).is(t, http.StatusOK)
+		for _, want := range [][]string{{"the configuration has put docker.io into offline mode"}, nil} {
+			if got := posted[reloads.Reloaded](w, reloads.Path, "{}").Members[0].Warnings; !slices.Equal(got, want) {
+				t.Errorf("the warnings are %q, want %q", got, want)
+			}
+		}
+	})
+}

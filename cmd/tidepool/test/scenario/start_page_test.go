@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/http"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
@@ -66,6 +67,25 @@ func TestClientConfigurationsListOnlyWhatIsServed(t *testing.T) {
 		} {
 			if got := [2]bool{bytes.Contains(forAnyone, []byte(text)), bytes.Contains(forOperators, []byte(text))}; got != want {
 				t.Errorf("%q on the start page and in the console: %v, want %v", text, got, want)
+			}
+		}
+	})
+}
+
+func TestPagesOfferOnlyWhatTheServerMirrors(t *testing.T) {
+	testenv.Slow(t)
+	bubble(t, "without Docker Hub", func(t *testing.T) {
+		w := fill(t, plan{net: new(origintest.Net), registries: map[string]string{"quay.io": "http://quay.test"}, file: "well_known: false"})
+		doc := docOf[struct {
+			Example string
+			Clients []struct{ Client, Config string }
+		}](t, w, "/api/v1/setup/clients?url=http://tidepool.test:5000")
+		if !strings.HasPrefix(doc.Example, "quay.io/") || len(doc.Clients) == 0 {
+			t.Errorf("the example is %q, for %d clients", doc.Example, len(doc.Clients))
+		}
+		for _, c := range doc.Clients {
+			if c.Client == "docker" || strings.Contains(c.Config, "docker.io") {
+				t.Errorf("%s is offered a mirror of Docker Hub", c.Client)
 			}
 		}
 	})
