@@ -87,7 +87,9 @@ func mayBeOwnDigest(tag string) bool { return !strings.Contains(tag, ".") }
 func (s *service) listImages(ctx context.Context, q imagesQuery) (list memberImages) {
 	isHidden := func(i cache.Image) bool { return !strings.Contains(q.search, "sha256-") && s.isAttachment(i) }
 	// Many tags need not be read: whatever is hidden even if it is pinned is hidden in any case.
-	isSurelyHidden := func(ref cache.Ref) bool { return !mayBeOwnDigest(ref.Tag) && isHidden(cache.Image{Ref: ref, Pinned: true}) }
+	isSurelyHidden := func(ref cache.Ref) bool {
+		return !mayBeOwnDigest(ref.Tag) && isHidden(cache.Image{Ref: ref, Pinned: true})
+	}
 	isListed := func(ref cache.Ref) bool {
 		name := ref.String()
 		isWanted := strings.Contains(name, q.search) && name > q.after && ref.Registry != content.ListsRegistry
