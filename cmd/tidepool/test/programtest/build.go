@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -90,9 +91,22 @@ func underTest(variant string, settings buildSettings) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if err := dependOnSource(dir); err != nil {
+		return "", err
+	}
 	file := filepath.Join(dir, "dist", "tidepool-"+variant+"-under-"+filepath.Base(os.Args[0]))
 	if err := build(context.Background(), file, settings, toleratesFullDisk); err != nil {
 		return "", err
 	}
 	return file, os.Setenv(builtVar, file)
+}
+
+// dependOnSource lists the program's directories. go test records that, with the size and time of each file, so it does not report a cached
+// result for a program that has changed. It cannot see what the go command in a subprocess reads.
+func dependOnSource(top string) (err error) {
+	for _, dir := range []string{"cache", "cluster", "cmd", "deploy", "metrics", "proxy"} {
+		err = cmp.Or(err, filepath.WalkDir(filepath.Join(top, dir), func(_ string, _ fs.DirEntry, err error) error { return err }))
+	}
+	_, modErr := os.Stat(filepath.Join(top, "go.mod"))
+	return cmp.Or(err, modErr)
 }
