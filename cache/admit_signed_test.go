@@ -11,6 +11,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/signature"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 type testSigner struct{ signature.Signer }
@@ -20,7 +21,7 @@ func (testSigner) String() string { return "a" }
 
 // TestSignedWhileStored checks that it is known for as long as an image is stored that it is signed. The signature may be evicted before.
 func TestSignedWhileStored(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := mustOpen(t, newFakeRegistry(), Options{Dir: t.TempDir(), ScrubRate: -1, FS: steadyDisk{}})
 		stored, gone := manifestOf(1), manifestOf(2)

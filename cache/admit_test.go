@@ -82,7 +82,7 @@ func (x *agedTag) pull() {
 // TestAgeOfImages checks which images a tag gives whose registry moves it, and that neither restarts nor the loss of the member that
 // knows the tag change that.
 func TestAgeOfImages(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	hourly := time.Hour
 	none := func(int) bool { return false }
 	for _, one := range []struct {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // byteSources are the sources of a blob's bytes. Each call of open creates a new cache.
@@ -145,7 +146,7 @@ func (k *sendfileConn) ReadFrom(r io.Reader) (n int64, err error) {
 
 // Stored and running downloads are sent with sendfile, and large ones in large chunks.
 func TestSendfile(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	blob := newComputedContent(2, 80<<20)
 	h := newFakeRegistry()
 	ref := h.addContent("docker.io", "library/a", blob.digest, blob)
@@ -171,7 +172,7 @@ func TestSendfile(t *testing.T) {
 // If the disk cannot be read, the source continues, provided that the bytes sent before can be verified together with
 // the new ones. This also works for a late reader that finds the download finished and renamed.
 func TestUnreadable(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, x := range []unreadable{
 		{"at once", false, disk.Span{From: 0, To: 4 << 20}, 0, true},
 		{"in the middle", false, disk.Span{From: 0, To: 4 << 20}, 5, true},

@@ -132,7 +132,7 @@ func (b *farBody) Close() error {
 
 // Several connections are used only where they make the download faster, and all faults of a source are survived.
 func TestSeveralConnections(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	const each = 20_000_000
 	blob := newComputedContent(1, 128<<20)
 	broken := errors.New("broken")
@@ -184,7 +184,7 @@ func TestSeveralConnections(t *testing.T) {
 
 // If one of several connections brings wrong bytes, no client gets a clean response with them, and the next pull succeeds.
 func TestOneConnectionIsWrong(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	blob, other := newComputedContent(1, 64<<20), newComputedContent(2, 64<<20)
 	for name, spoil := range map[string]func(h *farRegistry, ref Ref, r request) fault{

@@ -18,7 +18,7 @@ import (
 // TestBudgetUnderLoad pulls far more than the budget, with many clients at once, completely and in ranges. Some go on
 // reading while their content is evicted. The disk usage must never exceed the budget.
 func TestBudgetUnderLoad(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	const budget = 8 << 20
 	w := newTestObjects()

@@ -186,7 +186,7 @@ func canFailWith(a operation, err error) bool {
 
 // TestFaultOnce makes each operation of a workload fail once, with each possible error.
 func TestFaultOnce(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	each(t, func(t *testing.T, name string, fault error, n int) {
 		r := newTrial(t)
 		r.fs.when(func(a operation) error {
@@ -218,7 +218,7 @@ var acceptedErrors = []string{"data directory", "cannot be verified", pinsUnread
 
 // TestFaultForAWhile makes all operations fail from the nth one on. After some time they work again.
 func TestFaultForAWhile(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	each(t, func(t *testing.T, name string, fault error, n int) {
 		r := newTrial(t)

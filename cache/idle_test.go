@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // openFiles counts the open files, and how often a file was opened.
@@ -45,7 +46,7 @@ func (f *openFile) Close() error {
 // TestIdleDownloads reads a few bytes of each of many blobs, as lazy image formats do. The files, goroutines and memory
 // for later range requests must have a limit. Bytes that were received must not be downloaded again.
 func TestIdleDownloads(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	const blobs, size, part = 1500, 100 << 10, 90
 	w := newTestObjects()
 	for i := range blobs {

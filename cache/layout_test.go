@@ -23,7 +23,7 @@ import (
 // TestBadState replaces each file that a start reads by something else. The start must succeed, stored content must be
 // served, and the rest must be downloaded.
 func TestBadState(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	kinds := map[string]func(path string) error{
 		"absent":         func(string) error { return nil },
 		"empty":          func(p string) error { return os.WriteFile(p, nil, 0o600) },

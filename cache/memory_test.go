@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // memberCache is the cache of a cluster member. keeping is used for the next content that it fetches.
@@ -69,7 +70,7 @@ func (s *memberCache) inMemory(refs []Ref) (n int) {
 
 // TestCopiesShareTheMemory checks that copies have no fixed share of the memory, and that a purge removes them.
 func TestCopiesShareTheMemory(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newMemberCache(t)
 		all := append(s.fetch(t, disk.Kept, 100, 2), s.fetch(t, disk.HotCopy, 300, 2)...) // there is space for 512

@@ -17,7 +17,7 @@ import (
 // evicted for it, and each response needs one request to the source. The log gives the reason once. The blob is never
 // reported as stored.
 func TestLargerThanTheDisk(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	const budget, size, part = 96 << 20, 100 << 20, 1 << 20
 	large := newComputedContent(9, size)

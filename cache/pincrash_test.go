@@ -95,7 +95,7 @@ func (r *pinTrial) verify() error {
 // TestPinCrash stops all operations at each step, removes the data that was not synced, and starts again. No confirmed
 // pin may be lost.
 func TestPinCrash(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	total := 0
 	synctest.Test(t, func(t *testing.T) {

@@ -12,11 +12,12 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/internal/catalog"
 	"github.com/tidepool-oci/tidepool/cache/internal/cleanup"
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestPrune checks that metadata for content that was deleted long ago is removed, and nothing else.
 func TestPrune(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestObjects(70 << 10)
 		held := w.image("held")

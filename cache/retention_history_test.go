@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 )
 
@@ -149,7 +150,7 @@ func (s *retainingSite) wantUnusedTagsToExpire() {
 }
 
 func TestRetentionKeepsPulledTagsInRandomHistories(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, seed := range tunetest.Seeds(t, 50, 1, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runRetentionHistory(t, rand.New(rand.NewPCG(seed, 0))) })
@@ -227,7 +228,7 @@ func runRetentionHistory(t *testing.T, random *rand.Rand) {
 }
 
 func TestRetentionKeepsAnOldTagInUse(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	pullWithWrongClock := func(clockError, lasting time.Duration) func(*retainingSite) {
 		return func(s *retainingSite) {
 			s.boot(clockError)
@@ -284,7 +285,7 @@ func TestRetentionKeepsAnOldTagInUse(t *testing.T) {
 }
 
 func TestRetentionRemembersPullsForItsWholePeriod(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newRetainingSite(t, 200*day)
 		old := s.push()

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // manyImages is a cache in which each repository has one image. All images share the base layer.
@@ -39,7 +41,7 @@ func pullManyImages(t *testing.T, n int) manyImages {
 }
 
 func TestPurgeOfTenTimesTheImagesIsNotQuadratic(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	allocations := func(n int) float64 { // each record that is read costs some
 		m := pullManyImages(t, n)
 		return testing.AllocsPerRun(3, func() {

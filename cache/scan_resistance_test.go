@@ -74,7 +74,7 @@ func TestOneOffContent(t *testing.T) {
 // TestLargeOneOff pulls a blob that needs most of the disk, completely and in parts as ollama does. All other content must stay
 // until somebody requests the blob again.
 func TestLargeOneOff(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	const size, large = 1 << 20, 12 << 20
 	for _, part := range []int64{large, large / 4} {

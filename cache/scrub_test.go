@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/internal/disk"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestScrubOfSmallFiles checks that scrubbing many small files needs little memory and opens few files per second.
 func TestScrubOfSmallFiles(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const files, rate = 500, 1 << 20
 		w := newTestObjects()

@@ -189,7 +189,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestInodesExhausted checks that content is evicted if the disk reports that it is full although it has free space.
 func TestInodesExhausted(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const most = 64
 		w, files := newTestObjects(), &faulty{dirty: map[string][]disk.Span{}}
@@ -255,7 +255,7 @@ func TestOutOfDescriptors(t *testing.T) {
 
 // TestRestart checks that content is served during the scan, however long the scan takes.
 func TestRestart(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	w := newTestObjects()
 	for i := range 300 {
 		b := staticContent()[i : i+i*400]
@@ -448,7 +448,7 @@ func damage(t *testing.T, path string, at int64) {
 // TestDamaged checks files that were changed. After a clean stop, files with the correct size are trusted. The scrub
 // finds damage in them.
 func TestDamaged(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	keep := func(data []byte) func(string) error {
 		return func(path string) error { return os.WriteFile(path, data, 0o600) }
 	}

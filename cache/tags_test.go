@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/internal/fetch"
 	"github.com/tidepool-oci/tidepool/cache/internal/store"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 const image = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","layers":[],"annotations":{"n":"%d"}}`
@@ -122,7 +123,7 @@ func wrongContent(size int) blobContent { return bytes.NewReader(make([]byte, si
 
 // TestHostileUpstream has a registry that claims to have private content of another one. That content is stored.
 func TestHostileUpstream(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, size := range []int{100, store.SmallBlob, 1 << 20} {
 		h := newFakeRegistry()

@@ -11,7 +11,7 @@ import (
 // TestHalfHeard checks pulls while only some members know of a change, in all combinations. There is no deadlock, each
 // pull ends, and each object is fetched at most twice: by the old and by the new owner.
 func TestHalfHeard(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, change := range []string{"one joins", "one is gone"} {
 		for heard := range 1 << 3 { // of the three that stay

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
@@ -140,7 +141,7 @@ func TestOwnerGetsAnotherGraceOnlyAfterItHasDeliveredABlob(t *testing.T) {
 }
 
 func TestTransferWaitsNoLongerForAnOwnerThatFreezes(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	graceTest(t, "", 1, func(t *testing.T, c *fakeCluster, network *lossyNetwork, owner *node) {
 		const blocks, pace = 16, 100 * time.Millisecond
 		c.fakeRegistry.pace = pace
@@ -150,7 +151,7 @@ func TestTransferWaitsNoLongerForAnOwnerThatFreezes(t *testing.T) {
 }
 
 func TestMembersWithCallersLoginsAgreeOnTheOwner(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	const blocks, pace = 16, 200 * time.Millisecond
 	for name, stall := range map[string]time.Duration{"it is briefly silent": 3 * time.Second, "it is frozen": time.Minute} {
 		inBubble(t, name, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/internal/transport"
 )
 
@@ -102,7 +103,7 @@ func (f final) WriteHeader(code int) {
 // from elsewhere.
 // Guards against CVE-2025-59354, CVE-2025-59410, CVE-2025-59347, CVE-2025-59353.
 func TestEvilMember(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, "", func(t *testing.T) {
 		w := newRegistry()

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestGoneWhileItAsks checks that a request does not wait long for a member whose host dies after its first 103
@@ -27,7 +29,7 @@ func TestGoneWhileItAsks(t *testing.T) {
 
 // TestSigns checks that a request waits for the owner if the registry takes much longer to respond than a member may.
 func TestSigns(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, slow := range []time.Duration{2 * time.Second, 5 * keepaliveTimeout} {
 		inBubble(t, slow.String(), func(t *testing.T) {
 			w := newRegistry()

@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/base/system"
 	"github.com/tidepool-oci/tidepool/cache/test/networktest"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cache/test/tunetest"
 )
 
@@ -149,7 +150,7 @@ func (c *fakeCluster) wantOneCopy(bytes int) {
 
 // TestRolloutsTakeOneCopyDespiteLostPackets pulls images through all members, three layers at a time. In each rollout, one of them stalls.
 func TestRolloutsTakeOneCopyDespiteLostPackets(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 50, 1, 2) {
 		inBubble(t, fmt.Sprint("seed=", seed), func(t *testing.T) {

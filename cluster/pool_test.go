@@ -64,7 +64,7 @@ func TestEachByteOnce(t *testing.T) {
 
 // TestSlowRegistry checks that a slow registry is not taken for a dead member, so that no other member asks it.
 func TestSlowRegistry(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newRegistry()
 		w.slow, w.pace = 20*time.Second, 10*time.Millisecond
@@ -111,7 +111,7 @@ func TestDeadMembers(t *testing.T) {
 
 // TestJoin checks that a new member gets the content that it owns now from the former owners and not from the registry.
 func TestJoin(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newRegistry()
 		c, refs := newFullCluster(t, w, 3)
@@ -127,7 +127,7 @@ func TestJoin(t *testing.T) {
 // TestDisagreement checks that members with different rings do not wait for each other for ever and cause few
 // additional requests.
 func TestDisagreement(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
 	seeds := uint64(20)
@@ -297,7 +297,7 @@ func TestPinnedHere(t *testing.T) {
 // Each request gets a response.
 // Guards against CVE-2025-68121.
 func TestRotationBreaksNoQuestion(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newRegistry()
 		refs := w.corpus(10, 3, 50<<10)

@@ -59,7 +59,7 @@ func slowWorld() *fakeRegistry {
 }
 
 func TestMembersShareNewBlob(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, n := range []int{2, 12, 60} {
 		if n > 12 && !long {
 			continue
@@ -89,7 +89,7 @@ func TestMembersShareNewBlob(t *testing.T) {
 }
 
 func TestSmallLayersAreRelayedFromOneBlockPerStripe(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		c := newCluster(t, w, 6)
@@ -109,7 +109,7 @@ func TestSmallLayersAreRelayedFromOneBlockPerStripe(t *testing.T) {
 
 // TestLateMembers checks that members which begin later get what others still have.
 func TestLateMembers(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
@@ -135,7 +135,7 @@ func TestLateMembers(t *testing.T) {
 
 // TestFlippingMember checks that wrong bytes of one member cost no pull, and that nobody else is blamed.
 func TestFlippingMember(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
 		ref := w.blob(sharedBlob, 1)
@@ -189,7 +189,7 @@ func (f *flippingAll) Write(p []byte) (int, error) {
 // TestWrongRegistry checks that no member is blamed for what the registry sent, and that the next pulls share the second
 // try.
 func TestWrongRegistry(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
@@ -223,7 +223,7 @@ func TestWrongRegistry(t *testing.T) {
 
 // TestDyingReceivers checks that members which end in the middle cost the others little.
 func TestDyingReceivers(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
 	for _, x := range []struct {
@@ -260,7 +260,7 @@ func TestDyingReceivers(t *testing.T) {
 
 // TestReceiversWithoutRoom checks that members whose disk is too small for the blob serve it, and disturb nobody.
 func TestReceiversWithoutRoom(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
@@ -283,7 +283,7 @@ func TestReceiversWithoutRoom(t *testing.T) {
 
 // TestOldReceivers checks that members without Sharing get the blob from the owner.
 func TestOldReceivers(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := slowWorld()
@@ -308,7 +308,7 @@ func TestOldReceivers(t *testing.T) {
 // TestShareWithCallersLogins checks a registry that gets each client's own login: one client's login fetches the blob for all
 // members, each client's permission is checked, and if the member that fetches ends, another one goes on with its own client.
 func TestShareWithCallersLogins(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	for _, dies := range []bool{false, true} {
 		inBubble(t, fmt.Sprint(dies), func(t *testing.T) {

@@ -44,7 +44,7 @@ func (w *fakeRegistry) none(t *testing.T, when string) {
 // TestReplicas checks that with two copies, the loss of any one member causes no new downloads, and after a while,
 // neither does the loss of the next one.
 func TestReplicas(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, first := range []int{0, 3} {
 		inBubble(t, fmt.Sprintf("without %d", first), func(t *testing.T) {

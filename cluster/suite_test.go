@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
@@ -12,7 +13,7 @@ import (
 
 // TestRouterIsSource runs the tests of all sources on a Router: at the owner of all content, and at a member that asks the owner.
 func TestRouterIsSource(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for owner, name := range []string{"the owner", "another member"} {
 		t.Run(name, func(t *testing.T) {
 			sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) content.Source {

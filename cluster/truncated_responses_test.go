@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // TestBreakingMember checks that content is still available if one member cuts off each of its responses.
@@ -40,7 +41,7 @@ func (b breaking) Write(p []byte) (int, error) {
 // TestDoubtedWithoutRegistry checks that a blob for which a member sent corrupt bytes is still available while the
 // registry is down: from other members, and from the same one once it is repaired.
 func TestDoubtedWithoutRegistry(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inBubble(t, "", func(t *testing.T) {
 		w := newRegistry()
 		refs := w.corpus(6, 3, 300<<10)

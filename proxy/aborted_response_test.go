@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -42,7 +43,7 @@ func TestWrongBytesAreCutOff(t *testing.T) {
 // connection is the end of the content.
 // Guards against GHSA-qv35-3gw6-8q4j.
 func TestHTTP10(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	o := origintest.New()
 	good := o.PutBlob("library/app", origintest.Synthetic(6, 4<<20))
 	bad := o.PutBlob("library/app", origintest.Synthetic(8, 4<<20))

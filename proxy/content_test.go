@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -115,7 +116,7 @@ func TestHeadOfAColdBlob(t *testing.T) {
 // TestFailureBeforeTheFirstByte checks that a failure before the first byte gives a clean error response without
 // headers of the content.
 func TestFailureBeforeTheFirstByte(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	o := origintest.New()
 	content := o.PutBlob("library/app", origintest.Synthetic(12, 1<<20))
 	o.When(origintest.Blob, origintest.GET).CutAt(0)

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -57,7 +58,7 @@ type flood struct {
 // and pings whose responses are not read, and streams without a send window.
 // Guards against CVE-2026-33814, CVE-2026-56853, CVE-2026-32283, CVE-2026-56862.
 func TestCVE_2023_39325_HTTP2Floods(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	o := origintest.New()
 	c := o.PutBlob("library/app", origintest.Synthetic(1, 300<<10))
 	p := start(t, o)

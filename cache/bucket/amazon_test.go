@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // amazon answers as Amazon documents it for a bucket with a default retention (Object Lock), where that differs from versitygw. That
@@ -61,7 +62,7 @@ func atAmazon(t *testing.T, endpoint, region, host string) (*Client, amazon) {
 
 // TestAmazon pushes to locked buckets in several regions. Requests and URLs for clients must name the configured host.
 func TestAmazon(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, x := range []struct{ endpoint, region, host string }{
 		{"s3.eu-central-1.amazonaws.com", "eu-central-1", "images.s3.eu-central-1.amazonaws.com"},
 		{"s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", "images.s3.dualstack.eu-west-1.amazonaws.com"},
@@ -116,7 +117,7 @@ func page(status int, kind, text string) *http.Response {
 
 // TestOnlyMissingKeysAreMissing has the storage, or a proxy in its place, give one answer to all requests. An error is one short line.
 func TestOnlyMissingKeysAreMissing(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	const html = "<html>\r\n<head><title>Sorry</title></head>\r\n<body>Sorry</body>\r\n</html>\r\n"
 	for name, x := range map[string]struct {

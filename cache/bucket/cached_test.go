@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/internal/hosted"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 )
 
 // upstream is a registry that counts its requests.
@@ -138,7 +139,7 @@ func newUpstream(t *testing.T) *upstream {
 
 // TestCachedSource runs the tests of all sources on a server whose bucket has the content already.
 func TestCachedSource(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	sourcetest.Run(t, func(t *testing.T, s *sourcetest.Stock) content.Source {
 		from, registry, objects := new(uploads), open(t, newFake()), newFake()
 		first := newSite(t, registry, objects, WithoutLogin)

@@ -175,7 +175,7 @@ func (p *person) work(steps int) {
 // TestCleanUpLosesNothing has servers push, move and delete tags of images with the same layers for days, while two others clean up and the
 // storage fails now and then. What was acknowledged must be there, what was deleted must not, and in the end nothing else is left.
 func TestCleanUpLosesNothing(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 80) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -133,7 +134,7 @@ func TestClient(t *testing.T) {
 
 // TestClientBehindProxy checks that no object is taken for missing while a proxy answers in place of the storage.
 func TestClientBehindProxy(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/missing") {
 			w.Header().Set("Content-Type", "application/xml")
@@ -156,7 +157,7 @@ func TestClientBehindProxy(t *testing.T) {
 
 // TestClientPutsLargeObjectsInParts writes an object of several parts.
 func TestClientPutsLargeObjectsInParts(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	c := client(t, serve(t), "images", secret)
 	c.single = partSize
@@ -194,7 +195,7 @@ func (s *stuck) ReadAt(p []byte, off int64) (int, error) {
 
 // TestClientContinuesUploads interrupts the upload of a large object. The next one sends only the rest, and what nobody continues is deleted.
 func TestClientContinuesUploads(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	addr, ctx := serve(t), t.Context()
 	data := make([]byte, 2*partSize+17)

@@ -143,7 +143,7 @@ func TestTagListHasTheCurrentDigests(t *testing.T) {
 }
 
 func TestCostDoesNotGrowWithTheRepository(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	costsAt := func(tags int) (costs map[string]cost) {
 		synctest.Test(t, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestCostDoesNotGrowWithTheRepository(t *testing.T) {
 }
 
 func TestGarbageCollectionDelaysNoPush(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -216,7 +216,7 @@ func TestGarbageCollectionDelaysNoPush(t *testing.T) {
 
 // Garbage collection reads the manifests before it announces their layers, so a push may need one of them in between.
 func TestLayerStaysForAPushDuringGarbageCollection(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for requests, isOver := 0, false; !isOver; requests++ {
 		synctest.Test(t, func(t *testing.T) {
 			r := race{T: t, storage: newFake()}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -22,7 +23,7 @@ import (
 // it tries. Members notice it only in their counters.
 // Guards against memberlist-security.
 func TestStrangersNeverJoin(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	attempts := uint64(1000)
 	if os.Getenv("TIDEPOOL_LONG") != "" {
 		attempts = 10000
@@ -117,7 +118,7 @@ func TestGossipIsEncrypted(t *testing.T) {
 // TestRotationDropsNobody replaces the secret in three steps, half a minute apart, at one member after the other. No
 // view changes.
 func TestRotationDropsNobody(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		before := map[string]uint64{}
@@ -156,7 +157,7 @@ func TestRotationDropsNobody(t *testing.T) {
 
 // TestARemovedMemberIsOut checks that a member without the new secret is excluded once the old one is removed.
 func TestARemovedMemberIsOut(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(4)
 		for _, step := range [][][]byte{secrets(secretA, secretB), secrets(secretB, secretA), secrets(secretB)} {

@@ -52,7 +52,7 @@ func purge(repo string) membership.Event {
 }
 
 func TestEventsReachAll(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	for _, n := range []int{2, 5, 30} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestEventsReachAll(t *testing.T) {
 // TestEventsAreHeardLater checks that lasting events reach a member that was cut off, and one that was not running,
 // exactly once.
 func TestEventsAreHeardLater(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		var e ears
 		f.joinAll(5, e.on)

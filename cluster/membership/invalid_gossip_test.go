@@ -94,7 +94,7 @@ func garbage() [][]byte {
 // refuse it.
 // Guards against HCSEC-2026-18, memberlist#357, memberlist#361, memberlist#362, memberlist#363, memberlist#368, memberlist#369.
 func TestGarbageChangesNothing(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	one, two, at := real(t)
 	view := one.View()
 	heap := inUse()
@@ -156,7 +156,7 @@ func stillHears(t *testing.T, one, two *membership.Members) {
 // with a huge decompressed size.
 // Guards against HCSEC-2026-18, memberlist#357, memberlist#361, memberlist#362, memberlist#363, memberlist#368, memberlist#369.
 func TestGarbageWithTheKeyBreaksNothing(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	one, two, at := real(t)
 	heap := inUse()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -16,7 +17,7 @@ func labelled(label string) func(*membership.Options) {
 // releases. One member gets the address of a dead member of the other cluster, which goes on calling that address for a
 // day.
 func TestLabelsKeepClustersApart(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		for i, name := range []string{"pool-0", "pool-1", "pool-2"} {
 			f.join(name, i+1, labelled("a/pool")).SetState(membership.Ready)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -29,7 +30,7 @@ func (f *field) fresh(n int) *membership.Members {
 
 // TestLeavingWithMuchToSay checks that a member can leave properly and quickly right after it has joined.
 func TestLeavingWithMuchToSay(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		m, start := f.fresh(40), time.Now()
 		err := m.Leave(t.Context())
@@ -101,7 +102,7 @@ func TestLeavingByStreamsAlone(t *testing.T) {
 
 // TestLeavingWhileItSpeaks checks that a member can leave properly and quickly while it announces that it is ready.
 func TestLeavingWhileItSpeaks(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		m := f.fresh(40)
 		m.SetState(membership.Ready)

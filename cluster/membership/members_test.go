@@ -143,7 +143,7 @@ func TestLeavingAlone(t *testing.T) {
 
 // TestAPartitionHeals checks that the ring agrees within ten seconds after a partition ends, however long it lasted.
 func TestAPartitionHeals(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	times := []time.Duration{5 * time.Second, 20 * time.Minute}
 	for i := range 16 { // at each point of a round, before and after memberlist has forgotten the dead members
@@ -167,7 +167,7 @@ func TestAPartitionHeals(t *testing.T) {
 
 // TestAPartitionHealsWithoutSeeds checks that the last known members are called if no seed is left.
 func TestAPartitionHealsWithoutSeeds(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		f.kill("m1") // the only seed
@@ -181,7 +181,7 @@ func TestAPartitionHealsWithoutSeeds(t *testing.T) {
 // TestOneWayOnly has a member that receives messages, but whose own are lost. The others reach it through each other or
 // remove it, and its state does not change for ever.
 func TestOneWayOnly(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.joinAll(5)
 		f.net.Cut(addrs(1), addrs(2), true)
@@ -198,7 +198,7 @@ func TestOneWayOnly(t *testing.T) {
 }
 
 func TestLossAndDelay(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	inField(t, func(t *testing.T, f *field) {
 		f.net.Lose(0.2)
@@ -277,7 +277,7 @@ func TestBackBeforeItWasMissed(t *testing.T) {
 }
 
 func TestThirtyMembers(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
 	inField(t, func(t *testing.T, f *field) {

@@ -64,7 +64,7 @@ func waitsInUpdateNode() bool {
 // drops the change if the refutation falls between the two times that UpdateNode takes the lock. The test makes that likely
 // by lining UpdateNode up behind one refutation, with more accusations waiting, and tries until it has happened.
 func TestWhoRefutesIsHeard(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel() // memberlist waits three seconds for the change that it has dropped
 	r := &refutations{paused: make(chan struct{}, 1), resume: make(chan struct{})}

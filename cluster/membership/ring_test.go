@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidepool-oci/tidepool/cache"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
@@ -36,7 +37,7 @@ func each(f func(key uint64)) {
 }
 
 func TestARingIsTheSameForAnyOrder(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	for n := range 12 {
 		members := ready(n, n%4)
@@ -144,7 +145,7 @@ func TestAMoreHeavyMemberOnlyGains(t *testing.T) {
 }
 
 func TestTheSecondOwnerIsInAnotherZone(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, zones := range []int{0, 1, 2, 3, 7} {
 		members := ready(7, zones)
 		ring := membership.NewRing(members)

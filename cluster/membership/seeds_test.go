@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/membership"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 )
@@ -20,7 +21,7 @@ const service = "tidepool.cache.svc"
 // TestANameThatLeadsNowhere checks that a name to join that does not resolve is reported after a while, then at
 // intervals, until it resolves.
 func TestANameThatLeadsNowhere(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	fails := func(err error) lookup {
 		return func(context.Context, string) ([]netip.Addr, error) { return nil, err }
 	}

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/access"
 )
 
@@ -296,7 +297,7 @@ func TestAuthorityTakenOut(t *testing.T) {
 // new certificate, and the last one is used in the end. The two files may change in any order and may be invalid in
 // between.
 func TestRenewedUnderLoad(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	s := open(t)
 	_, node := s.ca.made(t, of("node-1.corp"))
 	ctx, stop := context.WithCancel(t.Context())

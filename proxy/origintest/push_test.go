@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -18,7 +19,7 @@ func registry(t *testing.T) string {
 	t.Helper()
 	program, err := exec.LookPath("docker-registry")
 	if err != nil {
-		t.Skip("docker-registry is not installed")
+		testenv.Lacks(t, "docker-registry is not installed")
 	}
 	dir := t.TempDir()
 	config := filepath.Join(dir, "config.yml")

@@ -54,7 +54,7 @@ func TestLimited(t *testing.T) {
 
 // One refusal costs those who wait as long as it says, or about a second, and leaves nothing behind.
 func TestOneRefusal(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	for name, c := range map[string]struct {
 		spoil       func(*origintest.Rule)

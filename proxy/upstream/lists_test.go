@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -129,7 +130,7 @@ func TestLinksStayAtTheEndpoint(t *testing.T) {
 // Lists end: in pages, in bytes, in circles.
 // Guards against CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestListsAreBounded(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	pages := 0
 	for name, c := range map[string]struct {
 		answer func(w http.ResponseWriter, r *http.Request)

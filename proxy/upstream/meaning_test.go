@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -86,7 +87,7 @@ var oddQuestions = map[string]oddQuestion{
 // TestMeaningOfEachStatus asks each question with and without a login, for a client and for a command, at a registry that hides what it does
 // not have and at one that does not.
 func TestMeaningOfEachStatus(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for name, q := range oddQuestions {
 		for i := range 8 {
 			login, command, hides := i&1 > 0, i&2 > 0, i&4 > 0

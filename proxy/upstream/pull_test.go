@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
@@ -204,7 +205,7 @@ func TestHEADOfBlobIsNotBelieved(t *testing.T) {
 
 // Guards against harbor#23882, NEXUS-31354, distribution-content-encoding.
 func TestAnswersRefused(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	big := bytes.Repeat([]byte(" "), 4<<20+1)
 	for name, c := range map[string]struct {
 		spoil func(r *origintest.Rule)
@@ -296,7 +297,7 @@ func TestBlobAnswersRefused(t *testing.T) {
 // An error whose text never ends is cut, in bytes and in time.
 // Guards against CVE-2017-11468, go-containerregistry#1711, go-containerregistry#2296, containerd@e95b753.
 func TestEndlessError(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for name, pause := range map[string]time.Duration{"fast": 0, "slow": 10 * time.Millisecond} {
 		s := raw(t, func(w http.ResponseWriter, r *http.Request) {

@@ -121,7 +121,7 @@ func (u *uploads) receive(body io.Reader) {
 
 // TestPushBlob pushes blobs of all sizes over a line that breaks, and has one taken from another repository.
 func TestPushBlob(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	t.Parallel()
 	for _, size := range []int64{0, 1, 1 << 20, 16 << 20, 16<<20 + 1, 40 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestPushBlob(t *testing.T) {
 
 // TestPushBlobWhole sends a blob by one request, to registries that take parts of any size, small ones, or none.
 func TestPushBlobWhole(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
 	const size = 20 << 20

@@ -31,7 +31,7 @@ func (l *limiting) most(window time.Duration) (most int) {
 
 // Whatever is asked, and by how many, the pace is never exceeded, and is used; tokens count.
 func TestPaceIsKept(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)
@@ -159,7 +159,7 @@ func TestRateIsLearned(t *testing.T) {
 // Where a registry refuses everything for a minute after a hundred requests in one, as Docker Hub does, that happens a few
 // times in an hour, and more than half of what it allows is used.
 func TestBansAreFew(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := limitingIn(t)

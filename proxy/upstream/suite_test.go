@@ -7,13 +7,14 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/sourcetest"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
 // A registry is a good source whatever its manners.
 func TestSource(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for name, manner := range map[string]func(t *testing.T, o *origintest.Origin, c *upstream.Config){
 		"as it is": func(*testing.T, *origintest.Origin, *upstream.Config) {},
 		"awkward": func(_ *testing.T, o *origintest.Origin, _ *upstream.Config) {

@@ -155,7 +155,7 @@ func TestAnyPairComesBack(t *testing.T) {
 }
 
 func TestOddGzipFiles(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	text := origintest.FilesVersion(2, 0, 100_000)
 	plain := gzipped(text, 6)
@@ -224,7 +224,7 @@ func TestLayersThatAreNotGzip(t *testing.T) {
 
 // Whatever is damaged, only right bytes are written.
 func TestDamageGivesNoWrongByte(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	old, layer := origintest.LayerVersion(4, 0, 900_000), origintest.LayerVersion(4, 4, 900_000)
 	delta := roundTrip(t, layer, old)
 	random := rand.New(rand.NewPCG(4, 4))

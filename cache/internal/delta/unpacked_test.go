@@ -101,7 +101,7 @@ func referenceZstd(t *testing.T, data []byte, flags ...string) []byte {
 }
 
 func TestSmallChangeGivesSmallUnpackedDelta(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	old, changed := origintest.FilesVersion(1, 0, 1<<20), origintest.FilesVersion(1, 1, 1<<20)
 	for name, encode := range map[string]func(*testing.T, []byte) []byte{
 		"uncompressed": func(_ *testing.T, b []byte) []byte { return b },
@@ -149,7 +149,7 @@ func TestDeltasOfSecondVersion(t *testing.T) {
 
 // Whatever the content, its changes and the compressors are, the layer comes back.
 func TestAnyUnpackedPairComesBack(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	for _, seed := range tunetest.Seeds(t, 400, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		parts := make([][]byte, 1+random.IntN(12))
@@ -200,7 +200,7 @@ func TestUnpackedLayerLargerThanItsWindow(t *testing.T) {
 }
 
 func TestOddZstdFiles(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	testenv.Extended(t)
 	text := origintest.FilesVersion(3, 0, 100_000)
 	plain := zstdOf(text)
@@ -236,7 +236,7 @@ func TestOddZstdFiles(t *testing.T) {
 
 // Whatever is damaged, only right bytes are written.
 func TestDamagedUnpackedDeltaGivesNoWrongByte(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	old, layer := zstdOf(origintest.FilesVersion(4, 0, 200_000)), zstdOf(origintest.FilesVersion(4, 4, 200_000))
 	delta := roundTripNewest(t, layer, old)
 	random := rand.New(rand.NewPCG(4, 4))
@@ -377,7 +377,7 @@ func (c byteCounter) WriteAt(p []byte, _ int64) (int, error) {
 
 // An old layer is decompressed into a temporary file, but only up to a multiple of its size (CVE-2026-48702, CVE-2023-30551).
 func TestOldLayerCannotFillTheDisk(t *testing.T) {
-	skipInShort(t)
+	testenv.Slow(t)
 	zeros := make([]byte, 1<<20)
 	for name, megabyte := range map[string][]byte{"gzip": gzipped(zeros, 9), "zstd": zstdOf(zeros)} {
 		bomb := slices.Repeat(megabyte, 256)

@@ -16,8 +16,8 @@ import (
 
 var long = os.Getenv("TIDEPOOL_LONG") != ""
 
-// skipInShort leaves all but the first seed out of the short tests.
-func skipInShort(t *testing.T, seed uint64) {
+// onlyFirstSeedInShort leaves all but the first seed out of the short tests.
+func onlyFirstSeedInShort(t *testing.T, seed uint64) {
 	t.Helper()
 	if testing.Short() && seed > 0 {
 		t.Skip("-short runs only the first seed")
@@ -48,7 +48,7 @@ func descriptors() int {
 func TestSeeds(t *testing.T) {
 	for _, seed := range tunetest.Seeds(t, 200, 0, 1, 347, 411, 631, 725) { // the last four found bugs
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			skipInShort(t, seed)
+			onlyFirstSeedInShort(t, seed)
 			if seed > 0 {
 				testenv.Extended(t)
 			}

@@ -154,7 +154,7 @@ func TestInstalledContainerd(t *testing.T) {
 	testenv.Slow(t)
 	r := installedContainerd()
 	if r == 0 {
-		t.Skip("there is no containerd")
+		testenv.Lacks(t, "there is no containerd")
 	}
 	for what, c := range containerdReads {
 		dir := t.TempDir()

@@ -154,7 +154,7 @@ const makeRoot = "mkdir -p root/data; cp -L tidepool root; ldd tidepool 2>/dev/n
 
 // TestImportOnReadOnlyRoot imports a compressed archive where only the data directory can be written, as in the chart's pod.
 func TestImportOnReadOnlyRoot(t *testing.T) {
-	if !testenv.InNetwork(t, "docker-registry", "bash", "unshare") {
+	if !testenv.InNetwork(t, "docker-registry", "bash", "unshare", "chroot") {
 		return
 	}
 	needsRoot(t)
