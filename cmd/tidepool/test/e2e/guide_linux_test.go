@@ -53,8 +53,10 @@ func TestGuideCIRegistry(t *testing.T) {
 	if g == nil {
 		return
 	}
+	g.hub.Account("acme", "dckr_pat_YOUR_TOKEN")
 	g.machine("10.1.0.2", "the server")
 	g.machine("10.1.1.5", "the runner")
+	g.machine("10.1.1.6", "each client")
 	g.machine("10.1.2.5", "each node")
 	runner, node := g.machines["the runner"][0], g.machines["each node"][0]
 	cosign, err := exec.LookPath(cosign)
@@ -67,6 +69,10 @@ func TestGuideCIRegistry(t *testing.T) {
 	g.on(node, "for image in team/app:unsigned tema/app:1; do if podman pull tidepool.corp:5000/apps.corp/$image; then false; fi; done")
 	g.on(g.machines["the server"][0], "if tidepool show apps.corp/team/app:v1.0.0; then false; fi; tidepool status | grep '^Health  *ok'")
 	g.shows(`Cache pulled from remote`, `v1.0.0 exists and cannot be changed`, `not signed`)
+
+	_, forTeam, _ := strings.Cut(read(t, "../../../../docs/team-server.md"), "## 3. ")
+	g.followSteps(forTeam)
+	g.on(g.machines["each client"][0], "if podman pull tidepool.corp:5000/apps.corp/team/app:v1.0.0; then false; fi")
 	g.fetchedOnce("library/alpine")
 }
 
