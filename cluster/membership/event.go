@@ -9,38 +9,27 @@ import (
 )
 
 // Event is a message to all members. Its content is never served to clients. It can only make a member ask again,
-// remove content, or stop asking for a while. So a false event costs at most a request.
+// or stop asking for a while. So a false event costs at most a request.
 type Event struct {
 	Kind EventKind
 	From string    // name of the sender
 	At   time.Time // time of the event; different for each event of a member
 
-	Ref     content.Ref      // a manifest; without tag and digest for Dropped, and for Purged of a whole repository
-	Digests []content.Digest // of Moved: the new digest, none if the tag was deleted; of Dropped: what to remove
+	Ref     content.Ref      // of Moved: the tag
+	Digests []content.Digest // of Moved: the new digest, none if the tag was deleted
 	AsOf    time.Time        // of Moved: when the registry said so
-	Of      string           // of Unpinned: the pin's owner (see HeldFor); of Limited: which limit
+	Of      string           // of Limited: which limit
 	Body    []byte           // of Limited: the state of the limit, for package upstream
 }
 
 // EventKind is the type of an Event.
 type EventKind uint8
 
-// The numbers are part of the protocol and must not change. Events of unknown kinds are passed on and otherwise
-// ignored.
+// The numbers are part of the protocol, and 2 to 4 are retired. Events of unknown kinds are passed on and otherwise ignored.
 const (
-	Moved    EventKind = 1 + iota // a tag has another digest
-	Purged                        // remove a manifest or a whole repository from the cache
-	Dropped                       // remove content of a repository from the cache
-	Unpinned                      // a pin was removed
-	Limited                       // a registry reported its rate limit
+	Moved   EventKind = 1 // a tag has another digest
+	Limited EventKind = 5 // a registry reported its rate limit
 )
-
-// lasting reports whether members that were away for up to a day still need the event. Others are useful for some hours
-// only.
-func (k EventKind) lasting() bool { return k == Purged || k == Dropped || k == Unpinned }
-
-// MaxOwner is the maximum length of a pin's owner: the name of a member, and the owner's name there.
-const MaxOwner = 2*MaxName + 16
 
 // An event is encoded like a member's metadata: a version, then fields with a tag, a length and the value.
 const (
@@ -48,17 +37,16 @@ const (
 	// maxEventSize leaves room in a gossip packet for memberlist's own data.
 	maxEventSize = 1 << 10
 
-	tagKind      = 1 // one byte
-	tagFrom      = 2
-	tagAt        = 3 // eight bytes: nanoseconds since 1970
-	tagRegistry  = 4
-	tagRepo      = 5
-	tagTag       = 6
-	tagRefDigest = 7 // the digest of Ref, as text
-	tagDigest    = 8 // one digest of Digests, as text; repeated
-	tagAsOf      = 9
-	tagOwner     = 10
-	tagBody      = 11
+	tagKind     = 1 // one byte
+	tagFrom     = 2
+	tagAt       = 3 // eight bytes: nanoseconds since 1970
+	tagRegistry = 4
+	tagRepo     = 5
+	tagTag      = 6
+	tagDigest   = 8 // as text; 7 is retired
+	tagAsOf     = 9
+	tagOwner    = 10
+	tagBody     = 11
 )
 
 var (
@@ -76,7 +64,6 @@ func (e Event) encode() ([]byte, error) {
 	field(tagRegistry, e.Ref.Registry)
 	field(tagRepo, e.Ref.Repo)
 	field(tagTag, e.Ref.Tag)
-	field(tagRefDigest, e.Ref.Digest.String())
 	for _, d := range e.Digests {
 		field(tagDigest, d.String())
 	}
@@ -128,8 +115,6 @@ func (e *Event) set(tag byte, value []byte) (err error) {
 		e.Ref.Repo = string(value)
 	case tagTag:
 		e.Ref.Tag = string(value)
-	case tagRefDigest:
-		e.Ref.Digest, err = content.ParseDigest(string(value))
 	case tagDigest:
 		d, err = content.ParseDigest(string(value))
 		e.Digests = append(e.Digests, d)
@@ -164,13 +149,6 @@ func (e Event) check() error {
 			return errEvent
 		}
 		return e.Ref.Check()
-	case Unpinned:
-		if len(e.Of) > MaxOwner || !isPrintable(e.Of) {
-			return errEvent
-		}
-		return e.Ref.Check()
-	case Purged, Dropped:
-		return e.checkPurge()
 	case Limited:
 		if len(e.Body) == 0 || !isText(e.Of) {
 			return errEvent
@@ -179,27 +157,12 @@ func (e Event) check() error {
 	return nil
 }
 
-func (e Event) checkPurge() error {
-	ref := e.Ref
-	if ref.Tag == "" && ref.Digest.IsZero() {
-		ref.Tag = "any"
-	} else if e.Kind == Dropped {
-		return errEvent
-	}
-	if (e.Kind == Dropped) != (len(e.Digests) > 0) {
-		return errEvent
-	}
-	return ref.Check()
-}
-
 // subject returns the key of what the event is about. A later event with the same key replaces it.
 func (e Event) subject() string {
 	s := string([]byte{byte(e.Kind)})
 	switch e.Kind {
-	case Moved, Purged:
+	case Moved:
 		return s + e.Ref.String()
-	case Unpinned:
-		return s + e.Of + "\x00" + e.Ref.String()
 	case Limited:
 		return s + e.From + "\x00" + e.Of
 	}

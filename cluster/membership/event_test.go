@@ -28,11 +28,6 @@ func said() []Event {
 	all := []Event{
 		{Kind: Moved, Ref: imageName("library/app", "1"), Digests: []cache.Digest{d}, AsOf: at.Add(-time.Second)},
 		{Kind: Moved, Ref: imageName("library/app", "1"), AsOf: at},
-		{Kind: Purged, Ref: imageName("library/app", "1")},
-		{Kind: Purged, Ref: imageName("library/app", "").At(d)},
-		{Kind: Purged, Ref: imageName("library/app", "")},
-		{Kind: Dropped, Ref: imageName("library/app", ""), Digests: []cache.Digest{d, cache.Sum(nil)}},
-		{Kind: Unpinned, Ref: imageName("library/app", "1"), Of: "operator"},
 		{Kind: Limited, Of: "abc", Body: []byte(`{"limit":1}`)},
 	}
 	for i := range all {
@@ -70,11 +65,6 @@ func TestEventsThatCannotBe(t *testing.T) {
 		"no registry":            func(e *Event) { e.Ref.Registry = "" },
 		"two digests":            func(e *Event) { e.Digests = []cache.Digest{d, d} },
 		"not said when":          func(e *Event) { e.AsOf = time.Time{} },
-		"dropped, and not what":  func(e *Event) { e.Kind, e.Ref.Tag, e.Digests = Dropped, "", nil },
-		"dropped, with a tag":    func(e *Event) { e.Kind = Dropped },
-		"purged, with digests":   func(e *Event) { e.Kind = Purged },
-		"unpinned from nowhere":  func(e *Event) { e.Kind, e.Ref = Unpinned, cache.Ref{} },
-		"unpinned by an escape":  func(e *Event) { e.Kind, e.Of = Unpinned, "\x1b[2J" },
 		"limits without a word":  func(e *Event) { e.Kind = Limited },
 		"longer than a message":  func(e *Event) { e.Kind, e.Body = Limited, make([]byte, maxEventSize) },
 		"a repository too large": func(e *Event) { e.Ref.Repo = strings.Repeat("a", 600) },
@@ -111,8 +101,8 @@ func TestJournal(t *testing.T) {
 		heard := map[string]int{}
 		s := talkers(func(_ context.Context, e Event) { heard[e.Ref.Repo]++ })
 		var all [][]byte
-		for i := range maxLasting + 100 {
-			all = append(all, tells(t, Event{Kind: Purged, From: "m1", At: time.Now(), Ref: imageName(fmt.Sprintf("r%d", i), "")}))
+		for i := range maxSubjects + 100 {
+			all = append(all, tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m1", At: time.Now(), Ref: imageName(fmt.Sprintf("r%d", i), "1")}))
 			time.Sleep(time.Second)
 		}
 		order := rand.New(rand.NewPCG(1, 2))
@@ -127,14 +117,14 @@ func TestJournal(t *testing.T) {
 				t.Fatalf("%s was heard %d times", repo, n)
 			}
 		}
-		if len(heard) != len(all) || len(s.lasting.entries) != maxLasting {
-			t.Errorf("%d of %d were heard, %d are remembered", len(heard), len(all), len(s.lasting.entries))
+		if len(heard) != len(all) || len(s.latest.entries) != maxSubjects {
+			t.Errorf("%d of %d were heard, %d are remembered", len(heard), len(all), len(s.latest.entries))
 		}
-		time.Sleep(lastingTTL)
-		if state := s.lasting.append(nil, time.Now()); len(state) != 0 {
-			t.Errorf("%d bytes of a day ago are told", len(state))
+		time.Sleep(eventTTL)
+		if state := s.latest.append(nil, time.Now()); len(state) != 0 {
+			t.Errorf("%d bytes of expired events are told", len(state))
 		}
-		late := talkers(func(context.Context, Event) { t.Error("it was told of what happened more than a day ago") })
+		late := talkers(func(context.Context, Event) { t.Error("it was told of an expired event") })
 		late.receive(t.Context(), all[0], true)
 	})
 }
@@ -146,16 +136,16 @@ func TestClockSetBack(t *testing.T) {
 		heard := 0
 		s := talkers(func(context.Context, Event) { heard++ })
 		wrong := time.Now().AddDate(1, 0, 0)
-		own := Event{Kind: Purged, From: s.self, At: wrong, Ref: imageName("app", "")}
+		own := Event{Kind: Moved, AsOf: time.Now(), From: s.self, At: wrong, Ref: imageName("app", "1")}
 		s.last = wrong
-		s.lasting.add(loggedEvent{own, tells(t, own)}, wrong)
-		s.receive(t.Context(), tells(t, Event{Kind: Purged, From: "m1", At: time.Now(), Ref: own.Ref}), false)
+		s.latest.add(loggedEvent{own, tells(t, own)}, wrong)
+		s.receive(t.Context(), tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m1", At: time.Now(), Ref: own.Ref}), false)
 		if heard != 1 {
 			t.Error("what another says of the same is no news, until next year")
 		}
 		time.Sleep(time.Second)
-		s.send(Event{Kind: Purged, Ref: own.Ref})
-		if at := s.lasting.entries[own.subject()].At; !at.Equal(time.Now()) {
+		s.send(Event{Kind: Moved, AsOf: time.Now(), Ref: own.Ref})
+		if at := s.latest.entries[own.subject()].At; !at.Equal(time.Now()) {
 			t.Errorf("it says something as of %s, at %s", at, time.Now())
 		}
 	})
@@ -168,13 +158,14 @@ func TestStates(t *testing.T) {
 		two := talkers(func(context.Context, Event) { heard++ })
 		two.self = "other"
 		for i := range 2000 {
+			time.Sleep(time.Millisecond)
 			one.send(Event{Kind: Limited, Of: fmt.Sprint(i), Body: bytes.Repeat([]byte("x"), 900)})
-			one.send(Event{Kind: Purged, Ref: imageName(fmt.Sprint("r", i), strings.Repeat("t", 128))})
+			one.send(Event{Kind: Moved, AsOf: time.Now(), Ref: imageName(fmt.Sprint("r", i), strings.Repeat("t", 128))})
 		}
 		state := delegate{&Members{events: one}}.LocalState(false)
 		delegate{&Members{events: two}}.MergeRemoteState(state, false)
 		two.mergeState(t.Context(), <-two.states)
-		if len(state) > maxStateSize || heard != maxHints+maxLasting {
+		if len(state) > maxStateSize || heard != maxSubjects {
 			t.Errorf("%d bytes, %d events", len(state), heard)
 		}
 		delegate{&Members{events: two}}.MergeRemoteState(make([]byte, maxStateSize+1), false)
@@ -203,7 +194,7 @@ func TestNonsense(t *testing.T) {
 		for len(s.inbox) > 0 {
 			s.receive(t.Context(), <-s.inbox, false)
 		}
-		s.receive(t.Context(), tells(t, Event{Kind: Purged, From: "m1", At: time.Now().Add(maxClockSkew + time.Second), Ref: imageName("r", "")}), true)
+		s.receive(t.Context(), tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m1", At: time.Now().Add(maxClockSkew + time.Second), Ref: imageName("r", "1")}), true)
 		if n := s.count.refused.Load(); heard != 0 || n != 1001 {
 			t.Errorf("%d heard, %d refused", heard, n)
 		}
@@ -213,10 +204,10 @@ func TestNonsense(t *testing.T) {
 		for range 2 * maxInbox {
 			g.NotifyMsg([]byte{eventVersion})
 		}
-		if heard > 2*sendBurst || s.count.dropped.Load() < 4000 || s.broadcasts.NumQueued() > maxBroadcasts || len(s.hints.entries) > maxHints {
-			t.Errorf("%d heard, %d dropped, %d to be passed on, %d remembered", heard, s.count.dropped.Load(), s.broadcasts.NumQueued(), len(s.hints.entries))
+		if heard > 2*sendBurst || s.count.dropped.Load() < 4000 || s.broadcasts.NumQueued() > maxBroadcasts || len(s.latest.entries) > maxSubjects {
+			t.Errorf("%d heard, %d dropped, %d to be passed on, %d remembered", heard, s.count.dropped.Load(), s.broadcasts.NumQueued(), len(s.latest.entries))
 		}
-		s.receive(t.Context(), tells(t, Event{Kind: Purged, From: "m2", At: time.Now(), Ref: imageName("other", "")}), false)
+		s.receive(t.Context(), tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m2", At: time.Now(), Ref: imageName("other", "1")}), false)
 		if heard > 2*sendBurst+1 {
 			t.Errorf("%d heard", heard)
 		}

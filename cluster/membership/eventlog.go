@@ -11,8 +11,6 @@ import (
 // eventLog keeps the last event on each subject, for members that were away. It recognizes events that it has seen
 // before.
 type eventLog struct {
-	maxSubjects  int           // maximum number of subjects
-	ttl          time.Duration // how long an event is kept
 	entries      map[string]loggedEvent
 	removedUntil time.Time // latest event that was removed to make room; events up to this time are not new
 }
@@ -24,11 +22,8 @@ type loggedEvent struct {
 }
 
 const (
-	// Lasting events are kept for a member that was away for a day. Hints are kept as long as the longest rate limit
-	// that they may be about.
-	lastingTTL, hintTTL = 24 * time.Hour, 6 * time.Hour
-	// Purging a large repository takes some hundred events. Hints are as frequent as changes of tags.
-	maxLasting, maxHints = 1024, 256
+	eventTTL    = 6 * time.Hour // the longest rate limit that an event may be about
+	maxSubjects = 256
 	// maxStateSize limits the events in a state exchange between two members. There is one every half minute, usually
 	// of a few KB.
 	maxStateSize = 512 << 10
@@ -36,7 +31,7 @@ const (
 
 // isNew reports whether e is new.
 func (j *eventLog) isNew(e Event, now time.Time) bool {
-	if now.Sub(e.At) >= j.ttl {
+	if now.Sub(e.At) >= eventTTL {
 		return false
 	}
 	if w, ok := j.entries[e.subject()]; ok && w.At.Sub(now) <= maxClockSkew { // else the clock was wrong
@@ -51,12 +46,12 @@ func (j *eventLog) add(w loggedEvent, now time.Time) {
 		j.entries = map[string]loggedEvent{}
 	}
 	j.entries[w.subject()] = w
-	if len(j.entries) <= j.maxSubjects {
+	if len(j.entries) <= maxSubjects {
 		return
 	}
 	j.expire(now)
-	for len(j.entries) > j.maxSubjects {
-		oldest, at := "", now.Add(j.ttl)
+	for len(j.entries) > maxSubjects {
+		oldest, at := "", now.Add(eventTTL)
 		for subject, w := range j.entries {
 			if w.At.Before(at) {
 				oldest, at = subject, w.At
@@ -68,7 +63,7 @@ func (j *eventLog) add(w loggedEvent, now time.Time) {
 }
 
 func (j *eventLog) expire(now time.Time) {
-	maps.DeleteFunc(j.entries, func(_ string, w loggedEvent) bool { return now.Sub(w.At) >= j.ttl })
+	maps.DeleteFunc(j.entries, func(_ string, w loggedEvent) bool { return now.Sub(w.At) >= eventTTL })
 }
 
 // append encodes the events for another member, as many as fit.

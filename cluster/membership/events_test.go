@@ -3,9 +3,7 @@ package membership_test
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -46,9 +44,9 @@ func (e *ears) of(name, repo string) (n int) {
 	return n
 }
 
-// purge returns an event about a repository.
-func purge(repo string) membership.Event {
-	return membership.Event{Kind: membership.Purged, Ref: cache.Ref{Registry: "docker.io", Repo: repo, Kind: cache.KindManifest}}
+// moved returns an event about a tag of a repository.
+func moved(repo string) membership.Event {
+	return membership.Event{Kind: membership.Moved, Ref: cache.Ref{Registry: "docker.io", Repo: repo}.Tagged("1"), AsOf: time.Now()}
 }
 
 func TestEventsReachAll(t *testing.T) {
@@ -61,7 +59,7 @@ func TestEventsReachAll(t *testing.T) {
 				f.joinAll(n, e.on)
 				f.net.Lose(0.05)
 				for _, from := range []string{"m1", "m2"} {
-					f.all[from].Tell(purge("from/" + from))
+					f.all[from].Tell(moved("from/" + from))
 					f.until("all others have heard "+from, exchanged, func() bool { // usually within a second; see exchanged
 						for name := range f.all {
 							if name != from && e.of(name, "from/"+from) == 0 {
@@ -87,7 +85,7 @@ func TestEventsReachAll(t *testing.T) {
 	}
 }
 
-// TestEventsAreHeardLater checks that lasting events reach a member that was cut off, and one that was not running,
+// TestEventsAreHeardLater checks that events reach a member that was cut off, and one that was not running,
 // exactly once.
 func TestEventsAreHeardLater(t *testing.T) {
 	testenv.Slow(t)
@@ -96,22 +94,22 @@ func TestEventsAreHeardLater(t *testing.T) {
 		f.joinAll(5, e.on)
 		f.net.Cut(addrs(5), addrs(1, 2, 3, 4), false)
 		time.Sleep(time.Minute)
-		f.all["m1"].Tell(purge("lasting"))
-		f.all["m5"].Tell(purge("from/m5"))
+		f.all["m1"].Tell(moved("missed"))
+		f.all["m5"].Tell(moved("from/m5"))
 		time.Sleep(20 * time.Minute)
-		if e.of("m5", "lasting") != 0 {
+		if e.of("m5", "missed") != 0 {
 			t.Fatal("it heard through the cut")
 		}
 		f.net.Heal()
-		f.until("it hears after the healing", exchanged, func() bool { return e.of("m5", "lasting") == 1 })
+		f.until("it hears after the healing", exchanged, func() bool { return e.of("m5", "missed") == 1 })
 		f.until("and is heard", exchanged, func() bool {
 			return !slices.ContainsFunc([]string{"m1", "m2", "m3", "m4"}, func(name string) bool { return e.of(name, "from/m5") == 0 })
 		})
 		f.join("m6", 6, e.on)
-		f.until("one that was not there hears", exchanged, func() bool { return e.of("m6", "lasting") == 1 && e.of("m6", "from/m5") == 1 })
+		f.until("one that was not there hears", exchanged, func() bool { return e.of("m6", "missed") == 1 && e.of("m6", "from/m5") == 1 })
 		time.Sleep(10 * time.Minute)
 		for name := range f.all {
-			if n := e.of(name, "lasting"); n > 1 {
+			if n := e.of(name, "missed"); n > 1 {
 				t.Errorf("%s heard it %d times", name, n)
 			}
 		}
@@ -124,7 +122,7 @@ func TestLastWord(t *testing.T) {
 		var e ears
 		f.joinAll(3, e.on)
 		for range 3 {
-			f.all["m1"].Tell(purge("again"))
+			f.all["m1"].Tell(moved("again"))
 			time.Sleep(5 * time.Second)
 		}
 		if n := e.of("m2", "again"); n != 3 {
@@ -138,14 +136,14 @@ func TestLastWord(t *testing.T) {
 	})
 }
 
-// TestManyEvents checks that if a member sends too many events at once, no lasting event is lost.
+// TestManyEvents checks that if a member sends too many events at once, none is lost.
 func TestManyEvents(t *testing.T) {
 	inField(t, func(t *testing.T, f *field) {
 		var e ears
 		f.joinAll(5, e.on)
-		const many = 600
+		const many = 250
 		for i := range many {
-			f.all["m1"].Tell(purge(fmt.Sprintf("many/%d", i)))
+			f.all["m1"].Tell(moved(fmt.Sprintf("many/%d", i)))
 		}
 		f.until("all have heard all", 2*time.Minute, func() bool {
 			e.mu.Lock()
@@ -160,33 +158,6 @@ func TestManyEvents(t *testing.T) {
 				}
 			}
 			return true
-		})
-	})
-}
-
-// TestEventsInParts checks that an event that is too long for a message is split.
-func TestEventsInParts(t *testing.T) {
-	inField(t, func(t *testing.T, f *field) {
-		var e ears
-		f.joinAll(3, e.on)
-		drop := purge(strings.Repeat("a", 200))
-		drop.Kind = membership.Dropped
-		want := map[cache.Digest]bool{}
-		for i := range 100 {
-			d := cache.Sum([]byte{byte(i)})
-			drop.Digests, want[d] = append(drop.Digests, d), true
-		}
-		f.all["m3"].Tell(drop)
-		f.until("all digests have come", exchanged, func() bool {
-			e.mu.Lock()
-			defer e.mu.Unlock()
-			got := map[cache.Digest]bool{}
-			for _, ev := range e.all["m1"] {
-				for _, d := range ev.Digests {
-					got[d] = true
-				}
-			}
-			return maps.Equal(got, want)
 		})
 	})
 }

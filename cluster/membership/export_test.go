@@ -12,7 +12,7 @@ func EncodeEvent(t *testing.T, from string, e Event) (message, state []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := eventLog{maxSubjects: 1, ttl: lastingTTL}
+	var log eventLog
 	log.add(loggedEvent{e, message}, e.At)
 	return message, log.append(nil, e.At)
 }

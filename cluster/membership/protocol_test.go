@@ -22,6 +22,8 @@ func TestOutdatedMembersAreKeptOffTheRingAndNamed(t *testing.T) {
 		named string // empty: it is accepted
 	}{
 		{"a custom version with a protocol", append(withoutProtocol("corp-7"), 9, 1, 1), ""},
+		{"1.8.0", append(withoutProtocol("1.8.0"), 9, 1, 1), ""},
+		{"1.7.0", append(withoutProtocol("1.7.0"), 9, 1, 1), "other (1.7.0)"},
 		{"1.6.0", withoutProtocol("1.6.0"), "other (1.6.0)"},
 		{"a custom version", withoutProtocol("corp-7"), "other (corp-7)"},
 		{"no version", withoutProtocol(""), "other (unknown version)"},
@@ -60,15 +62,15 @@ func (d withEvents) LocalState(bool) []byte { return d.state }
 
 // The first event arrives with the state exchange that introduces its sender, and the second one as a message of its own.
 func TestEventsOfOutdatedMembersAreIgnored(t *testing.T) {
-	for version, want := range map[string]int{"1.6.0": 0, "1.7.0": 1} {
+	for version, want := range map[string]int{"1.6.0": 0, "1.7.0": 0, "1.8.0": 1} {
 		t.Run(version, func(t *testing.T) {
 			inField(t, func(t *testing.T, f *field) {
 				var e ears
 				f.joinAll(2, e.on)
-				_, state := membership.EncodeEvent(t, "other", purge("exchanged"))
-				message, _ := membership.EncodeEvent(t, "other", purge("sent"))
+				_, state := membership.EncodeEvent(t, "other", moved("exchanged"))
+				message, _ := membership.EncodeEvent(t, "other", moved("sent"))
 				meta := withoutProtocol(version)
-				if version == "1.7.0" {
+				if version != "1.6.0" {
 					meta = append(meta, 9, 1, 1)
 				}
 				other := f.bareWith("other", 3, withEvents{meta, state})
@@ -98,7 +100,7 @@ func TestOutdatedMemberIsAcceptedAfterItsUpgrade(t *testing.T) {
 		old.Shutdown()
 		f.join("m2", 2).SetState(membership.Ready)
 		f.until("both agree", exchanged, f.agree)
-		f.all["m2"].Tell(purge("upgraded"))
+		f.all["m2"].Tell(moved("upgraded"))
 		f.until("its events count", exchanged, func() bool { return e.of("m1", "upgraded") == 1 })
 		if err := m.Trouble(); err != nil {
 			t.Error(err)

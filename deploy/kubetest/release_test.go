@@ -209,13 +209,13 @@ func (r *release) removeNode(node string) {
 	r.query("kubectl delete pods -A --force --wait=false --field-selector spec.nodeName=node-" + node)
 }
 
-// publishLastRelease publishes 1.7.0, whose binary the step longcluster has built, and returns its image.
-func (c *cluster) publishLastRelease() string {
-	const commit = "d34cc83d"
+// publishEarlier publishes a release whose binary the step longcluster has built, and returns its image.
+func (c *cluster) publishEarlier(version string) string {
+	commit := map[string]string{"1.7.0": "d34cc83d", "1.8.0": "3d50c9c8"}[version]
 	dir := filepath.Join(c.dir, commit)
 	out, err := exec.Command("sh", "-c", `mkdir -p "$1" && git -C ../.. archive "$0" deploy/chart | tar -x -C "$1"`, commit, dir).CombinedOutput()
 	if err != nil {
 		c.Fatalf("%v: %s", err, out)
 	}
-	return c.rig("publish", os.Getenv("TIDEPOOL_LAST_RELEASE"), filepath.Join(dir, "deploy/chart/tidepool"), "1.7.0")
+	return c.rig("publish", os.Getenv("TIDEPOOL_EARLIER_PREFIX")+commit, filepath.Join(dir, "deploy/chart/tidepool"), version)
 }

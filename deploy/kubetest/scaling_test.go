@@ -26,11 +26,11 @@ func (r *release) recallNewImage(name string) string {
 	return name + "/manifests/" + digest
 }
 
-// TestScalingFromTheLastChartsSingleServer upgrades one replica, and scales it to three, to one and to three again.
-func TestScalingFromTheLastChartsSingleServer(t *testing.T) {
+// TestScalingFromASingleServer upgrades one replica, and scales it to three, to one and to three again.
+func TestScalingFromASingleServer(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
-	r.publishLastRelease()
+	r.publishEarlier("1.7.0")
 	image := r.publish("2.0.0")
 	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version 1.7.0 " + singleRegistry)
 	r.awaitRollout()

@@ -16,7 +16,7 @@ func TestLifeOfADefaultRelease(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 3), kind: "StatefulSet"}
 	r.loadUnevenly()
-	r.publishLastRelease()
+	r.publishEarlier("1.8.0")
 	const values = "--set containerd.configureNodes=true,shutdownDelaySeconds=2"
 	r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace " + values)
 	r.awaitRollout()
@@ -45,11 +45,11 @@ const (
 	pushed = "10.0.0.11:30500/apps.corp/app:1"
 )
 
-// TestUpgradeFromTheLastChart installs the last release on a volume that is only a directory, pushes an image, and upgrades.
-func TestUpgradeFromTheLastChart(t *testing.T) {
+// TestUpgradeFromAnEarlierChart installs 1.7.0 on a volume that is only a directory, pushes an image, and upgrades.
+func TestUpgradeFromAnEarlierChart(t *testing.T) {
 	long(t)
 	r := &release{cluster: startCluster(t, 1), kind: "StatefulSet"}
-	first := r.publishLastRelease()
+	first := r.publishEarlier("1.7.0")
 	image := r.publish("2.0.0")
 	const values = singleRegistry + " --set persistence.size=16Mi"
 	r.rig("image", "quay.io/acme/small:1", "2")
@@ -58,7 +58,7 @@ func TestUpgradeFromTheLastChart(t *testing.T) {
 		r.run("helm install tidepool " + chartURL + " -n tidepool --create-namespace --version 1.7.0 " + values + " " + flags)
 		r.awaitRollout()
 		r.query("crane copy --insecure quay.io/acme/small:1 " + pushed)
-		r.step("installed the last release")
+		r.step("installed 1.7.0")
 	}
 	for _, flags := range []string{values, "--reuse-values"} {
 		install("")

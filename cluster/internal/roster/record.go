@@ -17,7 +17,7 @@ type Record struct {
 	// Copies is the lowest replica count among its entries. With 2, for example, the others have all of them while only this member
 	// is missing, but may lack some if a second one is missing too.
 	Copies int `json:"copies"`
-	// Protocol is always 1, except in the files that migrate converts. 1.7.0 stops recording placements if a record lacks it.
+	// Protocol is always 1, except in the files that migrate converts. It tells those from later ones.
 	Protocol int `json:"protocol,omitempty"`
 	// Placed means that the keepers of all its repositories are recorded. Otherwise the member may have any repository.
 	Placed bool `json:"placed,omitempty"`

@@ -86,7 +86,7 @@ func PinOf(p cache.Pin) Pin {
 func (doc Pin) Decode() (p cache.Pin, err error) {
 	p = cache.Pin{Owner: content.OneLine(doc.Owner), At: doc.At, Unused: cache.Unused(content.OneLine(doc.Unused))}
 	p.FormerTags = doc.FormerTags
-	if p.Ref, err = doc.Image.Ref(); err != nil || p.Owner == "" || len(p.Owner) > membership.MaxOwner || p.At.IsZero() {
+	if p.Ref, err = doc.Image.Ref(); err != nil || p.Owner == "" || len(p.Owner) > maxOwner || p.At.IsZero() {
 		return p, errors.Join(ErrInvalidRequest, err)
 	}
 	if p.Subject, err = ParseDigest(doc.Subject); err != nil {
@@ -131,3 +131,6 @@ func ParseDigest(s string) (content.Digest, error) {
 	}
 	return content.ParseDigest(s)
 }
+
+// maxOwner is the maximum length of a pin's owner: the name of a member, and the owner's name there.
+const maxOwner = 2*membership.MaxName + 16

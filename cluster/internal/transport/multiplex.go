@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -57,9 +56,6 @@ const (
 	MaxStreams = 10_000
 )
 
-// errNoHTTP2 means that a member runs 1.7.0.
-var errNoHTTP2 = errors.New("it does not support HTTP/2")
-
 // dialFailedKey is the context key of what multiplexer.dialFailed was when a request began.
 type dialFailedKey struct{}
 
@@ -94,29 +90,16 @@ func (m *multiplexer) dial(ctx context.Context, network, addr string, shared *sh
 	if err != nil {
 		return nil, err
 	}
-	c, err := m.client.handshake(ctx, watchedConn{plain, &shared.lastRead}, "h2", "http/1.1")
-	switch {
-	case err != nil:
+	c, err := m.client.handshake(ctx, watchedConn{plain, &shared.lastRead}, "h2")
+	if err != nil {
 		return nil, err
-	case c.ConnectionState().NegotiatedProtocol != "h2":
-		return nil, errors.Join(errNoHTTP2, c.Close())
 	}
 	return c, nil
 }
 
-// RoundTrip sends a request whose body is in memory, so that the fallback to HTTP/1.1 can still read it.
+// RoundTrip replaces a connection that has gone silent.
 func (m *multiplexer) RoundTrip(req *http.Request) (*http.Response, error) {
-	failed := m.dialFailed.Load()
-	if failed == nil || !errors.Is(*failed, errNoHTTP2) {
-		res, err := m.send(req.WithContext(context.WithValue(req.Context(), dialFailedKey{}, failed)))
-		if !errors.Is(err, errNoHTTP2) {
-			return res, err
-		}
-	}
-	return m.client.Transport.RoundTrip(req)
-}
-
-func (m *multiplexer) send(req *http.Request) (*http.Response, error) {
+	req = req.WithContext(context.WithValue(req.Context(), dialFailedKey{}, m.dialFailed.Load()))
 	overdue := m.client.Timeout(FirstPatience)
 	if c := m.current.Load(); c.silence() > pingAfter+overdue {
 		m.replace(c)

@@ -69,15 +69,6 @@ func TestQuestionsThatTimeOutCostNoConnection(t *testing.T) {
 	})
 }
 
-func TestQuestionsToAnEarlierVersionDoNotWaitForEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		x, _, _ := slowMember(t, "http/1.1")
-		if n, _ := askAtOnce(x, 1100*time.Millisecond); n != 20 {
-			t.Errorf("%d answers", n)
-		}
-	})
-}
-
 func TestQuestionsToADeadHostFailTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x, network, _ := slowMember(t, "h2")

@@ -31,7 +31,7 @@ func (x *importing) open(cmd *cobra.Command, files []string) (err error) {
 	}
 	about := x.registry.About(cmd.Context(), x.cfg, "")
 	x.servers = about.IDs
-	x.keepsOrder = about.Restores
+	x.keepsOrder = about.Schema != 0
 	x.names.StandIn = about.StandIn
 	cmd.SetContext(scratch.WithFallbacks(cmd.Context(), scratchDirs(x.cfg, files)...))
 	if err = x.openArchives(cmd, files); err != nil {

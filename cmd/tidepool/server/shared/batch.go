@@ -42,15 +42,7 @@ func AskBatch(ctx context.Context, members Members, limit time.Duration, questio
 	go func() {
 		defer close(b.done)
 		b.answers, b.silent = Gather(ctx, members, limit, func(ctx context.Context, member string, answers *answersByPath) error {
-			err := members.Ask(ctx, member, BatchPath, request, answers)
-			if !errors.Is(err, ErrUnknownQuestion) {
-				return err
-			}
-			*answers = request.collect(ctx, func(ctx context.Context, path string, question json.RawMessage) (answer json.RawMessage, err error) {
-				err = members.Ask(ctx, member, path, question, &answer) // it runs 1.7.0
-				return answer, err
-			})
-			return nil
+			return members.Ask(ctx, member, BatchPath, request, answers)
 		})
 	}()
 	return b

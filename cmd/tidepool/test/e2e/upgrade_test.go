@@ -131,7 +131,7 @@ func TestUpgradeOfAStoppedCluster(t *testing.T) {
 	})
 }
 
-const refusalOfOlderMembers = "members before 1.7.0 are refused"
+const refusalOfOlderMembers = "members before 1.8.0 are refused"
 
 // TestUpgradeRefusesOlderMembers attempts a rolling upgrade, follows the advice of the first new member, and then adds an old member.
 // That one changes nothing in the cluster until it is upgraded too.

@@ -5,9 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cluster/membership"
 )
 
 func TestRecordsOfALargePurgeShrinkAfterADayAndEndAfterAMonth(t *testing.T) {
@@ -43,33 +41,6 @@ func TestRecordsOfALargePurgeShrinkAfterADayAndEndAfterAMonth(t *testing.T) {
 		if r.records.Len() != want.records || r.handled.Len() != want.records || names != want.names || digests != want.digests {
 			t.Errorf("%d records have %d names and %d digests, want %+v", r.records.Len(), names, digests, want)
 		}
-	}
-}
-
-func TestOnlyEventsWithoutARecordGetOne(t *testing.T) {
-	s, ref := amid(t, "m1")
-	at := time.Now()
-	for i, e := range []membership.Event{
-		{Kind: membership.Purged, Ref: ref, Body: []byte(isRecorded)},
-		{Kind: membership.Purged, Ref: ref.Repository()},
-		{Kind: membership.Dropped, Ref: ref.Repository(), Digests: []content.Digest{content.Sum(nil)}, Of: cache.PushOwner},
-		{Kind: membership.Unpinned, Ref: ref, Of: cache.PushOwner},
-	} {
-		e.From, e.At = "m2", at.Add(time.Duration(i))
-		for range 2 { // gossip repeats it after a restart
-			s.removals.recordEvent(t.Context(), e)
-		}
-	}
-	all := s.removals.records.All()
-	if len(all) != 3 || len(all[2].Purged) != 1 || !all[1].Dropped[0].IsPushed || !all[0].Unpinned[0].UpTo.Equal(at.Add(3)) {
-		t.Errorf("the records are %+v", all)
-	}
-	if sent := s.Cluster.Gossip.Stats().Events.Sent; sent != 0 {
-		t.Errorf("%d events were sent again", sent)
-	}
-	s.removals.recordPurges([]purgeOrder{{Ref: ref}})
-	if sent := s.Cluster.Gossip.Stats().Events.Sent; sent != 1 {
-		t.Errorf("%d events were sent for a purge, want one for members of 1.7.0", sent)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
-	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
 	"github.com/tidepool-oci/tidepool/proxy/upstream"
 )
 
@@ -20,7 +19,7 @@ func (s *service) askPermit(ctx context.Context, p upstream.Permit) (refusal *co
 		if member == s.Cluster.Self() {
 			return nil, nil // its own limiter has counted the request
 		}
-		if err = s.Cluster.AskPatiently(ctx, member, permitPath, p, &refusal); err == nil || errors.Is(err, shared.ErrUnknownQuestion) {
+		if err = s.Cluster.AskPatiently(ctx, member, permitPath, p, &refusal); err == nil {
 			break
 		}
 	}
