@@ -49,8 +49,8 @@ func TestMetaOfOtherVersions(t *testing.T) {
 }
 
 func TestMetaAnnouncesTheProtocol(t *testing.T) {
-	if got := fieldOf(encodeMeta(Member{}), 9); !bytes.Equal(got, []byte{1}) {
-		t.Errorf("tag 9 is %v, want [1]", got)
+	if got := fieldOf(encodeMeta(Member{}), 9); !bytes.Equal(got, []byte{2}) {
+		t.Errorf("tag 9 is %v, want [2]", got)
 	}
 }
 

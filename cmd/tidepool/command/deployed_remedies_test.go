@@ -134,7 +134,7 @@ var remedyCases = map[health.Kind]remedyCase{
 		s.run("recall", troubledImage, "--because", "CVE-1", "--yes")
 		return func() { s.run("recall", "--undo", "app@"+digest, "--yes") }
 	}},
-	health.RecallIncomplete: {shows: `blocked, because it contains that platform.*app:2: no other`, cause: func(s *troubledSite) func() {
+	health.RecallIncomplete: {shows: `blocked, because it contains that platform.*app:2 now fail`, cause: func(s *troubledSite) func() {
 		image := s.Hub.PutImage("library/app", "2", origintest.Spec{Platforms: []string{"linux/amd64", "linux/arm64"}, Seed: 7})
 		s.run("recall", "app@"+image.Variants[1].Manifest.Digest.String(), "--because", "CVE-1", "--yes")
 		s.pull(s.Members[0], "docker.io/library/app:2")

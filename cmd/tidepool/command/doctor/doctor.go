@@ -101,6 +101,7 @@ func (e Examination) RunRemote(ctx context.Context, adminURL, clientURL string) 
 func withoutRepeats(reported, own []Finding) []Finding {
 	for i, r := range reported {
 		if r.kind == health.UpstreamDown && slices.Contains(own, well(r.Part)) { // the server finds out only when a pull needs it
+			reported[i].Mild = false
 			reported[i].Problem += "; it responds to this command, but the server has not succeeded since"
 			reported[i].Remedy = "pull an image, so that the server tries again. If that fails, its CAs, proxy settings or permissions differ from " +
 				"this command's: restart it if you have installed a CA since it started"
