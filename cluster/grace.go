@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -98,12 +99,12 @@ func withLookupTimeout(ctx context.Context, timeout time.Duration) context.Conte
 	return context.WithValue(ctx, lookupTimeoutKey{}, timeout)
 }
 
-// timeoutFor returns how long to wait for the first response to a request.
-func (x peerClient) timeoutFor(ctx context.Context, q peerRequest) time.Duration {
+// lookupLimit returns the longest timeout for the first response to a request.
+func lookupLimit(ctx context.Context, q peerRequest) time.Duration {
 	if limit, ok := ctx.Value(lookupTimeoutKey{}).(time.Duration); ok && q.want.HeldOnly {
-		return min(limit, x.Health.Timeout())
+		return limit
 	}
-	return x.Health.Timeout()
+	return math.MaxInt64
 }
 
 // responseTimer is the timeout for a member's response, which does not expire within a grace.
