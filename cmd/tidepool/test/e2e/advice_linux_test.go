@@ -231,10 +231,12 @@ func TestAdviceForContainerdAndPodman(t *testing.T) {
 	for client, pull := range map[string]string{"containerd": ctrPull, "podman": podmanPull} {
 		t.Run(client, func(t *testing.T) {
 			forEachSetup(t, client, func(h *adviceHost, install, undo string) {
+				warning := "" // Podman has no login here, but pods may have pull secrets
 				if client == "containerd" {
 					h.startContainerd()
+					warning = "with its own credentials will get 403"
 				}
-				h.sh(install, true, "with its own credentials will get 403")
+				h.sh(install, true, warning)
 				for _, registry := range []string{"docker.io", "registry-1.docker.io", "ghcr.io"} {
 					h.usesCache(pull, registry)
 				}
