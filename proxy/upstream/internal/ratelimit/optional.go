@@ -21,6 +21,8 @@ import (
 const (
 	// scarceFor is how long optional requests yield after a 429.
 	scarceFor = time.Hour
+	// retryWithin is when a client that has given up at a full window is expected back. The kubelet's first backoff is ten seconds.
+	retryWithin = 15 * time.Second
 	// banRemembered is how long the rate of a ban limits the requests that cost nothing to omit: see HasHeadroom.
 	banRemembered = 24 * time.Hour
 
@@ -33,7 +35,8 @@ const (
 
 // optionalBudget is what a schedule remembers for optional requests.
 type optionalBudget struct {
-	beyondHalf []time.Time // when one was admitted although half of the rate was used
+	beyondHalf    []time.Time // when one was admitted although half of the rate was used
+	reservedUntil time.Time   // see reserveForRetry
 
 	sentBeforeThrottle int
 	bannedAbove        Rate
@@ -71,6 +74,20 @@ func (l *Limiter) admitOptional(client fair.Client) error {
 		return l.deferral()
 	}
 	return nil
+}
+
+// reserveForRetry keeps optional requests out of the room that opens after a client has met a full window. That client may be backing off
+// just then, so the window would look idle.
+func (s *schedule) reserveForRetry(now time.Time) {
+	if limit := s.configured; limit.Requests > 0 && len(s.sent) >= limit.Requests {
+		s.optional.reservedUntil = s.next(now, content.Interactive, 0).Add(retryWithin)
+	}
+}
+
+func (l *Limiter) isReserved() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().Before(l.schedule.optional.reservedUntil)
 }
 
 func (l *Limiter) deferral() error {
