@@ -309,7 +309,7 @@ func (c *acting) checkPulls() {
 	w := c.anyMember()
 	c.compare(pick(c.random, c.tags...), w)
 	if c.pinFault(w) != "" { // the replica of a pin that has just moved follows in the background
-		c.settle()
+		time.Sleep(2 * time.Minute)
 	}
 	if fault := c.pinFault(w); fault != "" {
 		c.failf("%s", fault)

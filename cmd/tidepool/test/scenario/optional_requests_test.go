@@ -37,6 +37,8 @@ type cachedLoad struct {
 	images   int
 	image    string        // the format of an image's name
 	idle     time.Duration // between the first pulls and the load
+	// isPrivate is for requests that only private images need. Everybody may pull those here.
+	isPrivate bool
 	// prepare replaces the first pull of an image, and use is one request of the load. Without use, the load is tidepool's own.
 	prepare func(c *officeClient, name string)
 	use     func(c *officeClient, name string, image *origintest.Image) answered
@@ -72,6 +74,7 @@ var cachedLoads = []cachedLoad{
 	},
 	{
 		name: "expired permissions", images: 150, image: "acme/app:%d", idle: 25 * time.Hour, leftToNodes: 40,
+		isPrivate: true, sections: "access: {pull_private: anyone}",
 		prepare: func(c *officeClient, name string) {
 			if _, err := c.client("10.5.0.1", "oras/1.2").pull(name); err != nil { // so that it is not in use, and nothing renews it
 				c.t.Fatal(err)
@@ -94,7 +97,10 @@ var cachedLoads = []cachedLoad{
 			return c.request(http.MethodGet, "referrers", "library/app:"+image.Top.Digest.String())
 		},
 	},
-	{name: "confirmations and checks of images in use", images: 100, image: "acme/app%d:1", idle: 7*time.Hour + 50*time.Minute, leftToNodes: 30},
+	{
+		name: "confirmations and checks of images in use", images: 100, image: "acme/app%d:1", idle: 7*time.Hour + 50*time.Minute, leftToNodes: 30,
+		isPrivate: true, sections: "access: {pull_private: anyone}",
+	},
 	{
 		name: "tags that a quarantine follows", sections: `admit: {rules: [{on: "docker.io/library/**", age: 3d, if_none: serve}]}`,
 		images: 150, image: "library/app:%d", idle: 6*time.Hour + 25*time.Minute, leftToNodes: 30,
@@ -114,6 +120,9 @@ func (l cachedLoad) run(t *testing.T, o *office, length time.Duration, mayFail f
 	for i := range l.images {
 		name := fmt.Sprintf(l.image, i)
 		images = append(images, o.publish(name))
+		if repo, _, _ := strings.Cut(name, ":"); l.isPrivate {
+			o.hub.Private(repo)
+		}
 		if l.prepare != nil {
 			l.prepare(node, name)
 		} else if _, err := other.pull(name); err != nil {

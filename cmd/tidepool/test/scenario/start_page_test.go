@@ -75,7 +75,8 @@ func TestClientConfigurationsListOnlyWhatIsServed(t *testing.T) {
 func TestPagesOfferOnlyWhatTheServerMirrors(t *testing.T) {
 	testenv.Slow(t)
 	bubble(t, "without Docker Hub", func(t *testing.T) {
-		w := fill(t, plan{net: new(origintest.Net), registries: map[string]string{"quay.io": "http://quay.test"}, file: "well_known: false"})
+		w := fill(t, plan{net: new(origintest.Net), registries: map[string]string{"quay.io": "http://quay.test"},
+			file: "well_known: false\ndefault_upstream: quay.io"})
 		doc := docOf[struct {
 			Example string
 			Clients []struct{ Client, Config string }
