@@ -17,8 +17,8 @@ jobs:
   ci:
     strategy:
       fail-fast: false
-      matrix: # the static checks are a job of their own, so that they report early
-        steps: ${{ fromJSON(inputs.steps && format('["{0}"]', inputs.steps) || '["static", "dynamic"]') }}
+      matrix:
+        steps: ${{ fromJSON(inputs.steps && format('["{0}"]', inputs.steps) || '["static", "functional", "racing", "integration", "release"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     # .ci/run installs Debian's packages. Its tests create network namespaces and mounts, and run real container runtimes.
@@ -37,6 +37,16 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
+      - name: Restore Go's caches and the tools
+        if: github.ref_type != 'tag' # a release trusts no cache
+        uses: actions/cache@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/tidepool-ci
+            /go/pkg/mod
+          key: ${{ matrix.steps }}-${{ hashFiles('**/go.sum', '.ci/steps') }}
+          restore-keys: ${{ matrix.steps }}-
       - name: Run the steps
         shell: bash
         env:
