@@ -309,7 +309,7 @@ func (c *acting) checkPulls() {
 	w := c.anyMember()
 	c.compare(pick(c.random, c.tags...), w)
 	if c.pinFault(w) != "" { // the replica of a pin that has just moved follows in the background
-		time.Sleep(2 * time.Minute)
+		c.settle()
 	}
 	if fault := c.pinFault(w); fault != "" {
 		c.failf("%s", fault)

@@ -58,17 +58,28 @@ func (k *keeper) followRollbacks(ctx context.Context, handled uint64) {
 func (k *keeper) removeEnded(records []feature.Pin) (failure error) {
 	for _, x := range records {
 		ended, ok := feature.DecisionOf(x)
-		if !ok || !x.Undone {
+		if !ok {
 			continue
 		}
-		for _, p := range k.Store.PinsIn(ended.Ref) {
-			if p.Ref == ended.Ref && k.hasEnded(p) {
-				_, err := k.Store.UnpinOlder(p.Owner, p.Ref, p.At)
-				failure = errors.Join(failure, err)
-			}
+		for _, p := range k.outdatedBy(x, ended.Ref) {
+			_, err := k.Store.UnpinOlder(p.Owner, p.Ref, p.At)
+			failure = errors.Join(failure, err)
 		}
 	}
 	return failure
+}
+
+// outdatedBy returns the pins of a name that a record has ended, or has moved to another image. A tag's owner replaces its own pin, but a
+// former owner may have one too.
+func (k *keeper) outdatedBy(x feature.Pin, name content.Ref) []cache.Pin {
+	if x.Undone {
+		return slices.DeleteFunc(k.Store.PinsIn(name), func(p cache.Pin) bool { return p.Ref != name || !k.hasEnded(p) })
+	}
+	p, ok := k.Store.FindPin(feature.ManualOwner, name)
+	if ok && x.Value.Owner == feature.ManualOwner && p.At.Before(x.At) && p.Manifest() != feature.PinOf(x).Manifest() {
+		return []cache.Pin{p}
+	}
+	return nil
 }
 
 // hasEnded reports whether a record says that a pin, or the pin that it is a copy of, was removed after it was made.
