@@ -72,9 +72,9 @@ func TestGuideCIRegistry(t *testing.T) {
 
 	_, forTeam, _ := strings.Cut(read(t, "../../../../docs/team-server.md"), "## 3. ")
 	g.followSteps(forTeam)
-	g.on(g.machines["each client"][0], `echo {} > nobody.json # the machines share a home directory, which has the runner's login
-podman pull --authfile nobody.json tidepool.corp:5000/docker.io/library/alpine:3
-if podman pull --authfile nobody.json tidepool.corp:5000/apps.corp/team/app:v1.0.0; then false; fi`)
+	g.on(g.machines["each client"][0], `export HOME=$(mktemp -d) # the machines share a home directory, which has the runner's login
+podman pull tidepool.corp:5000/docker.io/library/alpine:3
+if podman pull tidepool.corp:5000/apps.corp/team/app:v1.0.0; then false; fi`)
 	g.fetchedOnce("library/alpine")
 }
 
