@@ -9,7 +9,7 @@ import (
 )
 
 // AffectedTags returns the tags whose clients an action on some tags, digests or repositories can affect, sorted. A tag resolves only to a
-// digest in its history. A digest without a repository stands for all repositories.
+// digest in its history. A digest without a repository means all repositories.
 func (c *Cache) AffectedTags(subjects []Ref) []Ref {
 	found, repos, wanted := map[Ref]bool{}, map[Ref]bool{}, map[Ref]bool{}
 	for _, x := range subjects {

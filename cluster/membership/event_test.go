@@ -194,7 +194,8 @@ func TestNonsense(t *testing.T) {
 		for len(s.inbox) > 0 {
 			s.receive(t.Context(), <-s.inbox, false)
 		}
-		s.receive(t.Context(), tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m1", At: time.Now().Add(maxClockSkew + time.Second), Ref: imageName("r", "1")}), true)
+		s.receive(t.Context(), tells(t, Event{Kind: Moved, AsOf: time.Now(), From: "m1", At: time.Now().Add(maxClockSkew + time.Second),
+			Ref: imageName("r", "1")}), true)
 		if n := s.count.refused.Load(); heard != 0 || n != 1001 {
 			t.Errorf("%d heard, %d refused", heard, n)
 		}

@@ -47,7 +47,8 @@ func TestOwnProbeDoesNotOverruleTheServer(t *testing.T) {
 		outage.End()
 	}
 	found := slices.DeleteFunc(p.examine(""), func(f doctor.Finding) bool { return f.Part != "upstream corp.test" })
-	if len(found) != 1 || found[0].Mild || !strings.Contains(found[0].Problem, "has not succeeded since") || !strings.Contains(found[0].Remedy, "restart") {
+	if len(found) != 1 || found[0].Mild || !strings.Contains(found[0].Problem, "has not succeeded since") ||
+		!strings.Contains(found[0].Remedy, "restart") {
 		t.Errorf("want one problem that says what may differ, got %+v", found)
 	}
 }

@@ -141,7 +141,8 @@ func (x *importing) planUnlisted(ctx context.Context, r *removal, staysByDigest 
 		}
 	}
 	plan := deletion.NewPlan(ctx, x.to, refs)
-	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion.Deletion) bool { return d.Error == deletion.NoSuchImage }) // a member had only cached it
+	// A member may have only cached an image.
+	plan.Images = slices.DeleteFunc(plan.Images, func(d deletion.Deletion) bool { return d.Error == deletion.NoSuchImage })
 	for i := range plan.Images {
 		d := &plan.Images[i]
 		if d.Error != "" || d.Recalled {

@@ -23,7 +23,7 @@ var actionRegressions = []uint64{0, 1, 22, 36, 51, 67, 91, 97, 113, 189}
 
 const (
 	actedOn = "docker.io/team/app"
-	// unpredicted stands for what a tag's clients get if that depends on the upstream.
+	// unpredicted is expected of a tag if what its clients get depends on the upstream.
 	unpredicted = "unknown"
 )
 
