@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tidepool-oci/tidepool/cache/base/keyed"
+	"github.com/tidepool-oci/tidepool/cache/base/system"
 )
 
 // Tracker looks after the images in use of one cache. The methods that requests call do nothing on a nil Tracker.
@@ -64,7 +65,7 @@ func Open(h Host, o Options) *Tracker {
 }
 
 // Start protects the recorded images before anything is evicted, and starts the background work, which ends with ctx.
-func (t *Tracker) Start(ctx context.Context, client Client, background *sync.WaitGroup) {
+func (t *Tracker) Start(ctx context.Context, client Client, background *system.Workers) {
 	t.client = client
 	if t.records.Len() > 0 {
 		t.planner.Update(t.records.All(), t.now())

@@ -60,7 +60,8 @@ func Start(ctx context.Context, cfg config.Config, log *zap.Logger, w Environmen
 	return r, nil
 }
 
-// connect makes everything between the listeners and the upstreams, beginning with the upstreams.
+// connect makes everything between the listeners and the upstreams, beginning with the upstreams. Background work starts last, because it
+// calls the features' sources and hooks.
 func (r *Server) connect(ctx context.Context) (err error) {
 	h := r.host
 	hook := r.environment.Hook
@@ -82,9 +83,6 @@ func (r *Server) connect(ctx context.Context) (err error) {
 		}
 		r.features = append(r.features, f)
 	}
-	gate := newGatedSource(w.Source)
-	w.Source = gate
-	defer func() { gate.open(err == nil) }()
 	if err := r.openStore(ctx, w); err != nil {
 		return err
 	}
@@ -100,6 +98,9 @@ func (r *Server) connect(ctx context.Context) (err error) {
 	}
 	r.activate(l)
 	r.makeServers(l)
+	h.Store.Start()
+	h.Lists.Start()
+	h.StartWork()
 	*hook = feature.TestHook{Resolver: h.Resolver, Host: h, Clients: r.clients, Draining: &r.draining, Serves: r.serves,
 		Routes: func() *feature.Routes { return &r.live.Load().routes }}
 	return nil

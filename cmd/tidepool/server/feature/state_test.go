@@ -12,6 +12,7 @@ import (
 func TestStatisticsAreSavedLessOftenThanState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHost(shared.Timing{})
+		h.StartWork()
 		var state, statistics atomic.Int32
 		h.KeepState("state", func() []byte { state.Add(1); return nil })
 		h.KeepStatistics("statistics", func() []byte { statistics.Add(1); return nil })

@@ -40,6 +40,7 @@ func listOf(entries []note) *keyed.List[note] {
 // startWith starts a member that has entries already.
 func (n *network) startWith(name string, entries []note) *List[note] {
 	lists := NewLists(n.t.Context(), view{n, name}, Timing{}, zap.NewNop())
+	lists.Start()
 	n.t.Cleanup(lists.Close)
 	l := lists.Share(listOf(entries), Options[note]{Name: "notes"})
 	n.change(func() { n.members[name] = Answer(l.Answer) })

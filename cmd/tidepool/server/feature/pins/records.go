@@ -29,7 +29,6 @@ type keeper struct {
 	*feature.Host
 	records shared.Statements[feature.PinnedImage]
 
-	hasRecords   atomic.Bool           // the cache runs before start
 	isRecovering atomic.Bool           // see recover
 	problem      atomic.Pointer[error] // why the recovery is not complete
 
@@ -51,7 +50,6 @@ const (
 func (k *keeper) start(discarded func(cache.Pin) bool) {
 	k.records = k.Lists.OpenStatements(k.Config.Data, k.Now, shared.Options[feature.Pin]{Name: feature.PinsList})
 	stored := k.records.Change()
-	k.hasRecords.Store(true)
 	k.startRecovery()
 	index := newRecordIndex(k, discarded)
 	k.Store.FollowRecords(index)
@@ -196,7 +194,7 @@ func (k *keeper) heldAnywhere(ctx context.Context) (held map[string]feature.Pin,
 
 // PinnedAs implements feature.PinKeeper.
 func (k *keeper) PinnedAs(tag content.Ref) (d content.Digest, asOf time.Time) {
-	if !k.hasRecords.Load() || k.records.Len() == 0 {
+	if k.records.Len() == 0 {
 		return d, asOf
 	}
 	if x, _ := k.records.Get(feature.PinKey(feature.ManualOwner, tag)); !x.Undone && len(x.Value.Parts) > 0 {

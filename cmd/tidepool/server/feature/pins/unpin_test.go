@@ -40,6 +40,7 @@ func amid(t *testing.T, self string) (*service, cache.Ref) {
 	live := func() *feature.Live { return new(feature.Live) }
 	s := &service{Host: &feature.Host{Store: store, Cluster: c, Now: time.Now, Live: live, Timing: shared.Timing{}.WithDefaults()}, log: zap.NewNop()}
 	lists := shared.NewLists(t.Context(), c, s.Timing, s.log)
+	lists.Start()
 	t.Cleanup(lists.Close)
 	s.keeper = &keeper{Host: s.Host, records: lists.OpenStatements(t.TempDir(), time.Now, shared.Options[feature.Pin]{Name: feature.PinsList})}
 	s.Lists = lists
