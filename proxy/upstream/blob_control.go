@@ -58,7 +58,7 @@ func (r *Registries) CheckBlobs(ctx context.Context, blob content.Ref) error {
 // controlBlob makes the control request at one endpoint. It uses a new connection and takes no download slot, so that it does not wait for
 // this process. If it would have to wait for the rate limit, it could prove nothing, and is not sent.
 func (c *registryClient) controlBlob(ctx context.Context, e *endpoint, blob content.Ref) error {
-	if !e.limiter.HasHeadroom() {
+	if e.limiter.Scarcity() == content.Exhausted {
 		return nil
 	}
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, forBlob{}, true))

@@ -26,13 +26,13 @@ type endpoint struct {
 	origin origin
 	push   bool // tokens are to allow pushes too
 
-	breaker           *breaker.Breaker
-	quota             *quota.Quota
-	limiter           *ratelimit.Limiter
-	central           atomic.Pointer[centralRate] // nil: the limiter has this member's part of the rate
-	isScarceElsewhere atomic.Bool                 // another member has reported who uses its limits
-	shares            *share.Policy               // of the quota and the limiter
-	smallSlots        lanes
+	breaker            *breaker.Breaker
+	quota              *quota.Quota
+	limiter            *ratelimit.Limiter
+	central            atomic.Pointer[centralRate] // nil: the limiter has this member's part of the rate
+	isDividedElsewhere atomic.Bool                 // another member has reported who uses its limits
+	shares             *share.Policy               // of the quota and the limiter
+	smallSlots         lanes
 
 	probeTarget  atomic.Pointer[content.Ref]
 	demotedUntil atomic.Pointer[time.Time]

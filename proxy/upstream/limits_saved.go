@@ -135,7 +135,7 @@ func printableRecord(r quota.Record) quota.Record {
 
 // spendingSince returns what was spent here since a time, or everything that is known if that is zero.
 func (e *endpoint) spendingSince(since time.Time) spending {
-	if !e.isScarce() && !e.isScarceElsewhere.Load() {
+	if !e.hasDividedLimit() && !e.isDividedElsewhere.Load() {
 		return spending{}
 	}
 	return spending{e.shares.Visitors(), e.quota.Ledgers(since)}

@@ -15,16 +15,6 @@ import (
 // storageConnections is enough for the three layers that runtimes request at a time.
 const storageConnections = 3
 
-// IsMetered reports whether a registry's bytes have a price or its requests are limited, so that nothing should be spent only to save time.
-func (r *Registries) IsMetered(registry string) bool {
-	c := r.known(registry)
-	return r.shared.IsPriced || c != nil && slices.ContainsFunc(c.endpoints, c.isMetered)
-}
-
-func (c *registryClient) isMetered(e *endpoint) bool {
-	return c.shared.IsPriced || e.limiter.IsConfigured() || e.limiter.IsScarce()
-}
-
 // Prepare gets the token and the connections for blobs of these sizes, which are about to be requested from the repository of ref. It sends
 // no other request, and leaves errors for the real ones to find.
 func (r *Registries) Prepare(ctx context.Context, ref content.Ref, sizes []int64) {

@@ -44,7 +44,7 @@ func (r *Registries) HearSpending(news []byte) error {
 	r.eachEndpoint(func(c *registryClient, e *endpoint) {
 		for i, n := range all {
 			if n.Registry == c.name && n.URL == e.base.String() {
-				e.isScarceElsewhere.Store(true)
+				e.isDividedElsewhere.Store(true)
 				all[i].spending = e.mergeSpending(n.spending)
 				hasNews = hasNews || len(all[i].Visitors) > 0
 			}

@@ -125,7 +125,7 @@ func (l listing) lookUpNewest(ctx context.Context, req Request, allowed, omitted
 	if l.recalls != nil {
 		round.recalls = l.recalls.ID
 	}
-	if l.policy.Hosted(registry) || l.policy.Offline(registry) || l.policy.LacksRequests(registry) || l.lookups.paused.IsActive(round) {
+	if l.policy.Hosted(registry) || l.policy.Offline(registry) || l.policy.Scarcity(registry) >= content.Scarce || l.lookups.paused.IsActive(round) {
 		return false
 	}
 	due := slices.DeleteFunc(newestOf(omitted, newestOmitted), l.wasLookedUp)

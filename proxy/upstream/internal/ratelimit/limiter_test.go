@@ -134,11 +134,11 @@ func TestRateIsLearnedFromRepeatedThrottlingAndForgotten(t *testing.T) {
 				t.Fatalf("the rate after %d refusals is %+v, want one below ten a second only after the second", round+1, rate)
 			}
 		}
-		if l.HasHeadroom() {
+		if l.Scarcity() != content.Exhausted {
 			t.Error("a learned rate has headroom, want none")
 		}
 		time.Sleep(time.Hour)
-		if rate, _ := l.Status(); rate != (Rate{}) || !l.HasHeadroom() {
+		if rate, _ := l.Status(); rate != (Rate{}) || l.Scarcity() == content.Exhausted {
 			t.Errorf("an hour later the rate is %+v, want no limit", rate)
 		}
 	})

@@ -23,7 +23,7 @@ const (
 	scarceFor = time.Hour
 	// retryWithin is when a client that has given up at a full window is expected back. The kubelet's first backoff is ten seconds.
 	retryWithin = 15 * time.Second
-	// banRemembered is how long the rate of a ban limits the requests that cost nothing to omit: see HasHeadroom.
+	// banRemembered is how long the rate of a ban limits the requests that cost nothing to omit: see hasHeadroom.
 	banRemembered = 24 * time.Hour
 
 	// A pause is a ban if it is too long for clients to wait out. The requests of the window before it are taken for the limit, unless they are
@@ -114,14 +114,8 @@ func (l *Limiter) hasHalfOfShare(client fair.Client, now time.Time) bool {
 	return 2*l.ledger.Available(demand, limit, now) > new(fair.Ledger).Available(demand, limit, now)
 }
 
-// HasHeadroom reports whether requests can be afforded that only make something faster or fresher: none is waiting, and at least half of the
-// rate is unused. A learned rate has no headroom, since it was just exceeded.
-func (l *Limiter) HasHeadroom() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hasHeadroom(time.Now())
-}
-
+// hasHeadroom reports whether no request is waiting, and at least half of the rate is unused. A learned rate has no headroom, since it was
+// just exceeded.
 func (l *Limiter) hasHeadroom(now time.Time) bool {
 	s := &l.schedule
 	s.prune(now)
@@ -132,10 +126,17 @@ func (l *Limiter) hasHeadroom(now time.Time) bool {
 	return limit == 0 || 2*(len(s.sent)+1) <= limit
 }
 
-// IsScarce reports whether the limiter lacks headroom, or the endpoint has throttled any member recently.
-func (l *Limiter) IsScarce() bool {
+// Scarcity returns how dear requests are. It includes the pauses that the endpoint has imposed on other members.
+func (l *Limiter) Scarcity() content.Scarcity {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := time.Now()
-	return !l.hasHeadroom(now) || now.Sub(l.schedule.pausedUntil) < scarceFor
+	switch now := time.Now(); {
+	case !l.hasHeadroom(now):
+		return content.Exhausted
+	case now.Sub(l.schedule.pausedUntil) < scarceFor:
+		return content.Scarce
+	case l.IsConfigured():
+		return content.Metered
+	}
+	return content.Plentiful
 }
