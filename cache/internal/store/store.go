@@ -92,6 +92,16 @@ func (s *Store) Holds(d Digest) bool {
 	return ok || s.Disk.Holds(d)
 }
 
+// IsNeeded reports whether a stored manifest contains a part, apart from the manifests that are to be ignored.
+func (s *Store) IsNeeded(part Digest, ignores func(manifest Digest) bool) bool {
+	for parent := range s.Catalog.Parents(part) {
+		if !ignores(parent) && s.Holds(parent) {
+			return true
+		}
+	}
+	return false
+}
+
 // Lookup returns stored content and counts that as a use. The result is either a verified document, or the file of a large blob, which
 // the caller must close. Both are nil if the content is not stored.
 func (s *Store) Lookup(kind content.Kind, d Digest) (*Document, *disk.StoredFile, Tier) {

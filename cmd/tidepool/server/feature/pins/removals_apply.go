@@ -145,9 +145,7 @@ func (s *service) neededAnywhere(ctx context.Context, parts []content.Digest) (n
 			needed[d] = true
 		}
 	}
-	keep(slices.DeleteFunc(slices.Collect(maps.Keys(isPart)), func(d content.Digest) bool {
-		return !slices.ContainsFunc(s.Store.ParentsOf(d), func(parent content.Digest) bool { return !isPart[parent] && s.Store.Holds(parent) })
-	}))
+	keep(slices.DeleteFunc(slices.Collect(maps.Keys(isPart)), func(d content.Digest) bool { return !s.Store.IsNeeded(d, isPart) }))
 	answers, silent := shared.AskAll[[]content.Digest](ctx, s.Cluster, s.timeoutFor(len(isPart)), neededPath, slices.Collect(maps.Keys(isPart)))
 	for _, digests := range answers {
 		keep(digests)
@@ -156,5 +154,5 @@ func (s *service) neededAnywhere(ctx context.Context, parts []content.Digest) (n
 }
 
 func (s *service) answerNeeded(_ context.Context, digests []content.Digest) ([]content.Digest, error) {
-	return slices.DeleteFunc(digests, func(d content.Digest) bool { return !slices.ContainsFunc(s.Store.ParentsOf(d), s.Store.Holds) }), nil
+	return slices.DeleteFunc(digests, func(d content.Digest) bool { return !s.Store.IsNeeded(d, nil) }), nil
 }
