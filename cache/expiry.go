@@ -79,10 +79,10 @@ func (c *Cache) UntaggedBytes() int64 { return c.hosted.UntaggedBytes() }
 // PushRemedy returns what would free space on the disk or, with isCeiling, under Options.PushCeiling.
 func (c *Cache) PushRemedy(isCeiling bool) string { return c.hosted.Remedy(isCeiling) }
 
-// IsKept reports whether p has a replaced image that stays until it is deleted: see Options.KeepsReplaced.
-func (c *Cache) IsKept(p Pin) bool { return c.hosted.IsKept(p) }
+// NeverExpires reports whether p has a replaced image that stays until it is deleted: see Options.KeepsReplaced.
+func (c *Cache) NeverExpires(p Pin) bool { return c.hosted.NeverExpires(p) }
 
-// TermOf returns how long the unused content of a pin stays, unless it IsKept.
+// TermOf returns how long the unused content of a pin stays, if it expires at all.
 func (c *Cache) TermOf(p Pin) time.Duration { return c.hosted.TermOf(p).For }
 
 // pulledEvery is the precision of a last pull.

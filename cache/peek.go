@@ -105,7 +105,7 @@ func (c *Cache) EachImage(fn func(Image)) {
 func (c *Cache) eachUntagged(images map[Ref]*Image, tagged map[Ref]bool, fn func(Image)) {
 	c.permissions.Access.EachManifest(Ref{}, func(x permission.Confirmation) bool {
 		// Another member may have only a platform of an image, and does not know its tags.
-		if !tagged[x.Ref] && images[x.Ref] == nil && c.policy.Keeps(x.Ref) && c.permissions.IsListable(x.Ref, x.At) {
+		if !tagged[x.Ref] && images[x.Ref] == nil && c.policy.IsHomeOf(x.Ref) && c.permissions.IsListable(x.Ref, x.At) {
 			images[x.Ref] = &Image{Ref: x.Ref, Digest: x.Ref.Digest}
 		}
 		return true

@@ -29,8 +29,8 @@ var retentions = []string{"cached", "uploaded", "deleted", "replaced", "pinned",
 
 func (r Retention) String() string { return retentions[r] }
 
-// IsKept reports whether the content is neither evicted nor about to be collected.
-func (r Retention) IsKept() bool { return r >= RetainedReplaced }
+// IsProtected reports whether the content is neither evicted nor about to be collected.
+func (r Retention) IsProtected() bool { return r >= RetainedReplaced }
 
 // MarshalText implements encoding.TextMarshaler.
 func (r Retention) MarshalText() ([]byte, error) { return []byte(r.String()), nil }

@@ -69,7 +69,7 @@ func (c *cleaner) findUnused(ctx context.Context, p *plan) error {
 			p.unmark = append(p.unmark, d)
 		case !used && !hasRecord:
 			p.mark[d] = why
-		case !used && record.Size == 0 && p.isPulledMerge(d):
+		case !used && isOfUntagged(record) && p.isPulledMerge(d):
 			p.revive = append(p.revive, d)
 		case !used:
 			marked = append(marked, d)

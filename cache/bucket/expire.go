@@ -122,7 +122,7 @@ func (f *forecast) addKept(ctx context.Context, p *plan) error {
 		if kept.PulledAs.Tag == "" {
 			record = p.read[kept.PulledAs.Digest]
 		}
-		if record.Size == 0 {
+		if hasClient := record.Size > 0; !hasClient {
 			return nil
 		}
 		client, _, err := f.read(ctx, record.Key, f.Patience)
@@ -180,7 +180,7 @@ func (f *forecast) removeUnused(ctx context.Context, left *remainder, stage host
 				return err
 			}
 			record, isMarked := left.unused[d]
-			if used || !isMarked && why == replaced || record.Size == 0 && left.isPulledMerge(d) {
+			if used || !isMarked && why == replaced || isOfUntagged(record) && left.isPulledMerge(d) {
 				continue
 			}
 			term := f.termOf(ctx, &left.contents, d, record)

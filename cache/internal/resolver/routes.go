@@ -160,6 +160,6 @@ func (r *Resolver) IsEvicted(image Ref) bool {
 	}
 	_, blobs := r.catalog.Contents(image.Digest)
 	return slices.ContainsFunc(blobs, func(d Digest) bool {
-		return !r.disk.Holds(d) && r.policy.Keeps(image.Blob(d)) && r.permissions.Access.IsConfirmed(Request{Ref: image.Blob(d)})
+		return !r.disk.Holds(d) && r.policy.IsHomeOf(image.Blob(d)) && r.permissions.Access.IsConfirmed(Request{Ref: image.Blob(d)})
 	})
 }

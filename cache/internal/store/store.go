@@ -218,7 +218,7 @@ func (s *Store) Touch(ref Ref, doc *Document) {
 	if doc.touched.Load() == now || doc.touched.Swap(now) == now { // a load leaves the cache line shared among CPUs
 		return
 	}
-	if ref.Kind == content.KindManifest && !s.Disk.Holds(doc.Digest) && s.policy.Keeps(ref) {
+	if ref.Kind == content.KindManifest && !s.Disk.Holds(doc.Digest) && s.policy.IsHomeOf(ref) {
 		s.writeBriefly(ref, doc.Desc, doc.Data, disk.Kept)
 	}
 	used := make([]disk.Key, 0, len(doc.Children)+1)

@@ -154,7 +154,7 @@ func (t *Tags) reportStale(ctx context.Context, req Request, known, got store.Re
 // AnnounceMove calls Options.Moved for a tag that now has another digest, and Options.Replaced if it had one before. A zero digest
 // means that the tag did not exist, or no longer does.
 func (t *Tags) AnnounceMove(req Request, was, now Digest, asOf time.Time) {
-	if !t.policy.IsSharedTag(req) || !t.policy.Keeps(req.Ref) {
+	if !t.policy.IsSharedTag(req) || !t.policy.IsHomeOf(req.Ref) {
 		return
 	}
 	if t.o.Moved != nil {

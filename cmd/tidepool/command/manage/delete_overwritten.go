@@ -47,7 +47,7 @@ func countOverwritten(cmd *cobra.Command, registry *remote.Flags, cfg config.Loa
 				return nil
 			}
 			for _, x := range page.Tags {
-				if isDeleted[repo+":"+x.FormerTag] && !isDeleted[x.Image] && x.Retention.IsKept() {
+				if isDeleted[repo+":"+x.FormerTag] && !isDeleted[x.Image] && x.Retention.IsProtected() {
 					counts[repo]++
 				}
 			}

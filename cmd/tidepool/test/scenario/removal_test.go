@@ -231,7 +231,7 @@ func TestPurgeKeepsALayerThatAnotherMembersManifestNeeds(t *testing.T) {
 		isBase := func(d content.Digest) bool { return d == content.Sum(baseLayer) }
 		for i := range 6 { // so that the two manifests and the layer have various owners
 			other := content.Ref{Registry: "docker.io", Repo: fmt.Sprint("other/app", i)}.Repository()
-			owner := s.members[slices.IndexFunc(s.members, func(w *pool) bool { return w.store.Keeps(other) })]
+			owner := s.members[slices.IndexFunc(s.members, func(w *pool) bool { return w.store.IsHomeOf(other) })]
 			s.move(cachedA+":1", s.newBuild())
 			s.publish(owner, other.String(), "1", s.newBuild())
 			owner.get(at(other.String(), "1")).is(t, http.StatusOK) // its client has the layer already
@@ -239,7 +239,7 @@ func TestPurgeKeepsALayerThatAnotherMembersManifestNeeds(t *testing.T) {
 			s.purge(owner, cachedA+[]string{":1", ":*"}[i%2], false, false)
 			s.settle()
 			layer := other.Blob(content.Sum(baseLayer))
-			if !slices.ContainsFunc(s.members, func(w *pool) bool { return w.store.Keeps(layer) && w.store.Holds(layer.Digest) }) {
+			if !slices.ContainsFunc(s.members, func(w *pool) bool { return w.store.IsHomeOf(layer) && w.store.Holds(layer.Digest) }) {
 				t.Errorf("the base layer is gone from its owner, although %s needs it", other)
 			}
 			s.purge(owner, other.String()+":1", false, false)

@@ -69,7 +69,7 @@ func TestReplicasKnowTheTagsOfOverwrittenImages(t *testing.T) {
 					continue
 				}
 				replicas++
-				if got, want := w.store.IsKept(p), p.Ref.Digest.String() == ofProd; got != want {
+				if got, want := w.store.NeverExpires(p), p.Ref.Digest.String() == ofProd; got != want {
 					t.Errorf("%s keeps the image of %q: %t, want %t", w.cluster.Self(), p.FormerTags, got, want)
 				}
 			}
