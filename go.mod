@@ -10,15 +10,15 @@ require (
 	github.com/Masterminds/semver/v3 v3.5.0
 	github.com/agnivade/levenshtein v1.2.2
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/aws/aws-sdk-go-v2 v1.52.1
+	github.com/aws/aws-sdk-go-v2 v1.52.2
 	github.com/aws/aws-sdk-go-v2/config v1.34.9
-	github.com/aws/aws-sdk-go-v2/service/ecr v1.72.6
-	github.com/aws/aws-sdk-go-v2/service/ecrpublic v1.50.6
-	github.com/aws/smithy-go v1.35.0
+	github.com/aws/aws-sdk-go-v2/service/ecr v1.72.10
+	github.com/aws/aws-sdk-go-v2/service/ecrpublic v1.50.10
+	github.com/aws/smithy-go v1.35.1
 	github.com/bmatcuk/doublestar/v4 v4.10.9
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	github.com/containerd/callscreen v0.1.0
 	github.com/containerd/platforms v1.0.0-rc.5
 	github.com/coreos/go-systemd/v22 v22.8.0
@@ -36,7 +36,7 @@ require (
 	github.com/netresearch/go-cron v0.19.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/rogpeppe/go-internal v1.16.0
-	github.com/sigstore/protobuf-specs v0.5.3-0.20261112181914-a84bc5ff572a
+	github.com/sigstore/protobuf-specs v0.5.3
 	github.com/sigstore/sigstore-go v1.4.2
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
@@ -74,8 +74,8 @@ require (
 	github.com/asaskevich/govalidator v0.0.0-20230301143203-a9d515a09cc2 // indirect
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.9 // indirect
 	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.23 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.26 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.26 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.27 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.27 // indirect
 	github.com/aws/aws-sdk-go-v2/internal/v4a v1.5.26 // indirect
 	github.com/aws/aws-sdk-go-v2/service/internal/accept-encoding v1.13.36 // indirect
 	github.com/aws/aws-sdk-go-v2/service/internal/presigned-url v1.14.26 // indirect
@@ -96,7 +96,7 @@ require (
 	github.com/go-json-experiment/json v1.27.2 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
-	github.com/go-openapi/analysis v1.3.0 // indirect
+	github.com/go-openapi/analysis v1.3.1 // indirect
 	github.com/go-openapi/codegen/mangling v0.0.16 // indirect
 	github.com/go-openapi/core/json v0.0.6 // indirect
 	github.com/go-openapi/errors v0.23.0 // indirect
@@ -106,7 +106,7 @@ require (
 	github.com/go-openapi/loads v0.28.0 // indirect
 	github.com/go-openapi/runtime v0.37.3 // indirect
 	github.com/go-openapi/runtime/server-middleware v0.37.3 // indirect
-	github.com/go-openapi/spec v1.0.7 // indirect
+	github.com/go-openapi/spec v1.1.2 // indirect
 	github.com/go-openapi/strfmt v0.30.0 // indirect
 	github.com/go-openapi/swag/conv v0.34.0 // indirect
 	github.com/go-openapi/swag/fileutils v0.34.0 // indirect
@@ -116,7 +116,7 @@ require (
 	github.com/go-openapi/swag/stringutils v0.34.0 // indirect
 	github.com/go-openapi/swag/typeutils v0.34.0 // indirect
 	github.com/go-openapi/swag/yamlutils v0.34.0 // indirect
-	github.com/go-openapi/validate v1.6.0 // indirect
+	github.com/go-openapi/validate v1.6.1 // indirect
 	github.com/go-viper/mapstructure/v2 v2.6.0 // indirect
 	github.com/google/trillian v1.8.1 // indirect
 	github.com/google/uuid v1.6.0 // indirect

@@ -35,7 +35,7 @@ require (
 	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
-	github.com/go-openapi/analysis v1.3.0 // indirect
+	github.com/go-openapi/analysis v1.3.1 // indirect
 	github.com/go-openapi/codegen/mangling v0.0.16 // indirect
 	github.com/go-openapi/core/json v0.0.6 // indirect
 	github.com/go-openapi/errors v0.23.0 // indirect
@@ -45,7 +45,7 @@ require (
 	github.com/go-openapi/loads v0.28.0 // indirect
 	github.com/go-openapi/runtime v0.37.3 // indirect
 	github.com/go-openapi/runtime/server-middleware v0.37.3 // indirect
-	github.com/go-openapi/spec v1.0.7 // indirect
+	github.com/go-openapi/spec v1.1.2 // indirect
 	github.com/go-openapi/strfmt v0.30.0 // indirect
 	github.com/go-openapi/swag/conv v0.34.0 // indirect
 	github.com/go-openapi/swag/fileutils v0.34.0 // indirect
@@ -55,7 +55,7 @@ require (
 	github.com/go-openapi/swag/stringutils v0.34.0 // indirect
 	github.com/go-openapi/swag/typeutils v0.34.0 // indirect
 	github.com/go-openapi/swag/yamlutils v0.34.0 // indirect
-	github.com/go-openapi/validate v1.6.0 // indirect
+	github.com/go-openapi/validate v1.6.1 // indirect
 	github.com/go-viper/mapstructure/v2 v2.6.0 // indirect
 	github.com/golang-jwt/jwt/v5 v5.5.0 // indirect
 	github.com/google/btree v1.1.3 // indirect
@@ -73,7 +73,7 @@ require (
 	github.com/pkg/errors v0.9.1 // indirect
 	github.com/secure-systems-lab/go-securesystemslib v0.11.1 // indirect
 	github.com/shibumi/go-pathspec v1.3.0 // indirect
-	github.com/sigstore/protobuf-specs v0.5.3-0.20261112181914-a84bc5ff572a // indirect
+	github.com/sigstore/protobuf-specs v0.5.3 // indirect
 	github.com/sigstore/rekor v1.6.6 // indirect
 	github.com/sigstore/rekor-tiles/v2 v2.4.12 // indirect
 	github.com/sigstore/sigstore v1.11.4 // indirect
