@@ -4,21 +4,26 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/google/btree"
 
 	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature"
 )
 
-// MemoryBucket is an object store in memory that knows when each object was written, as garbage collection requires. The zero value is empty.
+// MemoryBucket is an object store in memory that knows when each object was written, as garbage collection requires. It stays fast with many
+// objects. The zero value is empty.
 type MemoryBucket struct {
-	mu  sync.Mutex
-	all map[string]memoryObject
+	IsDown atomic.Bool // all requests fail
+
+	mu   sync.Mutex
+	all  *btree.BTreeG[memoryObject]
+	puts int
 }
 
 var _ bucket.Objects = (*MemoryBucket)(nil)
@@ -28,6 +33,30 @@ type memoryObject struct {
 	data []byte
 }
 
+func objectAt(key string) memoryObject { return memoryObject{Object: bucket.Object{Key: key}} }
+
+// use calls do with the bucket locked, unless it is down.
+func (b *MemoryBucket) use(do func() error) error {
+	if b.IsDown.Load() {
+		return content.ErrUnavailable
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.all == nil {
+		b.all = btree.NewG(32, func(x, y memoryObject) bool { return x.Key < y.Key })
+	}
+	return do()
+}
+
+// Counts returns the number of objects, and of writes so far.
+func (b *MemoryBucket) Counts() (stored, puts int, err error) {
+	err = b.use(func() error {
+		stored, puts = b.all.Len(), b.puts
+		return nil
+	})
+	return stored, puts, err
+}
+
 // Feature makes a server use the bucket in place of the one in its configuration.
 func (b *MemoryBucket) Feature(h *feature.Host, _ *feature.Wiring) (feature.Feature, error) {
 	h.Bucket = bucket.New(bucket.Options{Objects: b})
@@ -35,18 +64,20 @@ func (b *MemoryBucket) Feature(h *feature.Host, _ *feature.Wiring) (feature.Feat
 }
 
 // Get implements bucket.Objects.
-func (b *MemoryBucket) Get(_ context.Context, key string, off, n int64) (bucket.Object, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	x, ok := b.all[key]
-	if !ok {
-		return bucket.Object{}, content.ErrNotFound
-	}
-	if n < 0 {
-		n = x.Size
-	}
-	x.Body = io.NopCloser(io.NewSectionReader(bytes.NewReader(x.data), off, n))
-	return x.Object, nil
+func (b *MemoryBucket) Get(_ context.Context, key string, off, n int64) (found bucket.Object, err error) {
+	err = b.use(func() error {
+		x, ok := b.all.Get(objectAt(key))
+		if !ok {
+			return content.ErrNotFound
+		}
+		if n < 0 {
+			n = x.Size
+		}
+		found = x.Object
+		found.Body = io.NopCloser(io.NewSectionReader(bytes.NewReader(x.data), off, n))
+		return nil
+	})
+	return found, err
 }
 
 // Stat implements bucket.Objects.
@@ -60,33 +91,34 @@ func (b *MemoryBucket) Put(_ context.Context, key string, body io.ReaderAt, size
 	if err != nil {
 		return err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.all == nil {
-		b.all = map[string]memoryObject{}
-	}
-	b.all[key] = memoryObject{bucket.Object{Key: key, ETag: content.Sum(data).Hex(), Size: size, Since: time.Now()}, data}
-	return nil
+	return b.use(func() error {
+		b.puts++
+		b.all.ReplaceOrInsert(memoryObject{bucket.Object{Key: key, ETag: content.Sum(data).Hex(), Size: size, Since: time.Now()}, data})
+		return nil
+	})
 }
 
 // Delete implements bucket.Objects.
 func (b *MemoryBucket) Delete(_ context.Context, key string) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.all, key)
-	return nil
+	return b.use(func() error {
+		b.all.Delete(objectAt(key))
+		return nil
+	})
 }
 
 // List implements bucket.Objects. It has a single page.
 func (b *MemoryBucket) List(_ context.Context, prefix, after string, _ int) (list []bucket.Object, more bool, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(b.all)) {
-		if strings.HasPrefix(key, prefix) && key > after {
-			list = append(list, b.all[key].Object)
-		}
-	}
-	return list, false, nil
+	err = b.use(func() error {
+		b.all.AscendGreaterOrEqual(objectAt(max(prefix, after+"\x00")), func(x memoryObject) bool {
+			isMatch := strings.HasPrefix(x.Key, prefix)
+			if isMatch {
+				list = append(list, x.Object)
+			}
+			return isMatch
+		})
+		return nil
+	})
+	return list, false, err
 }
 
 // DropUnfinished implements bucket.Objects.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -132,7 +133,7 @@ func TestPushedImagesNeedTheirSignature(t *testing.T) {
 			p := plan{file: s.configuration(more)}
 			if name == "with a bucket" {
 				p.net = new(origintest.Net)
-				p = withBucket(&objects{all: map[string][]byte{}}, p)
+				p = withBucket(new(deployed.MemoryBucket), p)
 			}
 			s.members = []*pool{inBubble(t, origintest.New(), p)}
 			s.checkAll()

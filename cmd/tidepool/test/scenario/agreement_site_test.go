@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -51,7 +52,7 @@ type wholeSite struct {
 	t         *testing.T
 	setup     siteSetup
 	corp, hub *origintest.Origin
-	storage   *objects
+	storage   *deployed.MemoryBucket
 	signer    signer
 	gossip    *clustertest.Net
 	members   []*pool
@@ -63,7 +64,7 @@ const (
 )
 
 func startSite(t *testing.T, setup siteSetup) *wholeSite {
-	s := &wholeSite{t: t, setup: setup, corp: origintest.New(), hub: origintest.New(), storage: &objects{all: map[string][]byte{}},
+	s := &wholeSite{t: t, setup: setup, corp: origintest.New(), hub: origintest.New(), storage: new(deployed.MemoryBucket),
 		signer: newSigner(t, "key"), gossip: clustertest.New(1)}
 	network := new(origintest.Net)
 	origintest.ServeIn(t, network, "hub.test:80", s.hub)

@@ -258,7 +258,7 @@ func (c *agreement) checkOutage() {
 	}
 	extent := pick(c.random, "everything", "everything", "everything", "corp.test", "the bucket")
 	c.logf("%s is down", extent)
-	c.storage.set(extent != "corp.test")
+	c.storage.IsDown.Store(extent != "corp.test")
 	c.isBucketDown = extent != "corp.test" && c.setup.bucket != "none"
 	if extent != "the bucket" {
 		c.corp.When().Status(http.StatusServiceUnavailable)

@@ -90,7 +90,7 @@ func TestCanceledPushesMakeRoomButRunningOnesDoNot(t *testing.T) {
 			s.next().upload(ciRepo, fmt.Sprint("small layer ", i)).is(t, http.StatusCreated)
 		}
 		s.next().image(waiting, "1", mebibytes(4, "fits"))
-		if s.bucket == nil { // otherwise that image has left the disk
+		if !s.hasBucket { // otherwise that image has left the disk
 			s.next().upload(waiting, mebibytes(2, "does not fit")).refuses(t, http.StatusForbidden, "DENIED")
 		}
 		s.next().blob(ciRepo, []byte("{}"))
@@ -197,7 +197,7 @@ func TestOverwrittenBuildCachesExpireWithinHours(t *testing.T) {
 		time.Sleep(170 * time.Minute)
 		s.wantExisting(true, caches[0])
 		time.Sleep(80 * time.Minute)
-		if s.bucket != nil { // one run finds that it is unused, and a later one deletes it
+		if s.hasBucket { // one run finds that it is unused, and a later one deletes it
 			time.Sleep(9 * time.Hour)
 		}
 		s.wantExisting(false, caches[0])

@@ -13,6 +13,7 @@ import (
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -71,7 +72,8 @@ func TestListedImagesStayOnEverySite(t *testing.T) {
 // Only a server with a bucket has lists that it must read first.
 func TestRetentionWaitsUntilTheListsAreRead(t *testing.T) {
 	bubble(t, "", func(t *testing.T) {
-		storage := &objects{all: map[string][]byte{}, down: true}
+		storage := new(deployed.MemoryBucket)
+		storage.IsDown.Store(true)
 		w := inBubble(t, origintest.New(), withBucket(storage, plan{file: "access: {open: true}\nupstreams: {docker.io: {push: true}}\n" +
 			"push: {untagged: 10m, rules: [{on: '**', newest: 1}]}"}))
 		w.image("docker.io/"+repo, "1", "old")
@@ -81,7 +83,7 @@ func TestRetentionWaitsUntilTheListsAreRead(t *testing.T) {
 			if got := len(w.store.PinsOf(cache.PushOwner)); got != want {
 				t.Errorf("%d tags, want %d: both while the bucket is down, and then the newest", got, want)
 			}
-			storage.set(false)
+			storage.IsDown.Store(false)
 		}
 	})
 }

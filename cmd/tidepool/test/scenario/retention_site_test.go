@@ -1,20 +1,12 @@
 package scenario
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
-	"github.com/google/btree"
-
-	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/retention"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -23,8 +15,7 @@ import (
 // hostingSite is a registry on one server's disk, in a bucket, or on three members with two replicas. Requests go to each member in turn.
 type hostingSite struct {
 	*fleet
-	bucket *sortedObjects // nil: images are on the disks
-	turn   int
+	turn int
 }
 
 const (
@@ -41,8 +32,7 @@ func startHostingSite(t *testing.T, kind string, setup fleetSetup) *hostingSite 
 	s, members := new(hostingSite), 1
 	switch kind {
 	case inBucket:
-		s.bucket = newSortedObjects()
-		setup.hasBucket, setup.objects = true, s.bucket
+		setup.hasBucket = true
 	case inCluster:
 		members, setup.replicas = 3, 2
 	}
@@ -89,12 +79,12 @@ func (s *hostingSite) pushIndex(repo, tag string, images ...[]byte) []byte {
 // exists looks a tag or a digest up without counting as a use.
 func (s *hostingSite) exists(repo, reference string) bool {
 	s.t.Helper()
-	if s.bucket != nil { // a server's disk may still have a copy
+	if s.hasBucket { // a server's disk may still have a copy
 		kind := "/-/tags/"
 		if strings.Contains(reference, ":") {
 			kind = "/-/manifests/"
 		}
-		o, err := s.bucket.Stat(s.t.Context(), "repos/"+repo+kind+strings.Replace(reference, ":", "-", 1))
+		o, err := s.storage.Stat(s.t.Context(), "repos/"+repo+kind+strings.Replace(reference, ":", "-", 1))
 		return err == nil && o.Size > 0
 	}
 	a := s.next().head("/v2/"+repo+"/manifests/"+reference, content.InspectHeader, "free")
@@ -116,8 +106,8 @@ func (s *hostingSite) wantExisting(want bool, references ...string) {
 
 // stored returns the size of the content in the bucket, or on all disks.
 func (s *hostingSite) stored() (n int64) {
-	if s.bucket != nil {
-		return s.bucket.contentBytes()
+	if s.hasBucket {
+		return s.contentBytes()
 	}
 	for _, w := range s.members {
 		n += w.store.Stats().DiskBytes
@@ -133,78 +123,10 @@ func (s *hostingSite) expire(dryRun bool) (r retention.Report) {
 	return r
 }
 
-// sortedObjects is an object store in memory that stays fast with many objects.
-type sortedObjects struct {
-	mu  sync.Mutex
-	all *btree.BTreeG[sortedObject]
-}
-
-type sortedObject struct {
-	bucket.Object
-	data []byte
-}
-
-func newSortedObjects() *sortedObjects {
-	return &sortedObjects{all: btree.NewG(32, func(a, b sortedObject) bool { return a.Key < b.Key })}
-}
-
-func objectAt(key string) sortedObject { return sortedObject{Object: bucket.Object{Key: key}} }
-
-func (o *sortedObjects) Get(_ context.Context, key string, off, n int64) (bucket.Object, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	x, ok := o.all.Get(objectAt(key))
-	if !ok {
-		return bucket.Object{}, content.ErrNotFound
-	}
-	data := x.data[off:]
-	if n > 0 {
-		data = data[:min(n, int64(len(data)))]
-	}
-	x.Body = io.NopCloser(bytes.NewReader(data))
-	return x.Object, nil
-}
-
-func (o *sortedObjects) Stat(ctx context.Context, key string) (bucket.Object, error) {
-	return o.Get(ctx, key, 0, 0)
-}
-
-func (o *sortedObjects) Put(_ context.Context, key string, body io.ReaderAt, size int64, _ bucket.Writing) error {
-	data, err := io.ReadAll(io.NewSectionReader(body, 0, size))
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.all.ReplaceOrInsert(sortedObject{bucket.Object{Key: key, ETag: content.Sum(data).Hex(), Size: size, Since: time.Now()}, data})
-	return err
-}
-
-func (o *sortedObjects) Delete(_ context.Context, key string) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.all.Delete(objectAt(key))
-	return nil
-}
-
-func (o *sortedObjects) List(_ context.Context, prefix, after string, _ int) (list []bucket.Object, more bool, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.all.AscendGreaterOrEqual(objectAt(max(prefix, after+"\x00")), func(x sortedObject) bool {
-		if strings.HasPrefix(x.Key, prefix) {
-			list = append(list, x.Object)
-		}
-		return strings.HasPrefix(x.Key, prefix)
-	})
-	return list, false, nil
-}
-
-func (o *sortedObjects) DropUnfinished(context.Context, string, time.Time) error { return nil }
-
-func (o *sortedObjects) Sign(context.Context, string, time.Duration) (string, error) {
-	return "", content.ErrUnsupported
-}
-
 // contentBytes returns the size of the pushed blobs and manifests.
-func (o *sortedObjects) contentBytes() (n int64) {
-	all, _, _ := o.List(context.Background(), "", "", 0)
+func (s *hostingSite) contentBytes() (n int64) {
+	all, _, err := s.storage.List(s.t.Context(), "", "", 0)
+	orFatal(s.t, err)
 	for _, x := range all {
 		if strings.HasPrefix(x.Key, "blobs/") || strings.Contains(x.Key, "/-/manifests/") {
 			n += x.Size

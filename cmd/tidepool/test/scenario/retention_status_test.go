@@ -48,7 +48,7 @@ func TestStatusSaysUntilWhenABucketsRetentionIsPaused(t *testing.T) {
 		if time.Sleep(2 * time.Minute); isPaused() {
 			t.Error("retention is paused in a new bucket")
 		}
-		orFatal(t, s.bucket.Delete(t.Context(), "pulls-since")) // 1.8.0 has none
+		orFatal(t, s.storage.Delete(t.Context(), "pulls-since")) // 1.8.0 has none
 		s.restart(false, w)
 		if time.Sleep(3 * time.Minute); !isPaused() || !s.exists(ciRepo, "1") {
 			t.Error("after the upgrade, retention is not paused")

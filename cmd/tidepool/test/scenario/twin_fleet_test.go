@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidepool-oci/tidepool/cache/bucket"
 	"github.com/tidepool-oci/tidepool/cache/content"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/pins"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/shared"
+	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/deployed"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -36,7 +36,6 @@ type fleetSetup struct {
 	firstTagRule string           // a complete rule that comes before that one
 	keep         time.Duration    // the retention period of hosted tags; 0: forever
 	push         string           // the keys of that section, in place of keep
-	objects      bucket.Objects   // of the bucket, in place of the fleet's storage
 	fetches      int              // of docker.io
 	upstreams    string           // further keys of that section
 	anyUpstream  bool
@@ -52,7 +51,7 @@ type fleet struct {
 	hub        *origintest.Origin
 	network    *origintest.Net
 	gossip     *clustertest.Net // nil: a single server
-	storage    *objects
+	storage    *deployed.MemoryBucket
 	secretFile string
 	join       []string
 	namePrefix string // of further members, in place of "m"
@@ -68,7 +67,7 @@ const (
 )
 
 func startFleet(t *testing.T, hub *origintest.Origin, members int, setup fleetSetup) *fleet {
-	f := &fleet{fleetSetup: setup, t: t, hub: hub, network: new(origintest.Net), storage: &objects{all: map[string][]byte{}},
+	f := &fleet{fleetSetup: setup, t: t, hub: hub, network: new(origintest.Net), storage: new(deployed.MemoryBucket),
 		secretFile: filepath.Join(t.TempDir(), "secret")}
 	origintest.ServeIn(t, f.network, "hub.test:80", hub)
 	f.writeSecrets(firstSecret)
@@ -124,7 +123,7 @@ func (f *fleet) addOn(dir string) *pool {
 	if f.hasBucket {
 		p.file += "bucket: {url: s3://images, endpoint: http://s3.test, region: here, cached: true, access_key: a, secret_key_file: " +
 			f.keyFile() + "}\n"
-		p = withBucket(cmp.Or[bucket.Objects](f.objects, f.storage), p)
+		p = withBucket(f.storage, p)
 	}
 	p.environment.Now = f.now
 	if n < len(f.clockOffsets) {
