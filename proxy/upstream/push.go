@@ -295,13 +295,13 @@ func (c *registryClient) resumeUpload(ctx context.Context, e *endpoint, u *Uploa
 	if err != nil || originOf(to) != e.origin {
 		return nil, nil
 	}
-	u.Session = ""
 	r, err := c.write(ctx, e, u.Ref.Repo, http.MethodGet, &payload{to: to})
-	switch {
-	case faultOf(err).status != 0:
+	if err != nil && faultOf(err).status == 0 {
+		return nil, err // the next attempt asks again
+	}
+	u.Session = ""
+	if err != nil {
 		return nil, nil // it is over, or unknown
-	case err != nil:
-		return nil, err
 	}
 	at := &upload{at: to}
 	if err := at.advance(r, 0); err != nil || at.off > u.Size || at.off == 0 { // some registries always say 0

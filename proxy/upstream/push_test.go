@@ -31,6 +31,7 @@ type uploads struct {
 	maxPiece int // bytes that a part may have; 0: any number, -1: it takes no parts
 	says     int // how many bytes of a running upload it says it has, whatever it has; 0: the right number
 	parts    int // that were sent
+	drops    int // questions about an upload that lose their connection
 	failures int // requests that are answered by 503 before one is served
 
 	trusts   bool // it stores any complete upload without checking the digest
@@ -75,6 +76,10 @@ func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		u.running = nil
 		w.WriteHeader(http.StatusAccepted)
 	case http.MethodGet:
+		if u.drops > 0 {
+			u.drops--
+			panic(http.ErrAbortHandler)
+		}
 		w.Header().Set("Range", fmt.Sprintf("0-%d", max(0, len(u.running)-1)))
 		w.WriteHeader(http.StatusNoContent)
 	case http.MethodPatch:
@@ -148,6 +153,20 @@ func TestPushBlob(t *testing.T) {
 				t.Errorf("%q", u.scopes)
 			}
 		})
+	}
+}
+
+func TestUploadResumesAfterItsStatusRequestHasFailed(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const size = 5 << 20
+	u := newUploads(t)
+	u.breakAt, u.drops = size/2, 2
+	h := registries(t, upstream.Options{}, upstream.Config{Endpoints: []string{u.URL}, Push: true})
+	blob := origintest.Synthetic(1, size)
+	_, err := h.PushBlob(t.Context(), upstream.Upload{Ref: blobRef(blob.Digest()), Size: size, Data: bytes.NewReader(blob.Bytes())})
+	if err != nil || u.received != size || u.drops > 0 {
+		t.Errorf("%v: the registry got %d bytes and has %d failures left, want %d and none", err, u.received, u.drops, size)
 	}
 }
 
