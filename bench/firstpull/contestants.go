@@ -36,7 +36,7 @@ func isContestant(name string) bool {
 	if words[0] == "tidepool" || words[0] == "old" {
 		return !slices.ContainsFunc(words[1:], func(word string) bool { return !slices.Contains(variants, word) })
 	}
-	return name == direct || name == "nginx" || name == "distribution"
+	return name == direct || name == "nginx" || name == "distribution" || name == "zot"
 }
 
 func startContestant(ctx context.Context, o options, h *host, name string) (contestant, error) {
@@ -53,6 +53,8 @@ func startContestant(ctx context.Context, o options, h *host, name string) (cont
 			}
 			return cmd, err
 		})
+	case "zot":
+		return startRival(ctx, h, name, func(r rig.Rival) (*exec.Cmd, error) { return r.Zot("https://"+registryHost, tagTTL) })
 	case "old":
 		return startTidepool(ctx, h, name, o.old, words[1:])
 	default:

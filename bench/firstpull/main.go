@@ -4,11 +4,11 @@
 //
 //	go run ./bench/firstpull                                  # containerd and an image like nginx:alpine, in about two minutes
 //	go run ./bench/firstpull -clients docker,podman -images alpine,python -round-trip 30ms
-//	go run ./bench/firstpull -through direct,tidepool+account,tidepool+cluster,old -old ./tidepool-1.7.0
+//	go run ./bench/firstpull -through direct,tidepool+account,tidepool+cluster,old -old ./tidepool-1.8.0
 //
 // The registry stands in for Docker Hub, with a token server and a CDN. Its packets are delayed, so that handshakes and slow start are the
 // kernel's own. The benchmark needs Linux, root, ip, unshare and nsenter, and the clients and servers that are selected: Debian's containerd,
-// docker.io, podman, nginx-light and docker-registry. It runs in a network and a mount namespace of its own.
+// docker.io, podman, nginx-light and docker-registry, and zot. It runs in a network and a mount namespace of its own.
 package main
 
 import (
@@ -74,7 +74,7 @@ func parse(args []string) (o options, _ error) {
 	choice(&o.images, "images", "nginx", slices.Sorted(maps.Keys(shapes)))
 	choice(&o.states, "states", "idle,busy", states)
 	list(&o.through, "through", "direct,nginx,distribution,tidepool",
-		"any of direct, nginx, distribution, tidepool and old; the last two take any of +"+strings.Join(variants, ", +"), isContestant)
+		"any of direct, nginx, distribution, zot, tidepool and old; the last two take any of +"+strings.Join(variants, ", +"), isContestant)
 	f.IntVar(&o.reps, "reps", 3, "pulls for each row")
 	f.DurationVar(&o.roundTrip, "round-trip", 100*time.Millisecond, "distance of the registry and its token server")
 	f.DurationVar(&o.cdnRoundTrip, "cdn-round-trip", 0, "distance of the CDN (default: that of the registry)")

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -21,6 +22,7 @@ var contestants = []contestant{
 	{"tidepool with credentials", withCredentials},
 	{"tidepool, three members", func(ctx context.Context, s *site) error { return s.tidepools(ctx, 3, "") }},
 	{"distribution", distribution},
+	{"zot", zot},
 	{"nginx", nginx},
 }
 
@@ -79,6 +81,10 @@ func (s *site) startRival(ctx context.Context, command func(rig.Rival) (*exec.Cm
 
 func distribution(ctx context.Context, s *site) error {
 	return s.startRival(ctx, func(r rig.Rival) (*exec.Cmd, error) { return r.Distribution(s.registry, rig.OnDisk) })
+}
+
+func zot(ctx context.Context, s *site) error {
+	return s.startRival(ctx, func(r rig.Rival) (*exec.Cmd, error) { return r.Zot("http://"+s.upstream, time.Second) })
 }
 
 func nginx(ctx context.Context, s *site) error {

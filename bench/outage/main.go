@@ -4,7 +4,7 @@
 //	go run ./bench/outage [-tidepool BINARY] [-registry BINARY] [-seed N]
 //
 // The month takes seconds: each cache revalidates a tag after one second, and is otherwise configured by default. The whole run takes about
-// a quarter of an hour, mostly waiting for pulls to time out. It needs Linux, nginx and distribution.
+// a quarter of an hour, mostly waiting for pulls to time out. It needs Linux, nginx, distribution and zot.
 package main
 
 import (

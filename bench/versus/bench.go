@@ -119,7 +119,7 @@ func (b *bench) enter(ctx context.Context) {
 
 // admit starts c, and prepares it for loads.
 func (b *bench) admit(ctx context.Context, c target, how setup) (*server, error) {
-	addr, requests, err := b.origin.listen(how.tls)
+	addr, requests, err := b.origin.listen(how.tls || c.needsTLSOrigin)
 	if err != nil {
 		return nil, err
 	}

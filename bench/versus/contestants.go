@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/bench/internal/rig"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
@@ -144,20 +145,10 @@ func dockerRegistry(_ context.Context, s site) (*exec.Cmd, error) {
   maintenance: {uploadpurging: {enabled: false}}`)
 }
 
-// zot as a pull-through cache fetches an image whole when its manifest is requested. It can only pass blobs on at the same
-// time if the registry has TLS.
+// zot caches tags for as long as tidepool does.
 func zot(_ context.Context, s site) (*exec.Cmd, error) {
-	return s.rival().Command("zot", "config.json", withHostAndPort(zotConf, s.listen), "serve", "DIR/config.json")
+	return s.rival().Zot("https://"+s.origin, 5*time.Minute)
 }
-
-const zotConf = `{
-	"storage": {"rootDirectory": "DIR/data", "gc": false, "dedupe": false},
-	"http": {"address": "HOST", "port": "PORT"},
-	"log": {"level": "error"},
-	"extensions": {"sync": {"enable": true, "registries": [
-		{"urls": ["http://ORIGIN"], "onDemand": true, "tlsVerify": false, "content": [{"prefix": "**"}]}
-	]}}
-}`
 
 // varnish keeps everything in memory and has a thread for each of a thousand slow clients.
 func varnish(_ context.Context, s site) (*exec.Cmd, error) {

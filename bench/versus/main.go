@@ -9,7 +9,8 @@
 //	go run ./bench/versus -write bench/RESULTS.md
 //	go run ./bench/versus -against v1.0.0        # the checkout against a release, in about 15 minutes
 //
-// It compares with Debian's nginx-light, varnish and docker-registry, and with zot's release binary. The report names those that are missing.
+// It compares with Debian's nginx-light, varnish and docker-registry, and with zot 2.1.23 or later, built with its sync extension. The
+// report names those that are missing.
 package main
 
 import (

@@ -100,7 +100,7 @@ func (r report) notes(w io.Writer) {
 		"- nginx and Varnish verify nothing; Varnish keeps content in memory only; docker-registry revalidates a tag on every request.\n"+
 		"- In the loads of real clients, all servers have TLS 1.3, X25519 and one ECDSA certificate, and tidepool and nginx log each request.\n"+
 		"- There, nginx issues a fixed token, verifies none and has no access rules; docker-registry asks for no token; both are one server.\n"+
-		"- zot fetches the whole image before it sends any of it; it can stream only from a registry with TLS.\n"+
+		"- zot asks for no token, and its registry always has TLS, because it streams downloads only then.\n"+
 		"- Kernel socket memory covers both ends, including the page cache pages that sendfile attaches to sockets.\n")
 	if r.Noisy > 0 {
 		fmt.Fprintf(w, "- **%d measurements began while other programs used the machine**\n", r.Noisy)

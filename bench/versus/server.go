@@ -50,6 +50,8 @@ type target struct {
 	hasTLS  bool
 	isOurs  bool   // it is a tidepool
 	binary  string // of an earlier release
+
+	needsTLSOrigin bool // also in loads without TLS, or it would not stream
 }
 
 func (c target) takesPart(l load) bool {
@@ -66,7 +68,7 @@ var contestants = []target{
 	{name: "tidepool-admit", prepare: tidepoolThatWaits, only: "hits", isOurs: true},
 	{name: "nginx", prepare: nginx, hasTLS: true},
 	{name: "docker-registry", prepare: dockerRegistry, hasTLS: true},
-	{name: "zot", prepare: zot},
+	{name: "zot", prepare: zot, hasTLS: true, needsTLSOrigin: true},
 	{name: "varnish", prepare: varnish},
 }
 
@@ -139,7 +141,7 @@ func launch(ctx context.Context, c target, s site, parent string) (*server, erro
 	if s.admin, err = origintest.FreeAddress(); err != nil {
 		return nil, err
 	}
-	if s.tls {
+	if s.tls || c.needsTLSOrigin {
 		if err := rig.WriteCertificate(s.dir); err != nil {
 			return nil, err
 		}

@@ -2,11 +2,14 @@ package rig
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/test/programtest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -53,6 +56,34 @@ func (r Rival) Distribution(program, storage string) (*exec.Cmd, error) {
 		config += "proxy: {remoteurl: SCHEMEORIGIN}\n"
 	}
 	return r.Command(program, "config.yml", config, "serve", "DIR/config.yml")
+}
+
+// Zot returns the command for zot as a pull-through cache of the registry at a URL, which revalidates tags after ttl. Its settings are the
+// fastest that its documentation offers. It can stream downloads to clients only from a registry with TLS.
+func (r Rival) Zot(upstream string, ttl time.Duration) (*exec.Cmd, error) {
+	type object = map[string]any
+	host, port, err := net.SplitHostPort(r.Listen)
+	if err != nil {
+		return nil, err
+	}
+	listener := object{"address": host, "port": port, "compat": []string{"docker2s2"}}
+	if r.TLS {
+		listener["tls"] = object{"cert": "DIR/" + CertFile, "key": "DIR/" + KeyFile}
+	}
+	hasTLS := strings.HasPrefix(upstream, "https:")
+	config, err := json.Marshal(object{
+		"storage": object{"rootDirectory": "DIR/data", "gc": false, "dedupe": false},
+		"http":    listener,
+		"log":     object{"level": "error"},
+		"extensions": object{"sync": object{"enable": true, "registries": []object{{
+			"urls": []string{upstream}, "tlsVerify": hasTLS, "onDemand": true, "stream": hasTLS, "reqConcurrent": 30,
+			"manifestCheckInterval": ttl.String(), "syncLegacyCosignTags": false,
+		}}}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r.Command("zot", "config.json", string(config), "serve", "DIR/config.json")
 }
 
 // Nginx returns the command for nginx with the given configuration.
