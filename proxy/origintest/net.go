@@ -25,9 +25,7 @@ func (n *Net) DialContext(ctx context.Context, _, addr string) (net.Conn, error)
 	return n.net.Dial(ctx, "", addr)
 }
 
-// HangUp closes what listens on an address and ends its connections as a lost host does: nobody says goodbye. Call it before
-// http.Server.Close where TLS clients may close at the same time. With net.Pipe each side would wait until the other one
-// reads its last words; the server holds a lock meanwhile, which stops the time of a testing/synctest bubble.
+// HangUp closes what listens on an address and ends its connections as a lost host does: nobody says goodbye.
 func (n *Net) HangUp(addr string) { n.net.Drop(addr) }
 
 // Pipe returns a listener and the function that connects to it, whatever the address.

@@ -74,7 +74,7 @@ func TestConnectionsEnd(t *testing.T) {
 	}
 }
 
-func TestBothEndsCloseTLSAtOnce(t *testing.T) {
+func TestClosingTLSNeverWaitsForTheOtherEnd(t *testing.T) {
 	public, private, _ := ed25519.GenerateKey(nil)
 	template := &x509.Certificate{}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
@@ -84,20 +84,21 @@ func TestBothEndsCloseTLSAtOnce(t *testing.T) {
 	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}}, InsecureSkipVerify: true}
 	synctest.Test(t, func(t *testing.T) {
 		_, client, server := new(Net).connect(Way{"a", "b"}, nil)
-		began := time.Now()
 		var ends sync.WaitGroup
-		for _, c := range []*tls.Conn{tls.Client(client, config), tls.Server(server, config)} {
+		for i, c := range []*tls.Conn{tls.Client(client, config), tls.Server(server, config)} {
 			ends.Go(func() {
 				if err := c.Handshake(); err != nil {
 					t.Error(err)
 				}
+				time.Sleep(time.Duration(i) * time.Minute) // so the server is not reading when the client closes
+				began := time.Now()
 				_ = c.Close()
+				if took := time.Since(began); took > 0 {
+					t.Errorf("closing took %v, want no time", took)
+				}
 			})
 		}
 		ends.Wait()
-		if took := time.Since(began); took > 0 {
-			t.Errorf("closing took %v, want neither end to wait for the other", took)
-		}
 	})
 }
 

@@ -18,7 +18,6 @@ type stream struct {
 	pipes    []net.Conn // what is closed to end it
 	ended    chan struct{}
 	once     sync.Once
-	alerts   atomic.Int32 // how many of the ends are writing a TLS alert
 }
 
 // connect returns a new stream and its two ends.
@@ -27,8 +26,8 @@ func (n *Net) connect(way Way, l *Listener) (s *stream, client, server net.Conn)
 	client, server = net.Pipe()
 	if n.Travel == 0 {
 		s.pipes = []net.Conn{server}
-		client = unbufferedEnd{client, s}
-		server = serverEnd{unbufferedEnd{server, s}}
+		client = &unbufferedEnd{Conn: client}
+		server = serverEnd{&unbufferedEnd{Conn: server}, s}
 	} else {
 		near := server
 		var far net.Conn
@@ -46,26 +45,33 @@ func (n *Net) connect(way Way, l *Listener) (s *stream, client, server net.Conn)
 // unbufferedEnd is an end of a stream whose writes wait until the other end reads.
 type unbufferedEnd struct {
 	net.Conn
-	stream *stream
+	isClosingTLS atomic.Bool
 }
 
-// tlsAlertHeader begins a TLS 1.3 record with two bytes of content, such as the close_notify alert.
+// crypto/tls sets a write deadline of closeNotifyTimeout, and then sends close_notify: a record with two bytes of content.
+const closeNotifyTimeout = 5 * time.Second
+
 var tlsAlertHeader = []byte{23, 3, 3, 0, 19}
 
-// Write ends the stream if both sides close their TLS connection at once. Neither would read the other's alert, and their write
-// deadlines would never pass: net/http holds a lock meanwhile, and a goroutine that waits for a lock stops virtual time.
-func (c unbufferedEnd) Write(p []byte) (int, error) {
-	if bytes.HasPrefix(p, tlsAlertHeader) {
-		defer c.stream.alerts.Add(-1)
-		if c.stream.alerts.Add(1) == 2 {
-			c.stream.end()
-		}
+func (c *unbufferedEnd) SetWriteDeadline(t time.Time) error {
+	c.isClosingTLS.Store(time.Until(t).Round(time.Second) == closeNotifyTimeout)
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// Write discards close_notify, which a kernel would buffer; the other end learns the same from the end of the stream. If that end is not
+// reading, the deadline would never pass: net/http holds a lock meanwhile, and a goroutine that waits for a lock stops virtual time.
+func (c *unbufferedEnd) Write(p []byte) (int, error) {
+	if c.isClosingTLS.Load() && bytes.HasPrefix(p, tlsAlertHeader) {
+		return len(p), nil
 	}
 	return c.Conn.Write(p)
 }
 
 // serverEnd lets the Net forget a stream that is closed.
-type serverEnd struct{ unbufferedEnd }
+type serverEnd struct {
+	*unbufferedEnd
+	stream *stream
+}
 
 func (c serverEnd) Close() error {
 	c.stream.end()
