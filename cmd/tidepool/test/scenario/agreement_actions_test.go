@@ -19,7 +19,7 @@ import (
 )
 
 // actionRegressions are the seeds of checkActions that run by default, or have found a bug.
-var actionRegressions = []uint64{0, 1, 22, 36, 51, 67, 91, 97, 113, 189}
+var actionRegressions = []uint64{0, 1, 22, 36, 51, 67, 91, 97, 110, 113, 189}
 
 const (
 	actedOn = "docker.io/team/app"

@@ -242,6 +242,9 @@ func (v *viewer) survey(ctx context.Context, rows []*row) (images []memberImage)
 		if i.Actions = v.actions(ctx, tags[n], outcomes[n], k); i.Actions != nil || r.Pushed {
 			i.IsNewest, i.PinAs, i.Immutable = former[r].isNewest, former[r].pinAs, r.Pushed && r.Tag != "" && v.Store.IsImmutable(tags[n])
 		}
+		if !r.PinnedDigest.IsZero() && served[n].Digest != r.Digest && v.isPinned(served[n]) { // the index has checked only its own digest
+			i.PinnedDigest = served[n].Digest
+		}
 		i.settlePin()
 		v.measure(&i, served[n])
 		images = append(images, i)
