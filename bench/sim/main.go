@@ -1,4 +1,5 @@
 //go:debug tlsmlkem=0
+//go:debug tlsdemote256ecc=0
 
 // Command sim simulates a cluster by many seeds, some virtual hours each: kills, joins, drains, partitions, slow and lying
 // registries and members, clocks that jump, and checks after every step that what must always hold does.

@@ -1,4 +1,5 @@
 //go:debug tlsmlkem=0
+//go:debug tlsdemote256ecc=0
 
 // Package alarmsim checks in virtual time that a deployed site reports its problems, and only those.
 package alarmsim

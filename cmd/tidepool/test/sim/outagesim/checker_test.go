@@ -1,4 +1,5 @@
 //go:debug tlsmlkem=0
+//go:debug tlsdemote256ecc=0
 
 // Package outagesim runs a fleet for weeks of virtual time, and checks which of its images survive an outage.
 package outagesim

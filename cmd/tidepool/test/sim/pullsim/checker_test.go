@@ -1,4 +1,5 @@
 //go:debug tlsmlkem=0
+//go:debug tlsdemote256ecc=0
 
 // Package pullsim checks that a pull that would work without tidepool works with it. Whenever the request of a runtime or a builder fails
 // or waits, the checker asks the registry whether it would have served it. docs/reference/behavior.md lists the deliberate exceptions.

@@ -1,4 +1,5 @@
 //go:debug tlsmlkem=0
+//go:debug tlsdemote256ecc=0
 
 // Package twinsim checks that a dependency that hangs is no worse than one that is down. It runs each random history twice, with complete
 // servers in virtual time. In the reference run, one component fails promptly, for example with 503. In its twin, that component hangs.
