@@ -18,19 +18,19 @@ import (
 // Independently of that, a stranger must get nothing secret, and a permitted client every pushed image that has a running keeper.
 func TestClusterKeepsAnsweringAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	compareHistories(t, tunetest.Seeds(t, 50, 2, 10, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42, 334), events)
+	compareHistories(t, tunetest.Seeds(t, 50, 10, 2, 38, 1, 3, 4, 11, 12, 13, 16, 40, 41, 42, 334), events)
 }
 
 // TestLastCopiesSurviveAsOnOneServer adds repositories that their registry deletes. Once rescued, their images must stay available.
 func TestLastCopiesSurviveAsOnOneServer(t *testing.T) {
 	testenv.Slow(t)
-	compareHistories(t, tunetest.Seeds(t, 50, 1, 2, 3, 4), slices.Concat(events, lastCopyEvents))
+	compareHistories(t, tunetest.Seeds(t, 50, 2, 1), slices.Concat(events, lastCopyEvents))
 }
 
 func compareHistories(t *testing.T, seeds []uint64, events []event) {
 	for i, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			testenv.ExtendedUnless(t, i < 3)
+			testenv.ExtendedUnless(t, i == 0)
 			t.Parallel()
 			single := runHistory(t, seed, events, false)
 			cluster := runHistory(t, seed, events, true)

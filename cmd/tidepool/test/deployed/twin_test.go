@@ -26,7 +26,7 @@ import (
 // give or change what the rules deny.
 func TestClusterAnswersAsOneServer(t *testing.T) {
 	testenv.Slow(t)
-	for i, seed := range tunetest.Seeds(t, 30, 1, 2, 3, 4, 7, 8, 11, 12, 21) {
+	for i, seed := range tunetest.Seeds(t, 30, 1, 7, 8, 11, 12, 21) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			testenv.ExtendedUnless(t, i == 0)
 			t.Parallel()

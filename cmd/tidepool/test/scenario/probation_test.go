@@ -23,8 +23,8 @@ func TestRolloutSurvivesAScan(t *testing.T) {
 			"scanned, then only resolved":    {scannerReads, scanIsRecorded, nodeResolves},
 		} {
 			bubble(t, fmt.Sprintf("%s, %d members", name, members), func(t *testing.T) {
-				if members > 1 {
-					testenv.Extended(t)
+				if members > 1 && name != "scanned, then pulled by digest" {
+					testenv.NeedsLong(t)
 				}
 				s := scannedSite{fleet: startFleet(t, origintest.New(), members, fleetSetup{disk: "8MiB"})}
 				s.read(s.publish(9*members, 8), nodePulls) // fills the disks

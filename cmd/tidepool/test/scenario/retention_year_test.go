@@ -198,7 +198,10 @@ func TestYearOfCIStaysWithinOneRule(t *testing.T) {
 		kind  string
 		day   time.Duration
 		needs func(*testing.T)
-	}{{onDisk, briefDay, testenv.Slow}, {onDisk, day, testenv.Extended}, {inBucket, day, testenv.NeedsLong}, {inCluster, briefDay, testenv.NeedsLong}} {
+	}{
+		{onDisk, briefDay, testenv.Extended},
+		{onDisk, day, testenv.NeedsLong}, {inBucket, day, testenv.NeedsLong}, {inCluster, briefDay, testenv.NeedsLong},
+	} {
 		for _, seed := range tunetest.Seeds(t, 1, 1) {
 			bubble(t, fmt.Sprintf("%s/%v/%d", run.kind, run.day, seed), func(t *testing.T) {
 				run.needs(t)

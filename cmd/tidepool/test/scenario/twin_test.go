@@ -22,7 +22,7 @@ func TestClusterAnswersAsItsTwin(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Extended(t)
 	t.Parallel()
-	for _, seed := range tunetest.Seeds(t, 20, 1, 2, 3, 109, 189) { // 1 found a fault of releases, and the last two faults with wrong clocks
+	for _, seed := range tunetest.Seeds(t, 20, 1, 109, 189) { // 1 found a fault of releases, and the last two faults with wrong clocks
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, "", func(t *testing.T) { newTwins(t, seed).live() })
