@@ -71,6 +71,9 @@ func runLayer(_ context.Context, b *bench, s *server) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := containerd.at(s, 0, patience).pull(steps); err != nil { // zot knows no blob before its manifest
+		return nil, err
+	}
 	return b.rate(s, containerd, 4, time.Millisecond, func(n *node, _ int) error { return n.fetch(steps[len(steps)-1]) })
 }
 
