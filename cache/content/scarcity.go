@@ -1,6 +1,6 @@
 package content
 
-// Scarcity says how dear requests to a registry are. Each level includes those before it, so callers compare with >=.
+// Scarcity says how expensive requests to a registry are. Each level includes those before it, so callers compare with >=.
 type Scarcity int
 
 const (

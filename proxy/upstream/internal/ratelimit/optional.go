@@ -126,7 +126,7 @@ func (l *Limiter) hasHeadroom(now time.Time) bool {
 	return limit == 0 || 2*(len(s.sent)+1) <= limit
 }
 
-// Scarcity returns how dear requests are. It includes the pauses that the endpoint has imposed on other members.
+// Scarcity returns how expensive requests are. It includes the pauses that the endpoint has imposed on other members.
 func (l *Limiter) Scarcity() content.Scarcity {
 	l.mu.Lock()
 	defer l.mu.Unlock()
