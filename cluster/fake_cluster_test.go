@@ -30,6 +30,8 @@ type node struct {
 	copies  *Copies
 	traffic Traffic
 	server  *http.Server
+	peer    *Peer
+	serving atomic.Pointer[http.Handler] // peer, unless a test has replaced it
 	net     *origintest.Net
 	who     *membership.Identity
 	view    atomic.Pointer[membership.View]
@@ -110,8 +112,10 @@ func (c *fakeCluster) add() *node {
 		c.t.Fatal(err)
 	}
 	n.copies.Store, n.router.Sharing.Store = n.store, n.store
-	n.server = (&Peer{Store: n.store, Identity: id, Traffic: &n.traffic,
-		Receiver: &CopyReceiver{Store: n.store}, Sharing: n.router.Sharing}).Server()
+	n.peer = &Peer{Store: n.store, Identity: id, Traffic: &n.traffic, Receiver: &CopyReceiver{Store: n.store}, Sharing: n.router.Sharing}
+	n.setHandler(n.peer)
+	n.server = n.peer.Server()
+	n.server.Handler = n
 	line, err := c.net.Listen(n.Addr)
 	if err != nil {
 		c.t.Fatal(err)
@@ -124,6 +128,13 @@ func (c *fakeCluster) add() *node {
 	c.nodes = append(c.nodes, n)
 	return n
 }
+
+func (n *node) handler() http.Handler { return *n.serving.Load() }
+
+// setHandler changes how the member answers others. Unlike an assignment to its server, it is safe once requests have arrived.
+func (n *node) setHandler(h http.Handler) { n.serving.Store(&h) }
+
+func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) { n.handler().ServeHTTP(w, r) }
 
 // stop closes the server that other members ask.
 func (n *node) stop() {

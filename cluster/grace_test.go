@@ -117,14 +117,14 @@ func TestOwnerGetsAnotherGraceOnlyAfterItHasDeliveredABlob(t *testing.T) {
 	raceOnlyInShort(t)
 	graceTest(t, "", 1, func(t *testing.T, c *fakeCluster, _ *lossyNetwork, owner *node) {
 		var hangs atomic.Bool
-		peer := owner.server.Handler
-		owner.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		peer := owner.handler()
+		owner.setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if hangs.Load() && r.URL.Path == openPath { // it still answers probes
 				<-r.Context().Done()
 				return
 			}
 			peer.ServeHTTP(w, r)
-		})
+		}))
 		pull := func(least, most time.Duration, what string) {
 			t.Helper()
 			c.wantPullWithin(least, most, what, c.without(owner), c.blobsOf(owner, 1, smallLayer)...)

@@ -109,7 +109,7 @@ func TestEvilMember(t *testing.T) {
 		w := newRegistry()
 		c := newCluster(t, w, 3)
 		liar, answers := c.nodes[0], new(atomic.Int64)
-		liar.server.Handler = faultyMember{Handler: liar.server.Handler, answers: answers}
+		liar.setHandler(faultyMember{Handler: liar.handler(), answers: answers})
 		asked, want := 0, int64(10_000)
 		if !long {
 			want = 300
@@ -152,8 +152,8 @@ func TestLiarsAreLeftAlone(t *testing.T) {
 		w := newRegistry()
 		c := newCluster(t, w, 3)
 		liar, n, asked := c.nodes[0], c.nodes[1], new(atomic.Int64)
-		honest, mended := liar.server.Handler, new(atomic.Bool)
-		liar.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		honest, mended := liar.handler(), new(atomic.Bool)
+		liar.setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.TLS.PeerCertificates[0].Subject.CommonName == n.Name {
 				asked.Add(1)
 			}
@@ -162,7 +162,7 @@ func TestLiarsAreLeftAlone(t *testing.T) {
 				return
 			}
 			lying{honest}.ServeHTTP(w, r)
-		})
+		}))
 		pull := func(from, to byte) {
 			t.Helper()
 			for seed := from; seed < to; seed++ {

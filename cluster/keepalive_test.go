@@ -15,10 +15,10 @@ func TestGoneWhileItAsks(t *testing.T) {
 		w := newRegistry()
 		refs := w.corpus(5, 3, 100<<10)
 		c := newCluster(t, w, 3)
-		c.nodes[2].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c.nodes[2].setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusEarlyHints)
 			<-r.Context().Done()
-		})
+		}))
 		began := time.Now()
 		c.pullAll(c.nodes[:2], refs)
 		if took := time.Since(began); took < keepaliveTimeout || took > 2*keepaliveTimeout {

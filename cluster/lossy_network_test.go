@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"sync"
 	"testing"
 	"time"
@@ -50,7 +49,7 @@ func newLossyCluster(t *testing.T, w *fakeRegistry, g *guard, members, replicas 
 			c.t.Fatal(err)
 		}
 		server := (&Peer{Identity: n.who}).Server()
-		server.Handler = handlerOf{n}
+		server.Handler = n
 		go func() { _ = server.ServeTLS(listener, "", "") }()
 		n.router.Remotes.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return l.dial(ctx, n.Addr, addr) }
 		c.t.Cleanup(func() {
@@ -201,11 +200,4 @@ func (n *node) pullInTurns(ctx context.Context, w *fakeRegistry, layers []cache.
 		})
 	}
 	pulls.Wait()
-}
-
-// handlerOf lets a test replace a member's handler after its second server has started.
-type handlerOf struct{ *node }
-
-func (h handlerOf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.server.Handler.ServeHTTP(w, r)
 }

@@ -32,7 +32,7 @@ func TestPinned(t *testing.T) {
 		w := newRegistry()
 		refs := w.corpus(2, 2, 100<<10)
 		c := newClusterOf(t, w, 5, 2)
-		c.nodes[4].server.Handler = older{c.nodes[4].server.Handler}
+		c.nodes[4].setHandler(older{c.nodes[4].handler()})
 		c.pullAll(c.nodes, refs)
 		mine := c.nodes[0]
 		mine.pin(t, refs[:3])

@@ -190,7 +190,7 @@ func TestLyingMember(t *testing.T) {
 		refs := w.corpus(6, 3, 300<<10)
 		c := newCluster(t, w, 3)
 		liar := c.nodes[0]
-		liar.server.Handler = lying{liar.server.Handler}
+		liar.setHandler(lying{liar.handler()})
 		for _, n := range c.nodes[1:] {
 			for _, ref := range refs {
 				err := n.pull(t.Context(), w, ref)

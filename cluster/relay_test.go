@@ -141,7 +141,7 @@ func TestFlippingMember(t *testing.T) {
 		ref := w.blob(sharedBlob, 1)
 		c := newCluster(t, w, 12)
 		bad := c.without(c.owner(ref, 0))[3]
-		bad.server.Handler = flippingBlocks{bad.server.Handler}
+		bad.setHandler(flippingBlocks{bad.handler()})
 		errs, took := c.rollout(c.nodes, ref)
 		if len(errs) > 0 || took > paceTime*15/10 {
 			t.Errorf("it took %v: %v", took, errs)
@@ -290,7 +290,7 @@ func TestOldReceivers(t *testing.T) {
 		c := newCluster(t, w, 8)
 		for i, n := range c.nodes {
 			if i%2 > 0 {
-				n.server.Handler.(*Peer).Sharing, n.router.Sharing = nil, nil
+				n.peer.Sharing, n.router.Sharing = nil, nil
 			}
 		}
 		for seed := range uint64(4) { // old and new owners

@@ -16,14 +16,14 @@ func TestMinTimeout(t *testing.T) {
 			c := newCluster(t, w, 2)
 			asker, slow := c.nodes[0], c.nodes[1]
 			asker.router.Remotes.MinTimeout = minTimeout
-			peer := slow.server.Handler
-			slow.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			peer := slow.handler()
+			slow.setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				select {
 				case <-time.After(delay):
 					peer.ServeHTTP(w, r)
 				case <-r.Context().Done():
 				}
-			})
+			}))
 
 			c.pullAll([]*node{asker}, refs)
 			if s := asker.router.Stats(); s.Asked == 0 || (s.Silent > 0) != wantSkipped {

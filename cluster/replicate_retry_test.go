@@ -11,14 +11,14 @@ import (
 
 // deaf makes a member refuse requests to a path while the result is true. Call it before the member gets any request.
 func (n *node) deaf(path string) *atomic.Bool {
-	hears, deaf := n.server.Handler, new(atomic.Bool)
-	n.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	hears, deaf := n.handler(), new(atomic.Bool)
+	n.setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == path && deaf.Load() {
 			http.Error(w, "not now", http.StatusServiceUnavailable)
 			return
 		}
 		hears.ServeHTTP(w, r)
-	})
+	}))
 	return deaf
 }
 

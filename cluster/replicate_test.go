@@ -188,13 +188,13 @@ func TestHandOver(t *testing.T) {
 		n.State = membership.Draining
 		c.agree()
 		ctx, cancel := context.WithCancel(t.Context())
-		quick := other.server.Handler
-		other.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		quick := other.handler()
+		other.setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == takePath {
 				_ = system.Sleep(r.Context(), 500*time.Millisecond)
 			}
 			quick.ServeHTTP(w, r)
-		})
+		}))
 		time.AfterFunc(2*time.Second, cancel)
 		if _, all := n.copies.HandOver(ctx); all {
 			t.Fatal("it was not cut short")

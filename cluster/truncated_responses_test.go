@@ -18,8 +18,8 @@ func TestBreakingMember(t *testing.T) {
 		w := newRegistry()
 		refs := w.corpus(6, 3, 300<<10)
 		c := newCluster(t, w, 3)
-		h := c.nodes[0].server.Handler
-		c.nodes[0].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(breaking{w}, r) })
+		h := c.nodes[0].handler()
+		c.nodes[0].setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(breaking{w}, r) }))
 		began := time.Now()
 		c.pullAll(c.nodes[1:], refs)
 		if took := time.Since(began); took > 10*time.Second {
@@ -47,14 +47,14 @@ func TestDoubtedWithoutRegistry(t *testing.T) {
 		refs := w.corpus(6, 3, 300<<10)
 		c := newCluster(t, w, 3)
 		var lies atomic.Bool
-		honest := c.nodes[0].server.Handler
-		c.nodes[0].server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		honest := c.nodes[0].handler()
+		c.nodes[0].setHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if lies.Load() {
 				lying{honest}.ServeHTTP(w, r)
 			} else {
 				honest.ServeHTTP(w, r)
 			}
-		})
+		}))
 		c.pullAll(c.nodes, refs)
 		time.Sleep(2 * time.Minute)
 		lies.Store(true)
