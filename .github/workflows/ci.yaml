@@ -18,7 +18,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: ${{ fromJSON(inputs.steps && format('["{0}"]', inputs.steps) || '["static", "functional", "racing", "integration", "release"]') }}
+        steps: >-
+          ${{ fromJSON(inputs.steps && format('["{0}"]', inputs.steps) ||
+          '["static", "functional", "simulations", "racing", "integration", "release"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     # .ci/run installs Debian's packages. Its tests create network namespaces and mounts, and run real container runtimes.
