@@ -21,6 +21,7 @@ func newOfficeWithUser(t *testing.T, keys string) *office {
 
 // Requests without credentials count against the limit too. They must not take the place of pulls that 1.8.0 allowed.
 func TestRequestLimitAllowsAsManyPullsAsBefore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for i, c := range []struct {
 		name, user, agent string
@@ -71,6 +72,7 @@ func (c *officeClient) pullNewImagesFor(length time.Duration, nameFormat string)
 }
 
 func TestAccountPullsWhenTheAddressHasNoPullsLeft(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, rejectsHeads := range []bool{false, true} {
 		for _, agent := range []string{agentContainerd, agentPodman} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidepool-oci/tidepool/cache"
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/feature/newimages"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
@@ -162,6 +163,7 @@ func TestUnverifiableSignatureIsReportedOnce(t *testing.T) {
 
 // TestRejectionIsNamed checks that a scanner's rejection is shown before an admission overrules it, and again if a rescan renews it.
 func TestRejectionIsNamed(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o := origintest.New()
 		image := o.PutImage(repo, "1", origintest.Spec{})

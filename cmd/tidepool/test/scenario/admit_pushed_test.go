@@ -127,6 +127,7 @@ func (s *signedPushes) checkAll() {
 }
 
 func TestPushedImagesNeedTheirSignature(t *testing.T) {
+	testenv.Slow(t)
 	for name, more := range map[string]string{"online": "", "offline": "offline: true", "with a bucket": ""} {
 		bubble(t, name, func(t *testing.T) {
 			s := &signedPushes{t: t, key: newSigner(t, "key.pub")}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -41,6 +42,7 @@ func (f *fleet) pause(d time.Duration) {
 }
 
 func TestVersionRangeResolvesToAReleaseThatIsOldEnough(t *testing.T) {
+	testenv.Slow(t)
 	inFleets(t, fleetSetup{file: "admit: {rules: [{on: 'docker.io/**', age: 3d}]}\n"}, func(t *testing.T, f *fleet) {
 		f.hub.Put("team/chart", "1.0.0", smallImage(0))
 		f.resolvesRange(chart, "1.0.0")
@@ -75,6 +77,7 @@ func TestVersionRangeResolvesToAReleaseThatIsOldEnough(t *testing.T) {
 }
 
 func TestTagListOmitsRecalledTagsWithoutAnEarlierImage(t *testing.T) {
+	testenv.Slow(t)
 	inFleets(t, fleetSetup{}, func(t *testing.T, f *fleet) {
 		w := f.members[0]
 		f.hub.Put("team/chart", "1.0.0", smallImage(0))
@@ -126,6 +129,7 @@ func TestOnlyClientsThatMayDeleteSeeRecalledPushes(t *testing.T) {
 }
 
 func TestExemptClientSeesQuarantinedTags(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	new(ruled).accounts(t, dir)
 	setup := fleetSetup{
@@ -173,6 +177,7 @@ func TestListingYieldsToARequestLimit(t *testing.T) {
 }
 
 func TestTagThatACentralCacheOmitsIsNotDeletedAtItsSite(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		s := startRemoteSite(t, 1, "")
 		w, image := s.members[0], s.push("team/chart")

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cluster/test/clustertest"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -60,6 +61,7 @@ func (s *remoteSite) allPull(repo string, image *origintest.Image) {
 }
 
 func TestSiteSeesAPushAsSoonAsItsCentralCache(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, members := range []int{1, 3} {
 		bubble(t, fmt.Sprint(members), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/cmd/tidepool/server/health"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -46,6 +47,7 @@ func newBranch(t *testing.T, central *office, isOld bool) branch {
 }
 
 func TestSitePullsWhatItsCentralCacheHas(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, arrange := range map[string]func(*origintest.Origin){
 		"outage":        func(o *origintest.Origin) { o.When().Status(http.StatusServiceUnavailable) },

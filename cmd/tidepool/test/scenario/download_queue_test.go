@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -61,6 +62,7 @@ func (q *downloadQueue) recover() {
 }
 
 func TestAbandonedDownloadsLeaveTheQueue(t *testing.T) {
+	testenv.Slow(t)
 	for _, members := range []int{1, 3} {
 		bubble(t, fmt.Sprint(members, " members"), func(t *testing.T) {
 			q := newDownloadQueue(t, members)

@@ -27,6 +27,7 @@ func withPrice(s deployed.Settings) { s.In("uplink")["price"] = 0.09 }
 func withRequestLimit(s deployed.Settings) { s.In("upstreams", "docker.io")["requests"] = "3000/m" }
 
 func TestFirstPullTakesTheFewestRoundTrips(t *testing.T) {
+	testenv.Slow(t)
 	// The token, the tag, the index and the manifest take one each, and the configuration and the layers two. New connections add two.
 	for _, c := range []struct {
 		name       string
@@ -57,6 +58,7 @@ func TestFirstPullTakesTheFewestRoundTrips(t *testing.T) {
 }
 
 func TestFirstPullOverlapsTheVisibilityCheck(t *testing.T) {
+	testenv.Slow(t)
 	for members, most := range map[int]int{1: 11, 3: 15} {
 		bubble(t, fmt.Sprint(members, " members"), func(t *testing.T) {
 			users, err := accounts.SetUser(nil, "ann", "secret")
@@ -79,6 +81,7 @@ func TestFirstPullOverlapsTheVisibilityCheck(t *testing.T) {
 }
 
 func TestOnlyAMissingLayerStartsEarlyDownloads(t *testing.T) {
+	testenv.Slow(t)
 	for _, members := range []int{1, 3} {
 		bubble(t, fmt.Sprint(members, " members"), func(t *testing.T) {
 			s := newDistantSite(t, members, withoutCompletion)
@@ -155,6 +158,7 @@ func TestEarlyConnectionsDoNotOutliveAPull(t *testing.T) {
 }
 
 func TestNothingIsSpentEarlyOnAMeteredLink(t *testing.T) {
+	testenv.Slow(t)
 	for name, metered := range map[string]func(deployed.Settings){"a price": withPrice, "a request limit": withRequestLimit} {
 		for _, members := range []int{1, 3} {
 			bubble(t, fmt.Sprintf("%s, %d members", name, members), func(t *testing.T) {
@@ -269,6 +273,7 @@ func TestPrefetchLastsWhileAClientReadsEarlierLayers(t *testing.T) {
 }
 
 func TestLimitedConnectionsStillGetParallelRanges(t *testing.T) {
+	testenv.Slow(t)
 	const size, rate = 20 << 20, 1e6
 	for _, c := range []struct {
 		name          string

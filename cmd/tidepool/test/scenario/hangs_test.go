@@ -86,6 +86,7 @@ func (w *pool) pullsFrom(repository string, image *origintest.Image, headers ...
 }
 
 func TestCachedImageIsServedPastHangingMember(t *testing.T) {
+	testenv.Slow(t)
 	for name, hangs := range map[string][]origintest.Match{"the registry": nil, "its token server": {origintest.Token}} {
 		t.Run(name, func(t *testing.T) {
 			inTopologies(t, virtualSite, func(t *testing.T, s *wholeSite) {
@@ -146,6 +147,7 @@ func TestRememberedAbsenceIsServedDuringHang(t *testing.T) {
 }
 
 func TestStoredTagsAreListedDuringHang(t *testing.T) {
+	testenv.Slow(t)
 	for name, query := range map[string]string{"whole": "", "a page": "?n=10"} {
 		t.Run(name, func(t *testing.T) {
 			inTopologies(t, directSite, func(t *testing.T, s *wholeSite) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -34,6 +35,7 @@ func skipUnderRaceDetector(t *testing.T) {
 // TestHitsStayWithinTheirAllocations sends a runtime's requests through the whole handler, with the bookkeeping of all features. Each
 // feature adds too little to show in a benchmark, so this is where it shows.
 func TestHitsStayWithinTheirAllocations(t *testing.T) {
+	testenv.Slow(t)
 	skipUnderRaceDetector(t)
 	for name, c := range map[string]struct {
 		siteSetup

@@ -57,6 +57,7 @@ func TestLeftoversOfDeletedImagesDoNotDelayAHandover(t *testing.T) {
 }
 
 func TestEveryMemberListsAnAcknowledgedPush(t *testing.T) {
+	testenv.Slow(t)
 	inFleets(t, fleetSetup{takesPushes: true, tagRule: "fresh: 5m"}, func(t *testing.T, f *fleet) {
 		for i := range 4 { // repositories with different keepers
 			upstreamRepo, image := fmt.Sprint("team/app", i), smallImage(i)

@@ -160,6 +160,7 @@ func (l cachedLoad) run(t *testing.T, o *office, length time.Duration, mayFail f
 }
 
 func TestOptionalRequestsNeverDelayANewImage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for i, l := range cachedLoads {
 		bubble(t, l.name, func(t *testing.T) {
@@ -250,6 +251,7 @@ func TestTagsStayCurrentUnderARequestLimit(t *testing.T) {
 }
 
 func TestCrawlerLeavesTheReserveToNodes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const agentGo = "Go-http-client/1.1"
 	// readConfig reads what an update bot or an admission controller needs of an image.

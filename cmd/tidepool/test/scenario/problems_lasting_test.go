@@ -213,6 +213,7 @@ func TestMemberThatDiesBeforeTheRepairEndsIsCritical(t *testing.T) {
 }
 
 func TestDeletedTagIsAProblemWhileSeveralRuntimesAreDenied(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, members := range []int{1, 3} {
 		bubble(t, fmt.Sprint(members), func(t *testing.T) {

@@ -76,6 +76,7 @@ func (s *removalSite) ls(name string) imageRow {
 }
 
 func TestStandInIsNeitherPurgedNorDeleted(t *testing.T) {
+	testenv.Slow(t)
 	inRemovalSites(t, func(t *testing.T, s *removalSite) {
 		cached, _ := s.withStandIn(cachedA + ":1")
 		pushed, _ := s.withStandIn(pushedA + ":1")
@@ -189,6 +190,7 @@ func TestQuarantineStandInGoesOnlyWithItsRepository(t *testing.T) {
 }
 
 func TestPurgeOfADigestStaysInItsRepository(t *testing.T) {
+	testenv.Slow(t)
 	inRemovalSites(t, func(t *testing.T, s *removalSite) {
 		w, b := s.members[0], s.newBuild()
 		inA, inB := s.move(cachedA+":1", b), s.move(cachedB+":1", b)
@@ -227,6 +229,7 @@ func TestPinInAnotherRepositoryDoesNotStopAPurge(t *testing.T) {
 }
 
 func TestPurgeKeepsALayerThatAnotherMembersManifestNeeds(t *testing.T) {
+	testenv.Slow(t)
 	inRemovalSites(t, func(t *testing.T, s *removalSite) {
 		isBase := func(d content.Digest) bool { return d == content.Sum(baseLayer) }
 		for i := range 6 { // so that the two manifests and the layer have various owners

@@ -24,6 +24,7 @@ func packagedDirectory(t *testing.T) string {
 }
 
 func TestMemberThatThePackageHasStartedDoesNotPauseRetention(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		f := startFleet(t, origintest.New(), 2, fleetSetup{keep: retainedFor})
 		f.members[0].pushImage(apps+"/app", "old", smallImage(1))
@@ -37,6 +38,7 @@ func TestMemberThatThePackageHasStartedDoesNotPauseRetention(t *testing.T) {
 }
 
 func TestSnapshotWithoutPullRecordsPausesRetention(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		f := startFleet(t, origintest.New(), 2, fleetSetup{keep: retainedFor})
 		w := f.members[0]

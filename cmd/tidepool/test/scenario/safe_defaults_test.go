@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidepool-oci/tidepool/cache/content"
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
 
@@ -29,6 +30,7 @@ func (f *fleet) allGet(when, name, reference string, want *origintest.Image) {
 }
 
 func TestPushedTagWinsUntilItIsDeleted(t *testing.T) {
+	testenv.Slow(t)
 	inFleets(t, fleetSetup{takesPushes: true}, func(t *testing.T, f *fleet) {
 		const name = "docker.io/" + repo
 		theirs, ours := smallImage(1), smallImage(2)
@@ -55,6 +57,7 @@ func TestPushedTagWinsUntilItIsDeleted(t *testing.T) {
 }
 
 func TestDeletingAPushKeepsTheCachedTagOfItsImage(t *testing.T) {
+	testenv.Slow(t)
 	inFleets(t, fleetSetup{takesPushes: true}, func(t *testing.T, f *fleet) {
 		var images []*origintest.Image
 		for i := range 6 { // repositories and layers with different owners
@@ -83,6 +86,7 @@ func TestDeletingAPushKeepsTheCachedTagOfItsImage(t *testing.T) {
 }
 
 func TestReplacedImagesStayUntilTheyAreDeleted(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, "", func(t *testing.T) {
 		w := inBubble(t, origintest.New(), plan{file: withApps})

@@ -144,6 +144,7 @@ func TestOnlyRejectionsInQuarantineHoldAnImage(t *testing.T) {
 }
 
 func TestRejectionReachesAllMembers(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		s := startSite(t, siteSetup{members: 3, names: "direct", access: "anonymous", bucket: "none", aged: true})
 		const name = "docker.io/team/app"

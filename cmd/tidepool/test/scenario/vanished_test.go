@@ -122,6 +122,7 @@ func TestVanishedImageIsNamedAndKept(t *testing.T) {
 
 // TestVanishedImagesLeaveTheList checks the ends: a tag comes back, is purged, or is not pulled for long. A pinned one stays.
 func TestVanishedImagesLeaveTheList(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		o, images := origintest.New(), map[string]*origintest.Image{}
 		w := inBubble(t, o, plan{file: "keep_vanished: 3d\ntags: [{match: '**', fresh: 1m, grace: 0s}]"})

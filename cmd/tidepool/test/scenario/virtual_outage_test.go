@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidepool-oci/tidepool/cache/test/testenv"
 	"github.com/tidepool-oci/tidepool/proxy/admin"
 	"github.com/tidepool-oci/tidepool/proxy/origintest"
 )
@@ -20,6 +21,7 @@ func behindCorp(t *testing.T, settings string) (w *pool, corp *origintest.Origin
 }
 
 func TestCommandsReachPublicImagesBehindCallersRegistry(t *testing.T) {
+	testenv.Slow(t)
 	bubble(t, "", func(t *testing.T) {
 		w, corp, image := behindCorp(t, "access: caller, cleartext_login: true, denied_is_missing: true")
 		corp.RequireToken(origintest.TokenServer{})
@@ -60,6 +62,7 @@ func TestRoutesAreForgottenWithTheirImages(t *testing.T) {
 
 // A request for a name that begins at a hosted registry is forwarded to a member that trusts the first one's check of the client.
 func TestRulesApplyToForwardedVirtualNames(t *testing.T) {
+	testenv.Slow(t)
 	o := origintest.New()
 	image := o.PutImage(repo, "1", origintest.Spec{})
 	for _, w := range membersOf(t, o, 3, `
