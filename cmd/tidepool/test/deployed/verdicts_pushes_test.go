@@ -146,3 +146,21 @@ func TestPinnedPushStaysPrivateAfterItsDeletion(t *testing.T) {
 		s.expectDenied(r.name, secret)
 	})
 }
+
+// Of five members, some hold nothing of the image, and no pushed tag is left to tell them that the repository has pushes.
+func TestDeletedPushThatIsPinnedStaysPrivateAtEveryMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newMixedSite(t, 5, acceptPushes)
+		r, m := s.repos[0], s.Members[0]
+		s.pullAnonymously(r.name, r.images[0], http.StatusOK)
+		secret := s.push(m, r, s.newSecret(), true)
+		s.fetch(m, r, secret, byPin)
+		for _, reference := range []string{secret.tag, secret.Top.Digest.String()} {
+			if status, body := s.send(m, Developer, "DELETE", "/v2/"+Hub+"/"+r.name+"/manifests/"+reference, ""); status != http.StatusAccepted {
+				t.Fatalf("deleting %s: %d %s", reference, status, body)
+			}
+		}
+		s.expectDenied(r.name, secret)
+	})
+}
