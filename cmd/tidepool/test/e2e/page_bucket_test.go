@@ -29,8 +29,10 @@ func TestWebUIWithBucket(t *testing.T) {
 	b.confirm("Roll back", "", "now points to")
 	b.sees(".copyable", old.Top.Digest.String())
 	b.confirm("Delete", "", "was deleted")
-	b.sees("main", "1–2", "Formerly 1")
+	b.sees("main", "1–1")
 	viewer.serves(hosted+"/team/api", "1", "")
+	viewer.serves(hosted+"/team/api", old.Top.Digest.String(), "") // an image goes with its last tag
+	viewer.serves(hosted+"/team/api", "2", img.Top.Digest.String())
 
 	storage.Kill()
 	b.goTo("#/tags?search=api", "the bucket did not respond")
